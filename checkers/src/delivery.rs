@@ -1,6 +1,6 @@
 //! A delivery, as checkers hear of it.
 
-use crate::ledger::Place;
+use crate::ledger::StreamPosition;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::op::{Message, Node};
@@ -13,7 +13,7 @@ pub struct Delivery {
     /// The message.
     pub id: Id,
     /// The position in the sender's order, if any.
-    pub place: Option<Place>,
+    pub place: Option<StreamPosition>,
     /// The line.
     pub at: Moment,
     /// Whether this life of the node had already delivered the message.

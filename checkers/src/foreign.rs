@@ -19,7 +19,7 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use serde_json::Value;
 
-use objects::Objects;
+use objects::ObjectReader;
 
 /// How many ops to read to find out which objects a history is about.
 const LOOKED_AT: usize = 10_000;
@@ -44,7 +44,7 @@ impl Source {
 pub struct Foreign<R> {
     lines: BufReader<R>,
     source: Source,
-    objects: Option<Objects>,
+    objects: Option<ObjectReader>,
     /// How many lines or forms were read.
     count: u64,
     is_begun: bool,
@@ -67,7 +67,7 @@ impl<R: Read> Foreign<R> {
             let op = self.op(&line)?;
             lines.push(line);
             let Some(op) = op else { continue };
-            self.objects = Objects::of(&op, self.source).map_err(|why| self.bad(self.count, &why))?;
+            self.objects = ObjectReader::of(&op, self.source).map_err(|why| self.bad(self.count, &why))?;
             let is_something_else = objects::is_something_else(&op);
             ops.push((self.count, op));
             if is_something_else {

@@ -27,17 +27,17 @@ pub use promises::JudgeError;
 use crate::header::{Condition, Crashes, Header};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::messages::{Id, Mark};
+use crate::ledger::messages::{Id, MessageFlag};
 use crate::ledger::nodes::MAX_NODES;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Other, Process};
 use crate::options::{FifoGaps, Options};
 use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
-use crate::property::{Close, Delivery, Property, Report, Reported};
+use crate::property::{Close, Delivery, NodeReport, Property, ReportContent};
 use crate::statistics::Availability;
 use crate::table::CHECKERS;
 use crate::verdict::Counts;
-use hold_back::{Held, HoldBack};
+use hold_back::{HoldBack, WaitingLine};
 
 /// How the file ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,7 +204,7 @@ impl Judge {
             Event::Start { .. } => self.start(node),
             Event::Leader { term } => {
                 self.ledger.led(node, *term);
-                self.report(node, Reported::Leads(*term));
+                self.report(node, ReportContent::Leads(*term));
             }
             Event::Other(other) => self.other(node, other, names),
             // Only clients send requests.
@@ -218,7 +218,7 @@ impl Judge {
         self.counts.broadcasts += 1;
         let Some(id) = self.ledger.broadcast(node, message) else { return };
         if self.held.holds(node) {
-            self.held.push(node, Held::Broadcast(id));
+            self.held.push(node, WaitingLine::Broadcast(id));
         } else {
             self.pass_broadcast(node, id);
             self.release(message);
@@ -227,7 +227,7 @@ impl Judge {
 
     /// Passes a broadcast to the checkers, in the node's own order.
     fn pass_broadcast(&mut self, node: Node, id: Id) {
-        self.ledger.messages.get_mut(id).mark(Mark::Judged);
+        self.ledger.messages.get_mut(id).mark(MessageFlag::Judged);
         for checker in &self.broadcast_checkers {
             self.checkers[*checker].broadcast(&self.ledger, node, id);
         }
@@ -255,18 +255,18 @@ impl Judge {
             return;
         }
         if self.held.holds(node) {
-            self.held.push(node, Held::Restart);
+            self.held.push(node, WaitingLine::Restart);
         } else {
             self.restart(node);
         }
     }
 
-    fn report(&mut self, node: Node, what: Reported) {
+    fn report(&mut self, node: Node, what: ReportContent) {
         self.report_at(node, self.last, what);
     }
 
-    fn report_at(&mut self, node: Node, at: Moment, what: Reported) {
-        let report = Report { node, at, what };
+    fn report_at(&mut self, node: Node, at: Moment, what: ReportContent) {
+        let report = NodeReport { node, at, what };
         for checker in &mut self.checkers {
             checker.reported(&self.ledger, &report);
         }

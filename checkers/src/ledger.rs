@@ -31,22 +31,22 @@ use crate::op::{Message, Node};
 use answers::Answers;
 use bits::Bits;
 use counters::Counters;
-use faults::Faults;
+use faults::FaultLedger;
 use locks::Locks;
-use messages::{Id, Mark, Messages};
-use nodes::{Cause, Nodes};
-use payments::Payments;
+use messages::{Id, MessageFlag, Messages};
+use nodes::{ExitCause, Nodes};
+use payments::PaymentLedger;
 use reads::Reads;
 use recovery::Recovery;
-use registers::Registers;
+use registers::RegisterLedger;
 use replicas::Replicas;
-use requests::Requests;
+use requests::RequestLedger;
 use streams::{Reporting, Stream};
 use topics::Topics;
 
 /// A message's position in its sender's order: the messages `first..after` of the sender's stream come before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct StreamPosition {
     /// The sender.
     pub sender: Node,
     /// Which life of the sender, from 0.
@@ -70,13 +70,13 @@ pub struct Ledger {
     /// Their terms and logs.
     pub replicas: Replicas,
     /// Requested and completed charges.
-    pub payments: Payments,
+    pub payments: PaymentLedger,
     /// Echoes and ids that clients received.
     pub answers: Answers,
     /// Operations on registers.
-    pub registers: Registers,
+    pub registers: RegisterLedger,
     /// When clients sent requests, and how many succeeded.
-    pub requests: Requests,
+    pub requests: RequestLedger,
     /// What clients read from nodes.
     pub reads: Reads,
     /// Adds to counters.
@@ -86,7 +86,7 @@ pub struct Ledger {
     /// Locks that clients acquire and release.
     pub locks: Locks,
     /// What the nemesis did.
-    pub faults: Faults,
+    pub faults: FaultLedger,
     /// How long the service took to recover from faults.
     pub recovery: Recovery,
     /// Messages whose delivery at some other node than the sender met a fault.
@@ -116,15 +116,15 @@ impl Ledger {
             messages: Messages::new(),
             nodes: Nodes::default(),
             replicas: Replicas::default(),
-            payments: Payments::default(),
+            payments: PaymentLedger::default(),
             answers: Answers::default(),
-            registers: Registers::default(),
-            requests: Requests::default(),
+            registers: RegisterLedger::default(),
+            requests: RequestLedger::default(),
             reads: Reads::default(),
             counters: Counters::default(),
             topics: Topics::default(),
             locks: Locks::default(),
-            faults: Faults::default(),
+            faults: FaultLedger::default(),
             recovery: Recovery::default(),
             disturbed: Bits::default(),
             led: None,
@@ -146,20 +146,20 @@ impl Ledger {
     /// A message's position in its sender's order. `None` if the sender reports its broadcasts but not this one, or if the
     /// message belongs to one of too many lives.
     #[inline]
-    pub fn place(&self, id: Id) -> Option<Place> {
+    pub fn place(&self, id: Id) -> Option<StreamPosition> {
         let entry = self.messages.get(id);
         let sender = entry.sender;
         let stream = self.stream(sender);
         let placed = match stream.reporting {
-            Reporting::Reports => entry.is(Mark::Broadcast),
-            Reporting::Silent => entry.is(Mark::Invoked),
+            Reporting::Reports => entry.is(MessageFlag::Broadcast),
+            Reporting::Silent => entry.is(MessageFlag::Invoked),
             Reporting::Unknown => false,
         };
         if !placed {
             return None;
         }
         let first = stream.life_begins(entry.life)?;
-        Some(Place { sender, life: entry.life, first, after: entry.after })
+        Some(StreamPosition { sender, life: entry.life, first, after: entry.after })
     }
 
     /// The rank of a message in its sender's stream. In a stream of acknowledgements, an unacknowledged message has no
@@ -176,7 +176,7 @@ impl Ledger {
     #[inline]
     pub fn settled(&self, id: Id) -> bool {
         let entry = self.messages.get(id);
-        if entry.is(Mark::Judged) || entry.is(Mark::GivenUp) {
+        if entry.is(MessageFlag::Judged) || entry.is(MessageFlag::GivenUp) {
             return true;
         }
         self.stream(entry.sender).reporting == Reporting::Silent
@@ -188,7 +188,7 @@ impl Ledger {
         let entry = self.messages.get(id);
         let crashed = self.nodes.get(entry.sender).crashes > 0;
         let binding = self.ok == Acknowledges::Delivered || !crashed;
-        entry.is(Mark::Broadcast) || entry.is(Mark::Acknowledged) && binding
+        entry.is(MessageFlag::Broadcast) || entry.is(MessageFlag::Acknowledged) && binding
     }
 
     /// Whether a node is faulty: the heal did not reach it, or a fault killed it and, in mode `recover`, it was not restarted.
@@ -199,7 +199,7 @@ impl Ledger {
         }
         match self.crashes {
             Crashes::Stop => state.crashes > 0,
-            Crashes::Recover => state.down == Some(Cause::Kill),
+            Crashes::Recover => state.down == Some(ExitCause::Kill),
         }
     }
 
@@ -208,7 +208,7 @@ impl Ledger {
         let id = self.messages.named(message, node);
         let stream = stream_of(&mut self.streams, node);
         let entry = self.messages.get_mut(id);
-        if entry.sender == node && entry.mark(Mark::Invoked) && stream.reporting != Reporting::Reports {
+        if entry.sender == node && entry.mark(MessageFlag::Invoked) && stream.reporting != Reporting::Reports {
             (entry.after, entry.life) = (stream.len(), stream.life());
         }
     }
@@ -218,8 +218,8 @@ impl Ledger {
         let id = self.messages.named(message, node);
         let entry = self.messages.get_mut(id);
         let stream = stream_of(&mut self.streams, node);
-        let news = entry.sender == node && entry.mark(Mark::Acknowledged);
-        if !news || !entry.is(Mark::Invoked) || stream.reporting == Reporting::Reports {
+        let news = entry.sender == node && entry.mark(MessageFlag::Acknowledged);
+        if !news || !entry.is(MessageFlag::Invoked) || stream.reporting == Reporting::Reports {
             return;
         }
         if self.acknowledged_at.len() <= id.at() {
@@ -233,14 +233,14 @@ impl Ledger {
     pub fn broadcast(&mut self, node: Node, message: Message) -> Option<Id> {
         let id = self.messages.named(message, node);
         let entry = self.messages.get_mut(id);
-        if entry.sender != node || !entry.mark(Mark::Broadcast) {
+        if entry.sender != node || !entry.mark(MessageFlag::Broadcast) {
             return None;
         }
         let stream = stream_of(&mut self.streams, node);
         if stream.reporting == Reporting::Unknown {
             stream.start_reporting();
         }
-        self.straggled |= entry.is(Mark::GivenUp) || stream.reporting == Reporting::Silent;
+        self.straggled |= entry.is(MessageFlag::GivenUp) || stream.reporting == Reporting::Silent;
         if stream.reporting == Reporting::Reports {
             (entry.after, entry.life) = (stream.len(), stream.life());
             stream.push(id);
@@ -253,7 +253,7 @@ impl Ledger {
     pub fn give_up(&mut self, id: Id) {
         let entry = self.messages.get_mut(id);
         // The broadcast is held back at its sender, so its causes are unknown.
-        self.straggled |= entry.is(Mark::Broadcast);
+        self.straggled |= entry.is(MessageFlag::Broadcast);
         let stream = stream_of(&mut self.streams, entry.sender);
         match stream.reporting {
             Reporting::Unknown => stream.reporting = Reporting::Silent,
@@ -310,12 +310,12 @@ impl Ledger {
     }
 
     /// A life has ended.
-    pub fn exited(&mut self, node: Node, cause: Cause) {
+    pub fn exited(&mut self, node: Node, cause: ExitCause) {
         let state = self.nodes.get_mut(node);
         state.down = Some(cause);
         match cause {
-            Cause::Kill => state.crashes += 1,
-            Cause::Itself => state.falls += 1,
+            ExitCause::Kill => state.crashes += 1,
+            ExitCause::Itself => state.falls += 1,
         }
     }
 

@@ -2,7 +2,7 @@
 //! moment between its call and its return, so that every reply is right?
 //!
 //! A system is linearizable if each of its objects is, so each is judged on its own. The problem is NP-complete, so some
-//! histories take too long. The search has a limit; beyond it the answer is [`Found::Unknown`].
+//! histories take too long. The search has a limit; beyond it the answer is [`SearchResult::Unknown`].
 
 pub mod brute_force;
 mod chains;
@@ -17,52 +17,55 @@ mod slots;
 mod states;
 mod texts;
 
-use operation::{NEVER, Object, Operation};
+use operation::{NEVER, Object, TimedOperation};
 use prefixes::Prefixes;
-pub use search::Found;
-use search::{Mode, Search};
+pub use search::SearchResult;
+use search::{Search, SearchMode};
 use slots::Many;
-use states::{States, Values};
+use states::{RegisterStates, States};
 
 /// Looks for an order of the operations on one object, within a limited effort. Also returns the remaining effort. An effort of a
 /// hundred million takes about a second.
 ///
 /// Most orders are found by a narrow search. Operations that never returned can make the others long, so we next use each of them as
 /// often as we like, which often proves that there is no order. A register that no two operations set to the same value needs no search.
-pub fn search(object: &Object, operations: &[Operation], effort: u64) -> (Found, u64) {
+pub fn search(object: &Object, operations: &[TimedOperation], effort: u64) -> (SearchResult, u64) {
     if *object == Object::Register
         && let Some(has_order) = chains::has_order(operations)
     {
-        return (if has_order { Found::Order } else { Found::Nothing(first_without(operations)) }, effort);
+        return (
+            if has_order { SearchResult::Order } else { SearchResult::Nothing(first_without(operations)) },
+            effort,
+        );
     }
     let has_lost = operations.iter().any(|operation| !operation.returned() && !operation.action.is_read());
-    let attempts: &[(Mode, u64)] = match has_lost {
-        true => &[(Mode::Narrow, 2), (Mode::Generous, 2), (Mode::Exact, 1)],
-        false => &[(Mode::Narrow, 2), (Mode::Exact, 1)],
+    let attempts: &[(SearchMode, u64)] = match has_lost {
+        true => &[(SearchMode::Narrow, 2), (SearchMode::Generous, 2), (SearchMode::Exact, 1)],
+        false => &[(SearchMode::Narrow, 2), (SearchMode::Exact, 1)],
     };
     let mut left = effort;
     for &(mode, part) in attempts {
         let share = left / part;
         let (found, unused) = attempt(object, operations, mode, share);
         left = left - share + unused;
-        if found != Found::Unknown {
+        if found != SearchResult::Unknown {
             return (found, left);
         }
     }
-    (Found::Unknown, left)
+    (SearchResult::Unknown, left)
 }
 
 /// The first return by which there was no order, of operations that have none and whose values were written once each.
-fn first_without(operations: &[Operation]) -> u32 {
+fn first_without(operations: &[TimedOperation]) -> u32 {
     let mut ends: Vec<u32> = operations.iter().map(|one| one.end).filter(|end| *end != NEVER).collect();
     ends.sort_unstable();
     let at = ends.partition_point(|end| chains::has_order(&core::until(operations, *end)) == Some(true));
     ends.get(at).copied().unwrap_or_default()
 }
 
-fn attempt(object: &Object, operations: &[Operation], mode: Mode, effort: u64) -> (Found, u64) {
+fn attempt(object: &Object, operations: &[TimedOperation], mode: SearchMode, effort: u64) -> (SearchResult, u64) {
     match object {
-        Object::Register => with_room(Values::of(operations), operations, mode, effort),
+        Object::Register => with_room(RegisterStates::of(operations), operations, mode, effort),
         Object::Text(texts) => {
             let (states, operations) = Prefixes::of(operations, texts);
             with_room(states, &operations, mode, effort)
@@ -71,7 +74,7 @@ fn attempt(object: &Object, operations: &[Operation], mode: Mode, effort: u64) -
 }
 
 /// Most objects have at most 64 open operations at a time, so a set of them fits into one number.
-fn with_room(states: impl States, operations: &[Operation], mode: Mode, effort: u64) -> (Found, u64) {
+fn with_room(states: impl States, operations: &[TimedOperation], mode: SearchMode, effort: u64) -> (SearchResult, u64) {
     let events = events(operations);
     let (mut open, mut most) = (0_usize, 0);
     for event in events.iter().filter(|event| **event != NEVER) {
@@ -89,8 +92,8 @@ fn with_room(states: impl States, operations: &[Operation], mode: Mode, effort: 
 }
 
 /// The events by position: twice the operation's number for its call, plus one for its return, [`NEVER`] for no event.
-fn events(operations: &[Operation]) -> Vec<u32> {
-    let ends = |operation: &Operation| [operation.call, operation.end];
+fn events(operations: &[TimedOperation]) -> Vec<u32> {
+    let ends = |operation: &TimedOperation| [operation.call, operation.end];
     let last = operations.iter().flat_map(ends).filter(|place| *place != NEVER).max();
     let mut events = vec![NEVER; last.map_or(0, |last| last as usize + 1)];
     for (at, operation) in operations.iter().enumerate() {

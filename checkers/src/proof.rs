@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::ledger::faults::{Fault, Moment};
+use crate::ledger::faults::{Moment, RecordedFault};
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
 use crate::verdict::{Bar, Step, Witness};
 use crate::wording;
@@ -148,7 +148,7 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
 }
 
 /// The points that a second reading must find.
-pub struct Search {
+pub struct PointSearch {
     wanted: BTreeMap<Message, Vec<(usize, usize)>>,
     /// By line: proof and point.
     lines: BTreeMap<u64, Vec<(usize, usize)>>,
@@ -161,11 +161,11 @@ pub struct Search {
     done: bool,
 }
 
-impl Search {
+impl PointSearch {
     /// The points that these proofs still lack.
-    pub fn of(proofs: &[Proof]) -> Search {
+    pub fn of(proofs: &[Proof]) -> PointSearch {
         let (wanted, lines) = (BTreeMap::new(), BTreeMap::new());
-        let mut search = Search { wanted, lines, anywhere: 0, past: 0, end: 0, done: false };
+        let mut search = PointSearch { wanted, lines, anywhere: 0, past: 0, end: 0, done: false };
         for (p, proof) in proofs.iter().enumerate() {
             for (q, point) in proof.points.iter().enumerate() {
                 if let OpRef::Line(index) = point.op {
@@ -222,13 +222,13 @@ impl Proof {
     }
 
     /// The witness: the ops that were found, and the faults at the same nodes and links in that time.
-    pub fn into_witness(self, faults: &[Fault], names: &Names) -> Witness {
+    pub fn into_witness(self, faults: &[RecordedFault], names: &Names) -> Witness {
         let mut bars: Vec<Bar> = self.points.iter().filter_map(|point| point.bar.clone()).collect();
         bars.sort_by_key(|bar| bar.lines.first().copied());
         let mut steps: Vec<Step> = self.points.into_iter().filter_map(|point| point.found).collect();
         let span = (steps.iter().map(|s| s.index).min(), steps.iter().map(|s| s.index).max());
         if let (Some(from), Some(to)) = span {
-            let met = |fault: &&Fault| fault.concerns(&self.nodes) && fault.within(from, to);
+            let met = |fault: &&RecordedFault| fault.concerns(&self.nodes) && fault.within(from, to);
             for fault in faults.iter().filter(met).take(CONTEXT) {
                 let step = fault.step(names);
                 let at = steps.iter().position(|s| s.index > step.index).unwrap_or(steps.len());
@@ -247,7 +247,7 @@ impl Proof {
     }
 }
 
-impl Fault {
+impl RecordedFault {
     /// Whether it hit one of these nodes, or a link between two of them.
     fn concerns(&self, nodes: &[Node]) -> bool {
         let hit = self.node.is_some_and(|node| nodes.contains(&node));

@@ -8,7 +8,7 @@ use crate::header::{Acknowledges, Condition};
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
-pub use crate::ledger::reports::{LogError, Misbehaviour, Report, Reported};
+pub use crate::ledger::reports::{LogError, Misbehaviour, NodeReport, ReportContent};
 use crate::op::{Names, Node};
 use crate::options::FifoGaps;
 use crate::orders::Orders;
@@ -42,7 +42,7 @@ pub trait Property {
     fn restarted(&mut self, _node: Node) {}
 
     /// A node reported something else.
-    fn reported(&mut self, _ledger: &Ledger, _report: &Report) {}
+    fn reported(&mut self, _ledger: &Ledger, _report: &NodeReport) {}
 
     /// The end of the judgement.
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding;

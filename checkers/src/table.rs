@@ -15,7 +15,7 @@ pub struct Checker {
     /// The property's name in files.
     pub name: &'static str,
     /// What can break it.
-    pub kind: Kind,
+    pub kind: PropertyKind,
     /// The definition, in words.
     pub definition: &'static str,
     /// Where the definition comes from.
@@ -28,7 +28,7 @@ pub struct Checker {
 
 /// What can break a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum PropertyKind {
     /// A bad event breaks it. That is a proof, whatever comes later.
     Safety,
     /// A missing good event breaks it. Judged at the `drained` line.
@@ -37,13 +37,13 @@ pub enum Kind {
     Both,
 }
 
-impl Kind {
+impl PropertyKind {
     /// The word for it.
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Safety => "safety",
-            Kind::Liveness => "liveness",
-            Kind::Both => "both",
+            PropertyKind::Safety => "safety",
+            PropertyKind::Liveness => "liveness",
+            PropertyKind::Both => "both",
         }
     }
 }
@@ -55,7 +55,7 @@ const TOTAL_EXERCISE: &str = "deliveries after another sender's message, at a no
 pub const CHECKERS: &[Checker] = &[
     Checker {
         name: "validity",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "a correct node delivers every message that it broadcast or acknowledged",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, RB1",
         exercise: "messages that their senders had to deliver",
@@ -63,7 +63,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "no-duplication",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no node delivers a message more than once",
         source: "Hadzilacos and Toueg 1994 (uniform integrity); Cachin, Guerraoui and Rodrigues 2011, BEB2",
         exercise: "deliveries at nodes other than the sender, with a fault in force since the broadcast",
@@ -71,7 +71,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "no-creation",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "every delivered message was broadcast by its sender",
         source: "Hadzilacos and Toueg 1994 (uniform integrity); Cachin, Guerraoui and Rodrigues 2011, BEB3",
         exercise: "deliveries",
@@ -79,7 +79,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "agreement",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "if a correct node delivers a message, every correct node delivers it",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, RB4",
         exercise: "messages delivered by a correct node, with a fault in force while they spread",
@@ -87,7 +87,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "uniform-agreement",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "if any node delivers a message, faulty or not, every correct node delivers it",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, URB4",
         exercise: "messages that a faulty node delivered",
@@ -95,7 +95,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "fifo-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "before a message, a node has delivered all earlier messages of its sender (strict), or at least \
                      delivers none of them later (gaps allowed)",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, FRB5",
@@ -105,7 +105,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "causal-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "before a message, a node has delivered all messages that may have caused it (strict), or at least \
                      delivers none of them later (gaps allowed)",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, CRB5",
@@ -115,7 +115,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "total-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "two correct nodes that both deliver two messages deliver them in the same order",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, TOB5",
         exercise: TOTAL_EXERCISE,
@@ -123,7 +123,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "uniform-total-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "any two nodes, faulty or not, that both deliver two messages deliver them in the same order",
         source: "Hadzilacos and Toueg 1994; Cachin, Guerraoui and Rodrigues 2011, UTOB5",
         exercise: TOTAL_EXERCISE,
@@ -131,7 +131,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "one-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a single sequence contains every node's deliveries in order",
         source: "Hadzilacos and Toueg 1994; Défago, Schiper and Urbán 2004",
         exercise: TOTAL_EXERCISE,
@@ -139,7 +139,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "gap-free-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "given two nodes, the deliveries of one are a prefix of the other's",
         source: "Défago, Schiper and Urbán 2004, gap-free uniform total order",
         exercise: TOTAL_EXERCISE,
@@ -147,7 +147,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "stable-log",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "in mode recover, each position of a node's delivery log keeps its message for good, and no \
                      position is skipped",
         source: "Cachin, Guerraoui and Rodrigues 2011, 3.5, logged delivery",
@@ -156,7 +156,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "one-leader-per-term",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no two nodes, and no two lives of one node, lead the same term, and no node follows a different \
                      leader in it",
         source: "Ongaro and Ousterhout 2014, election safety",
@@ -165,7 +165,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "eventual-leadership",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "in the end, some running node leads",
         source: "Cachin, Guerraoui and Rodrigues 2011, 2.6.5, eventual leader election",
         exercise: "correct nodes",
@@ -173,7 +173,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "rising-terms",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a node's term never falls, even across restarts, and it never votes in a term that it has left",
         source: "Ongaro and Ousterhout 2014, figure 2, persistent state",
         exercise: "reported terms and votes, after the first one of each node",
@@ -181,7 +181,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "one-vote-per-term",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a node votes for at most one candidate in a term, even across restarts",
         source: "Ongaro and Ousterhout 2014, 5.2; Kleppmann, lectures, Leader election",
         exercise: "votes, after the first one",
@@ -189,7 +189,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "log-matching",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "if two logs have an entry with the same index and term, they are identical up to it",
         source: "Ongaro and Ousterhout 2014, figure 3, log matching",
         exercise: "entries and snapshots that another node's log already had",
@@ -197,7 +197,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "leader-append-only",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a leader never removes entries from its own log",
         source: "Ongaro and Ousterhout 2014, figure 3, leader append-only",
         exercise: "changes to leaders' logs",
@@ -205,7 +205,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "leader-completeness",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "the leaders of all later terms have every committed entry",
         source: "Ongaro and Ousterhout 2014, figure 3, leader completeness",
         exercise: "elections after an entry was committed in an earlier term",
@@ -213,7 +213,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "commit-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "within a life, the commit index never falls or passes the end of the log, and committed entries \
                      stay in the log",
         source: "Ongaro and Ousterhout 2014, figure 2, commitIndex",
@@ -222,7 +222,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "state-machine-safety",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no two nodes commit different entries at the same index",
         source: "Ongaro and Ousterhout 2014, figure 3, state machine safety",
         exercise: "entries that another node had already committed",
@@ -230,7 +230,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "consensus-agreement",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "consensus on a single value: no two nodes decide differently, faulty or not",
         source: "Cachin, Guerraoui and Rodrigues 2011, UC4; Kleppmann, lectures, Consensus",
         exercise: "nodes that decided, after the first one",
@@ -238,7 +238,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "consensus-integrity",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "consensus on a single value: no node decides twice",
         source: "Cachin, Guerraoui and Rodrigues 2011, UC3",
         exercise: "nodes that decided",
@@ -246,7 +246,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "consensus-validity",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "consensus on a single value: every decided value was proposed",
         source: "Cachin, Guerraoui and Rodrigues 2011, UC2",
         exercise: "deliveries",
@@ -254,7 +254,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "termination",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "consensus on a single value: if a correct node proposes, every correct node decides",
         source: "Cachin, Guerraoui and Rodrigues 2011, UC1",
         exercise: "correct nodes, once one of them has proposed",
@@ -262,7 +262,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "charged-at-most-once",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "the payment service makes a charge no more often than its clients requested it",
         source: "Birrell and Nelson 1984; Spector 1982; Kleppmann, lectures, Remote Procedure Calls",
         exercise: "charges that did not fail, with a fault in force when their request began or ended",
@@ -270,7 +270,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "acknowledged-is-charged",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "the payment service has made every charge that it acknowledged",
         source: "Birrell and Nelson 1984; Kleppmann, lectures, Remote Procedure Calls",
         exercise: "acknowledged charges, with a fault in force when their request began or ended",
@@ -278,7 +278,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "failed-is-not-charged",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "the payment service has not made any charge that definitely failed",
         source: "Birrell and Nelson 1984; Kleppmann, lectures, Remote Procedure Calls",
         exercise: "failed charges",
@@ -286,7 +286,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "no-invented-charge",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a client requested every charge that the payment service made",
         source: "Birrell and Nelson 1984",
         exercise: "charges in the ledger",
@@ -294,7 +294,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "reads-complete",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "the final read of every correct node returns all elements that correct nodes acknowledged or \
                      return in their own final reads",
         source: "Kingsbury, Jepsen's set-full checker; Maelstrom's broadcast and g-set workloads",
@@ -303,7 +303,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "reads-invent-nothing",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a read only returns elements that a client had added or broadcast by then",
         source: "Kingsbury, Jepsen's set-full checker; Maelstrom's broadcast and g-set workloads",
         exercise: "elements in reads",
@@ -311,7 +311,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "reads-repeat-nothing",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no read returns an element twice",
         source: "Kingsbury, Jepsen's set-full checker; Maelstrom's broadcast and g-set workloads",
         exercise: "elements in reads",
@@ -319,7 +319,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "counter-sums",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "the final read of each correct node is the sum of all adds that correct nodes acknowledged, plus \
                      any of the adds without a reply",
         source: "Maelstrom's g-counter and pn-counter workloads",
@@ -328,7 +328,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "offsets-unique",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "an offset of a log has one message, and each send of a message has one offset",
         source: "Kingsbury, Jepsen's kafka checker (inconsistent offsets, duplicates); Maelstrom's kafka workload",
         exercise: "offsets of messages, after the first one",
@@ -336,7 +336,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "polls-invent-nothing",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a poll only returns messages that a client had sent by then",
         source: "Maelstrom's kafka workload",
         exercise: "messages in polls",
@@ -344,7 +344,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "polls-in-order",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "a poll returns rising offsets from the requested one on, and skips no message",
         source: "Kingsbury, Jepsen's kafka checker (nonmonotonic polls, skips); Maelstrom's kafka workload",
         exercise: "messages in polls",
@@ -352,7 +352,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "log-complete",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "the final polls of each correct node return every message that a correct node acknowledged",
         source: "Kingsbury, Jepsen's kafka checker (lost writes, unseen); Maelstrom's kafka workload",
         exercise: "messages that final polls had to return",
@@ -360,7 +360,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "no-lost-message",
-        kind: Kind::Liveness,
+        kind: PropertyKind::Liveness,
         definition: "some poll returns every message that a correct node acknowledged, if any poll returns a later one",
         source: "Kingsbury, Jepsen's kafka checker (lost writes); Maelstrom's kafka workload",
         exercise: "acknowledged messages before the last polled one",
@@ -368,7 +368,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "commits-never-ahead",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no node lists a committed offset more than one above the highest that a client has committed",
         source: "Maelstrom's kafka workload",
         exercise: "listed committed offsets",
@@ -376,7 +376,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "commits-never-behind",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no node lists a lower committed offset than one that a correct node had acknowledged before the \
                      request",
         source: "Kreps, Narkhede and Rao 2011 (offsets that survive a consumer)",
@@ -385,7 +385,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "mutual-exclusion",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no two clients hold a lock at the same time, each from its grant to its release or the end of its \
                      lease",
         source: "Dijkstra 1965; Gray and Cheriton 1989 (leases)",
@@ -394,7 +394,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "fencing",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "each grant of a lock has a higher token than all before, and nodes refuse a token once there is a \
                      higher one",
         source: "Kleppmann 2016, How to do distributed locking",
@@ -403,7 +403,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "echoes-exact",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "an echo returns exactly the text of its request",
         source: "Maelstrom's echo workload",
         exercise: "completed echoes",
@@ -411,7 +411,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "ids-unique",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "no id is generated twice, across all nodes, clients and crashes",
         source: "Kingsbury, Jepsen's unique-ids checker; Maelstrom's unique-ids workload",
         exercise: "generated ids, after the first one",
@@ -419,7 +419,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "linearizable",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "the operations on each register could have taken effect one after the other, each between its \
                      call and its return",
         source: "Herlihy and Wing 1990",
@@ -428,7 +428,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "availability",
-        kind: Kind::Safety,
+        kind: PropertyKind::Safety,
         definition: "at least the required share of all requests succeeds: all of them, unless the run says otherwise",
         source: "Maelstrom's --availability",
         exercise: "requests, if this is required",
@@ -436,7 +436,7 @@ pub const CHECKERS: &[Checker] = &[
     },
     Checker {
         name: "survives",
-        kind: Kind::Both,
+        kind: PropertyKind::Both,
         definition: "no node exits, hangs or breaks the protocol, unless a fault caused it",
         source: "every node promises it",
         exercise: "nodes in the history",

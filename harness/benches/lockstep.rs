@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use temblor::cli::SystemArgs;
 use temblor::grounds::machine::Launch;
-use temblor::grounds::virtual_time::{Files, Lockstep, run};
+use temblor::grounds::virtual_time::{Lockstep, RunIo, run};
 use temblor::system::System;
 use temblor_workloads::draw::{Wishes, draw};
 use temblor_workloads::plan::Plan;
@@ -83,7 +83,7 @@ fn inputs(system: &System, plan: &Plan, launch: &Launch, folder: &Path) -> (f64,
         let trace = File::create(nodes.with_extension("messages.jsonl")).expect("a file can be made");
         let begun = Instant::now();
         let cluster = Lockstep::new(launch.clone(), plan, nodes);
-        let files = Files { messages: Some(trace), ..Files::default() };
+        let files = RunIo { messages: Some(trace), ..RunIo::default() };
         let facts = run(plan, &header, system.bound_ms(plan), cluster, files).expect("the history can be kept");
         seconds.push(begun.elapsed().as_secs_f64());
         inputs = facts.inputs;

@@ -6,10 +6,10 @@
 use std::time::Instant;
 
 use temblor::cli::SystemArgs;
-use temblor::grounds::virtual_time::{Files, Simulated, run};
+use temblor::grounds::virtual_time::{RunIo, Simulated, run};
 use temblor::system::System;
 use temblor_node::algorithms::{self, Settings};
-use temblor_node::bugs::Planted;
+use temblor_node::bugs::PlantedBugs;
 use temblor_workloads::draw::{Wishes, draw};
 
 fn main() {
@@ -38,11 +38,12 @@ fn measure(nemesis: &str, rate: u32) -> (u64, usize, f64) {
     let plan = draw(&system.setting(nodes), &wishes, 7).expect("a plan can be drawn");
     let header = system.header(&plan).expect("the table is sound");
     let algorithm = algorithms::system("fifo", None).expect("it exists");
-    let cluster = Simulated::new(&plan.nodes, Box::new(|| (algorithm.build)(Settings::default())), Planted::default())
-        .expect("names of nodes");
+    let cluster =
+        Simulated::new(&plan.nodes, Box::new(|| (algorithm.build)(Settings::default())), PlantedBugs::default())
+            .expect("names of nodes");
     let begun = Instant::now();
     let facts =
-        run(&plan, &header, system.bound_ms(&plan), cluster, Files::default()).expect("the history can be kept");
+        run(&plan, &header, system.bound_ms(&plan), cluster, RunIo::default()).expect("the history can be kept");
     let seconds = begun.elapsed().as_secs_f64();
     (facts.inputs, facts.history.len(), seconds)
 }

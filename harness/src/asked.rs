@@ -84,7 +84,7 @@ pub enum Asked {
 
 /// What a request of the plan depends on.
 #[derive(Clone, Copy, Debug)]
-pub struct Known {
+pub struct RequestContext {
     /// The last value of the register that the client wrote or read, unless a cas showed that it is outdated.
     pub value: Option<u64>,
     /// The client's next offset in the log.
@@ -118,7 +118,7 @@ const fn row(f: &'static str, reply: &'static str, told: Option<&'static str>) -
 
 impl Asked {
     /// The plan's request with this number and key.
-    pub fn of(ask: Ask, number: u64, key: u64, known: &Known) -> Self {
+    pub fn of(ask: Ask, number: u64, key: u64, known: &RequestContext) -> Self {
         match ask {
             Ask::Broadcast => Self::Broadcast(number),
             Ask::Charge => Self::Charge(number),

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 /// The clock of one run. Changes of the wall clock don't affect it.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock {
+pub struct RunClock {
     began: Instant,
 }
 
-impl Clock {
+impl RunClock {
     /// A clock that shows 0 now.
     pub fn start() -> Self {
         Self { began: Instant::now() }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use temblor_checkers::op::{Event, Kind as Stage, Op, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
-use temblor_workloads::plan::{Anchor, Bite, Fate, Fault, Kind, Link, Operation, Plan, Seen, When};
+use temblor_workloads::plan::{Anchor, Bite, Fault, Kind, Link, Operation, Plan, PlannedFate, Seen, When};
 use temblor_workloads::shrink::Moments as Timetable;
 
 /// The longest line of a trace that temblor writes, in bytes.
@@ -87,11 +87,11 @@ pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<O
     let frames = frames(trace, u64::MAX)?;
     let mut bites = bites(&frames, |at_ns| at_ns / 1_000);
     for (bite, frame) in bites.iter_mut().zip(&frames) {
-        if let (Fate::AtUs(_), Some(arrived_ns)) = (bite.fate, frame.arrived_ns) {
-            bite.fate = Fate::LateUs((arrived_ns - frame.sent_ns) / 1_000);
+        if let (PlannedFate::AtUs(_), Some(arrived_ns)) = (bite.fate, frame.arrived_ns) {
+            bite.fate = PlannedFate::LateUs((arrived_ns - frame.sent_ns) / 1_000);
         }
     }
-    bites.retain(|bite| !matches!(bite.fate, Fate::LateUs(late_us) if late_us <= usual_ns / 1_000));
+    bites.retain(|bite| !matches!(bite.fate, PlannedFate::LateUs(late_us) if late_us <= usual_ns / 1_000));
     let is_of_processes = |kind: &Kind| kind.ends_lives() || matches!(kind, Kind::Pause { .. } | Kind::Stutter { .. });
     let mut concrete = plan.clone();
     concrete.faults.retain(|fault| is_of_processes(&fault.fault));
@@ -167,19 +167,19 @@ fn bites(frames: &[Frame], us: impl Fn(u64) -> u64) -> Vec<Bite> {
         let nth = seen.entry((&frame.from, &frame.to, &frame.key)).or_default();
         let link: Link = (frame.from.clone(), frame.to.clone());
         let fate = match frame.arrived_ns {
-            _ if frame.what == "doubled" => Fate::Doubled,
+            _ if frame.what == "doubled" => PlannedFate::Doubled,
             Some(arrived_ns) => {
                 arrivals.insert((&frame.to, arrived_ns, bites.len()), ());
-                Fate::AtUs(us(arrived_ns))
+                PlannedFate::AtUs(us(arrived_ns))
             }
-            None => Fate::Lost,
+            None => PlannedFate::Lost,
         };
         *nth += u32::from(frame.what != "doubled");
         bites.push(Bite { link, key: frame.key.clone(), nth: (*nth).max(1), fate });
     }
     let mut last: BTreeMap<&str, u64> = BTreeMap::new();
     for (to, _, at) in arrivals.into_keys() {
-        if let (Fate::AtUs(at_us), earliest_us) = (&mut bites[at].fate, last.entry(to).or_default()) {
+        if let (PlannedFate::AtUs(at_us), earliest_us) = (&mut bites[at].fate, last.entry(to).or_default()) {
             *at_us = (*at_us).max(*earliest_us);
             *earliest_us = *at_us + 1;
         }

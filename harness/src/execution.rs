@@ -12,7 +12,7 @@ use tokio::task::LocalSet;
 use crate::cli::Executor;
 use crate::exit::{Exit, UsageError};
 use crate::foreign::NodeCommand;
-use crate::grounds::machine::{Ended, Interrupts, Launch, Setup, provide_descriptors, provide_least};
+use crate::grounds::machine::{Interrupts, Launch, RunEnd, Setup, provide_descriptors, provide_least};
 use crate::grounds::virtual_time::{self, Lockstep};
 use crate::judging::History;
 use crate::report::run::REPORT;
@@ -26,7 +26,7 @@ use crate::{grounds, machine, report};
 pub const INIT_TIMEOUT_US: u64 = 10_000_000;
 
 /// The order for a run: what to execute, and how.
-pub struct Order<'a> {
+pub struct RunSpec<'a> {
     /// The system under test, with its planted bug if there is one.
     pub system: &'a System,
     /// The command that starts a node.
@@ -52,7 +52,7 @@ pub struct Execution {
     /// Its folder.
     pub folder: RunFolder,
     /// How it ended.
-    pub ended: Ended,
+    pub ended: RunEnd,
     /// Its verdict.
     pub verdict: Verdict,
     /// Files that temblor could not write; the verdict does not depend on them.
@@ -82,7 +82,7 @@ pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 ///
 /// # Errors
 /// It cannot be written, or the run would need more descriptors than are allowed.
-pub fn open(order: &Order<'_>) -> Result<RunFolder> {
+pub fn open(order: &RunSpec<'_>) -> Result<RunFolder> {
     open_as(order, || RunFolder::create(order.results, &order.system.name(), order.plan.seed))
 }
 
@@ -90,7 +90,7 @@ pub fn open(order: &Order<'_>) -> Result<RunFolder> {
 ///
 /// # Errors
 /// As with [`open`].
-pub fn open_as(order: &Order<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
+pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
     if order.executor == Executor::Processes {
         // This comes before anything that would need to be cleaned up.
         provide_descriptors(order.plan.nodes.len(), 1)?;
@@ -104,8 +104,8 @@ pub fn open_as(order: &Order<'_>, make: impl FnOnce() -> Result<RunFolder>) -> R
 ///
 /// # Errors
 /// It could not be begun, or left no history that can be judged.
-pub async fn execute(order: &Order<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
-    let Order { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
+pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
+    let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
     let record = record(order)?;
     if order.foreign.is_some() || launch.is_described() {
         // This makes it possible to replay the run.
@@ -167,7 +167,7 @@ fn lockstep(setup: &Setup<'_>) -> Lockstep {
 }
 
 /// The content of `run.json` before the run begins: enough for a replay, even if the rest is never added.
-fn record(order: &Order<'_>) -> Result<Value> {
+fn record(order: &RunSpec<'_>) -> Result<Value> {
     let command: Vec<String> = std::env::args().collect();
     let foreign = order.foreign.cloned().unwrap_or_default();
     Ok(json!({
@@ -189,7 +189,7 @@ fn record(order: &Order<'_>) -> Result<Value> {
 }
 
 /// `run.json`: everything that differs from run to run.
-fn keep(folder: &RunFolder, mut record: Value, ended: &Ended) -> Result<()> {
+fn keep(folder: &RunFolder, mut record: Value, ended: &RunEnd) -> Result<()> {
     record["run"] = ended.facts.clone();
     record["notes"] = json!(ended.notes);
     folder.write("run.json", (serde_json::to_string_pretty(&record)? + "\n").as_bytes())

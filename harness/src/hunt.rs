@@ -16,7 +16,7 @@ use temblor_node::bugs::BugEntry;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shrink;
 
-use self::clock::Clock;
+use self::clock::SearchClock;
 use crate::drawing::varied;
 use crate::trial::{Failure, SameFailure, Trials};
 
@@ -26,7 +26,7 @@ const BROADCASTS_MIN: u64 = 100;
 const SENDERS_MIN: usize = 3;
 /// One search from one starting seed.
 #[derive(Debug)]
-pub struct Search {
+pub struct Hunt {
     /// The bug's table entry.
     pub entry: &'static BugEntry,
     /// The number of plans; the last one failed, if one did.
@@ -34,12 +34,12 @@ pub struct Search {
     /// How long it took.
     pub took: Duration,
     /// The first plan that failed, its failure, and the smallest plan that fails in the same way.
-    pub found: Option<Found>,
+    pub found: Option<HuntResult>,
 }
 
 /// The result of a search.
 #[derive(Debug)]
-pub struct Found {
+pub struct HuntResult {
     /// The original plan.
     pub plan: Plan,
     /// Its failure.
@@ -75,8 +75,8 @@ pub fn plan(trials: &Trials<'_>, seed: u64) -> Result<Plan> {
 }
 
 /// Searches for one bug from one starting seed.
-pub fn search(trials: &Trials<'_>, entry: &'static BugEntry, start: u64, budget: Duration) -> Result<Search> {
-    let clock = Clock::begin(trials.executor(), UsageWho::RUSAGE_THREAD);
+pub fn search(trials: &Trials<'_>, entry: &'static BugEntry, start: u64, budget: Duration) -> Result<Hunt> {
+    let clock = SearchClock::begin(trials.executor(), UsageWho::RUSAGE_THREAD);
     let mut runs = 0;
     while clock.spent() < budget {
         let plan = plan(trials, start + runs)?;
@@ -85,15 +85,15 @@ pub fn search(trials: &Trials<'_>, entry: &'static BugEntry, start: u64, budget:
         if violates(&trial.verdict, entry.property)
             && let Some(failure) = trial.failure()
         {
-            return Ok(Search {
+            return Ok(Hunt {
                 entry,
                 runs,
                 took: clock.spent(),
-                found: Some(Found { plan, failure, shrunk: None, shrunk_in: Duration::ZERO }),
+                found: Some(HuntResult { plan, failure, shrunk: None, shrunk_in: Duration::ZERO }),
             });
         }
     }
-    Ok(Search { entry, runs, took: clock.spent(), found: None })
+    Ok(Hunt { entry, runs, took: clock.spent(), found: None })
 }
 
 /// Whether a promise of this property was broken. If its condition did not hold, the promise does not count.
@@ -103,7 +103,7 @@ pub fn violates(verdict: &Verdict, property: &str) -> bool {
 }
 
 /// Shrinks the plan of a search, within a time limit.
-pub fn reduce(trials: &Trials<'_>, found: &mut Found, budget: Duration) {
+pub fn reduce(trials: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
     let begun = Instant::now();
     found.shrunk = Some(smallest(trials, found.plan.clone(), &found.failure, begun, budget));
     found.shrunk_in = begun.elapsed();
@@ -111,7 +111,7 @@ pub fn reduce(trials: &Trials<'_>, found: &mut Found, budget: Duration) {
 
 /// The same in lockstep. Smaller plans run in `sim`, where the same nodes do the same a hundred times faster; the result then
 /// runs in lockstep. If it does not fail there in the same way, lockstep tries the plans itself.
-pub fn reduce_in_lockstep(trials: &Trials<'_>, simulated: &Trials<'_>, found: &mut Found, budget: Duration) {
+pub fn reduce_in_lockstep(trials: &Trials<'_>, simulated: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
     let begun = Instant::now();
     let small = smallest(simulated, found.plan.clone(), &found.failure, begun, budget);
     let fails = trials.run(&small).is_ok_and(|trial| trial.failure().as_ref() == Some(&found.failure));

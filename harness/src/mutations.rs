@@ -19,7 +19,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use mutator::Dice;
-use readers::{READERS, Reader, samples};
+use readers::{FileReader, READERS, samples};
 
 use crate::terminal::{in_words, note};
 
@@ -75,7 +75,7 @@ fn whatever_is_in_a_file_it_is_read_or_refused_with_the_place() {
 }
 
 /// Changes one file, reads it, and restores it.
-fn try_out(reader: &Reader, root: &Path, seed: Option<u64>) {
+fn try_out(reader: &FileReader, root: &Path, seed: Option<u64>) {
     let path = root.join(reader.file);
     let sound = fs::read(&path).expect("the sample is there");
     let change = |seed| (reader.change)(&sound, &mut Dice::new(seed, reader.file));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use temblor_checkers::header::{self, Acknowledges, Header, Refusals};
 use temblor_node::algorithms::{self, ALGORITHMS, Algorithm, Settings};
-use temblor_node::bugs::{self, Planted};
+use temblor_node::bugs::{self, PlantedBugs};
 use temblor_node::layer::Layer;
 use temblor_node::model;
 use temblor_workloads::faults::{class_of, is_within};
@@ -345,7 +345,7 @@ impl System {
     /// Its nodes as stacks of layers in this process.
     pub fn simulated(&self, nodes: &[String]) -> Result<Simulated> {
         self.runs_on(Executor::Sim)?;
-        let bugs = self.bug.as_deref().and_then(Planted::named).unwrap_or_default();
+        let bugs = self.bug.as_deref().and_then(PlantedBugs::named).unwrap_or_default();
         let (build, settings, own) = (self.algorithm.build, self.settings(), self.own);
         let layers = move || own.map_or_else(|| build(settings), |own| own());
         Simulated::new(nodes, Box::new(layers), bugs).map_err(|error| usage(error.to_string()))
@@ -471,9 +471,9 @@ fn located(program: &Path) -> Result<PathBuf> {
 
 fn check_bugs(algorithm: &Algorithm, names: &str) -> Result<()> {
     names.split(',').try_for_each(|name| check_bug(algorithm, name))?;
-    match Planted::named(names) {
+    match PlantedBugs::named(names) {
         Some(_) => Ok(()),
-        None => Err(usage(format!("{names}: at most {} bugs are planted at once", Planted::MOST))),
+        None => Err(usage(format!("{names}: at most {} bugs are planted at once", PlantedBugs::MOST))),
     }
 }
 

@@ -18,10 +18,10 @@ use temblor_workloads::validity::check_against;
 use crate::breaches::violations;
 use crate::cli::Executor;
 use crate::concrete::{bitten, came_about};
-use crate::execution::{INIT_TIMEOUT_US, Order, block_on, execute, open};
+use crate::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
 use crate::exit::usage;
 use crate::grounds::machine::{Interrupts, Launch};
-use crate::grounds::virtual_time::{Facts, Files, LATENCY_MAX_NS, Lockstep, run};
+use crate::grounds::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run};
 use crate::machine;
 use crate::system::{Subject, System};
 
@@ -47,7 +47,7 @@ enum Ground<'a> {
 #[derive(Debug)]
 pub struct Trial {
     /// The result of the run.
-    pub facts: Facts,
+    pub facts: VirtualReport,
     /// Its verdict.
     pub verdict: Verdict,
     /// When the main phase began, in ns; 0 in virtual time.
@@ -111,13 +111,13 @@ impl<'a> Trials<'a> {
     pub fn run(&self, plan: &Plan) -> Result<Trial> {
         match &self.ground {
             Ground::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
-            Ground::Simulated | Ground::Lockstep { .. } => self.run_into(plan, Files::default()),
+            Ground::Simulated | Ground::Lockstep { .. } => self.run_into(plan, RunIo::default()),
         }
     }
 
     fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<Trial> {
         let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the run")?;
-        let order = Order {
+        let order = RunSpec {
             system: self.system,
             launch,
             program: &machine::program(&launch.program)?,
@@ -140,7 +140,7 @@ impl<'a> Trials<'a> {
         let path = execution.folder.file("history.jsonl");
         let history = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let main_phase_ns = execution.ended.facts["main_phase_ns"].as_u64().unwrap_or(0);
-        let facts = Facts { notes: execution.ended.notes, history, ..Facts::default() };
+        let facts = VirtualReport { notes: execution.ended.notes, history, ..VirtualReport::default() };
         Ok(Trial { facts, verdict: execution.verdict, main_phase_ns })
     }
 
@@ -148,12 +148,12 @@ impl<'a> Trials<'a> {
     pub fn concrete(&self, plan: &Plan) -> Result<Option<Plan>> {
         let mut trace = tempfile::tempfile().context("failed to make a file for the trace")?;
         let messages = trace.try_clone().context("failed to share the trace")?;
-        self.run_into(plan, Files { messages: Some(messages), ..Files::default() })?;
+        self.run_into(plan, RunIo { messages: Some(messages), ..RunIo::default() })?;
         trace.rewind().context("failed to read the trace")?;
         bitten(plan, trace, LATENCY_MAX_NS).context("failed to read the trace")
     }
 
-    fn run_into(&self, plan: &Plan, files: Files<'_>) -> Result<Trial> {
+    fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<Trial> {
         let header = self.system.header(plan)?.judged_by(&self.options);
         let bound_ms = self.system.bound_ms(plan);
         let facts = match &self.ground {

@@ -283,7 +283,7 @@ fn checkers() -> String {
 }
 
 fn faults() -> String {
-    let row = |fault: &temblor_workloads::faults::Fault| {
+    let row = |fault: &temblor_workloads::faults::FaultEntry| {
         format!("| `{}` | {} | {} | {} |", fault.name, fault.class, fault.what, fault.evidence)
     };
     table("| name | class | what happens | evidence |", FAULTS.iter().map(row))

@@ -11,7 +11,7 @@ use crate::command::Temblor;
 use temblor::diagram::text::{Charset, Colours, Style};
 use temblor::diagram::{Diagram, Fate};
 use temblor::judging::History;
-use temblor::report::Violation;
+use temblor::report::DrawnViolation;
 use temblor::violations::{diagram, violations};
 use temblor::{explanation, export};
 use temblor_checkers::options::Options;
@@ -178,7 +178,7 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
             compare(&format!("{property}-ascii.txt"), &plain, &mut troubles);
         }
         compare(&format!("{property}.mmd"), &export::mermaid(&witness.sentence, diagram), &mut troubles);
-        let page = Violation { property, witness, diagram }.section(0).into_string();
+        let page = DrawnViolation { property, witness, diagram }.section(0).into_string();
         // A line for each element, so that a change can be read.
         if PAGES.contains(property) {
             compare(&format!("{property}.html"), &(page.replace("><", ">\n<") + "\n"), &mut troubles);

@@ -7,7 +7,7 @@ use std::thread;
 
 use temblor::cli::{Executor, SystemArgs};
 use temblor::grounds::machine::Launch;
-use temblor::grounds::virtual_time::{Cluster, Facts, Files, Lockstep, run};
+use temblor::grounds::virtual_time::{Cluster, Lockstep, RunIo, VirtualReport, run};
 use temblor::hunt;
 use temblor::system::{Subject, System};
 use temblor::trial::Trials;
@@ -58,11 +58,11 @@ impl Case {
         draw(&self.system.setting(nodes), &wishes, seed).unwrap()
     }
 
-    fn simulate(&self, plan: &Plan) -> Facts {
+    fn simulate(&self, plan: &Plan) -> VirtualReport {
         self.play(plan, self.system.simulated(&plan.nodes).unwrap())
     }
 
-    fn lockstep(&self, plan: &Plan, folder: &Path) -> Facts {
+    fn lockstep(&self, plan: &Plan, folder: &Path) -> VirtualReport {
         let mut arguments = vec!["node".to_owned(), self.algorithm.to_owned()];
         for (flag, value) in [("--over", self.over), ("--bug", self.bug)] {
             arguments.extend(value.into_iter().flat_map(|value| [flag.to_owned(), value.to_owned()]));
@@ -71,9 +71,9 @@ impl Case {
         self.play(plan, Lockstep::new(launch, plan, folder.to_owned()))
     }
 
-    fn play(&self, plan: &Plan, cluster: impl Cluster) -> Facts {
+    fn play(&self, plan: &Plan, cluster: impl Cluster) -> VirtualReport {
         let header = self.system.header(plan).unwrap();
-        run(plan, &header, self.system.bound_ms(plan), cluster, Files::default()).unwrap()
+        run(plan, &header, self.system.bound_ms(plan), cluster, RunIo::default()).unwrap()
     }
 }
 

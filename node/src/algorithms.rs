@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::consensus::election::Election;
 use crate::consensus::multi_paxos::MultiPaxos;
 use crate::consensus::paxos::Paxos;
-use crate::consensus::raft::{Elections, Raft};
+use crate::consensus::raft::{Raft, RaftVariant};
 use crate::consensus::viewstamped::Viewstamped;
 use crate::consensus::zab::Zab;
 use crate::exercises::echo::Echo;
@@ -31,7 +31,7 @@ use crate::promises::{
     GAP_FREE_ORDER, LEADERSHIP, NO_CREATION, NO_DUPLICATION, NOT_CHARGED, NOTHING_INVENTED, ONE_LEADER, ONE_ORDER,
     ONE_VOTE, Promise, RISING_TERMS, STABLE_LOG, SURVIVES, TOTAL_ORDER, UNIFORM_TOTAL_ORDER, VALIDITY,
 };
-use crate::rpc::{Mode, Rpc};
+use crate::rpc::{Rpc, RpcMode};
 
 pub use lookup::{UnknownSystem, system};
 
@@ -379,7 +379,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: CONSENSUS,
         promises: BY_LOGS,
         leader: true,
-        build: |_| vec![Box::new(Raft::new(Elections::AtOnce))],
+        build: |_| vec![Box::new(Raft::new(RaftVariant::AtOnce))],
     },
     Algorithm {
         name: "raft",
@@ -389,7 +389,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: CONSENSUS,
         promises: BY_LOGS,
         leader: true,
-        build: |_| vec![Box::new(Raft::new(Elections::WithPreVote))],
+        build: |_| vec![Box::new(Raft::new(RaftVariant::WithPreVote))],
     },
     Algorithm {
         name: "viewstamped",
@@ -419,7 +419,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: DURABLE,
         promises: &[("charged-at-most-once", "always"), CHARGED, NOT_CHARGED, NOTHING_INVENTED, SURVIVES],
         leader: false,
-        build: |_| vec![Box::new(Rpc::new(Mode::DurableKeys))],
+        build: |_| vec![Box::new(Rpc::new(RpcMode::DurableKeys))],
     },
     Algorithm {
         name: "rpc",
@@ -429,7 +429,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: DURABLE,
         promises: &[("charged-at-most-once", "while-nobody-crashes"), CHARGED, NOT_CHARGED, NOTHING_INVENTED, SURVIVES],
         leader: false,
-        build: |_| vec![Box::new(Rpc::new(Mode::MemoryKeys))],
+        build: |_| vec![Box::new(Rpc::new(RpcMode::MemoryKeys))],
     },
     Algorithm {
         name: "rpc",
@@ -439,7 +439,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: DURABLE,
         promises: &[CHARGED, NOT_CHARGED, NOTHING_INVENTED, SURVIVES],
         leader: false,
-        build: |_| vec![Box::new(Rpc::new(Mode::Retry))],
+        build: |_| vec![Box::new(Rpc::new(RpcMode::Retry))],
     },
     Algorithm {
         name: "rpc",
@@ -449,7 +449,7 @@ const BROADCASTS: &[Algorithm] = &[
         model: DURABLE,
         promises: &[CHARGED, NOT_CHARGED, NOTHING_INVENTED, SURVIVES],
         leader: false,
-        build: |_| vec![Box::new(Rpc::new(Mode::NoRetry))],
+        build: |_| vec![Box::new(Rpc::new(RpcMode::NoRetry))],
     },
     Algorithm {
         name: "broadcast",

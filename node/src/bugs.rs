@@ -5,9 +5,9 @@
 
 /// The bugs that are planted in one build: none, one, or two, as where it is tried whether failures of two causes are told apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Planted([Option<Bug>; 2]);
+pub struct PlantedBugs([Option<Bug>; 2]);
 
-impl Planted {
+impl PlantedBugs {
     /// The most that one build has.
     pub const MOST: usize = 2;
 
@@ -26,7 +26,7 @@ impl Planted {
     }
 }
 
-impl From<Option<Bug>> for Planted {
+impl From<Option<Bug>> for PlantedBugs {
     fn from(bug: Option<Bug>) -> Self {
         Self([bug, None])
     }

@@ -4,10 +4,10 @@
 //! as a real process. The mixing step is the finaliser of SplitMix64 (Steele, Lea and Flood 2014).
 
 use crate::id::NodeId;
-use crate::layer::Identity;
+use crate::layer::NodeIdentity;
 
 /// Chooses up to `count` of these nodes, uniformly, in the order of the list.
-pub fn chosen(identity: &Identity, purpose: u64, subject: &[u64], nodes: &[NodeId], count: usize) -> Vec<NodeId> {
+pub fn chosen(identity: &NodeIdentity, purpose: u64, subject: &[u64], nodes: &[NodeId], count: usize) -> Vec<NodeId> {
     let state = subject.iter().fold(mix(identity.seed ^ mix(purpose)), |state, part| mix(state ^ mix(*part)));
     let mut ranked: Vec<(u64, NodeId)> = nodes.iter().map(|node| (mix(state ^ u64::from(node.0)), *node)).collect();
     ranked.sort_unstable();
@@ -18,7 +18,7 @@ pub fn chosen(identity: &Identity, purpose: u64, subject: &[u64], nodes: &[NodeI
 }
 
 /// A uniform number below `limit`, for example the time until a node becomes a candidate.
-pub fn number_below(identity: &Identity, purpose: u64, subject: &[u64], limit: u64) -> u64 {
+pub fn number_below(identity: &NodeIdentity, purpose: u64, subject: &[u64], limit: u64) -> u64 {
     let state = subject.iter().fold(mix(identity.seed ^ mix(purpose)), |state, part| mix(state ^ mix(*part)));
     mix(state) % limit
 }
@@ -35,12 +35,18 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::chosen;
-    use crate::bugs::Planted;
+    use crate::bugs::PlantedBugs;
     use crate::id::NodeId;
-    use crate::layer::Identity;
+    use crate::layer::NodeIdentity;
 
-    fn identity(seed: u64) -> Identity {
-        Identity { me: NodeId(1), nodes: (1..=5).map(NodeId).collect(), incarnation: 1, seed, bugs: Planted::default() }
+    fn identity(seed: u64) -> NodeIdentity {
+        NodeIdentity {
+            me: NodeId(1),
+            nodes: (1..=5).map(NodeId).collect(),
+            incarnation: 1,
+            seed,
+            bugs: PlantedBugs::default(),
+        }
     }
 
     #[test]

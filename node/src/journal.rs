@@ -37,7 +37,7 @@ pub struct Journal {
 
 /// The changes to files, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum FileChange {
     /// Create a file with these bytes.
     Create(String, Vec<u8>),
     /// Append bytes to a file.
@@ -50,7 +50,7 @@ pub enum Action {
     Sync(String, u64),
 }
 
-impl Action {
+impl FileChange {
     /// The node's report of this action, if it makes something durable.
     pub fn report(&self) -> Option<Indication> {
         match self {
@@ -82,7 +82,7 @@ impl Journal {
     ///
     /// # Errors
     /// A record before the end of a file is damaged.
-    pub fn open(files: &Files) -> Result<(Self, Records, Vec<Action>), DamagedFile> {
+    pub fn open(files: &Files) -> Result<(Self, Records, Vec<FileChange>), DamagedFile> {
         let mut generations: Vec<(u64, &String)> =
             files.keys().filter_map(|name| Some((generation(name)?, name))).collect();
         generations.sort_unstable();
@@ -91,14 +91,14 @@ impl Journal {
             let parsed = records::parse(&files[file]);
             let (mut records, good) = parsed.map_err(|damaged| DamagedFile { file: file.clone(), damaged })?;
             if !is_whole(generation, &records) {
-                actions.push(Action::Remove(file.clone()));
+                actions.push(FileChange::Remove(file.clone()));
                 continue;
             }
             if good < files[file].len() {
-                actions.push(Action::Cut(file.clone(), good as u64));
+                actions.push(FileChange::Cut(file.clone(), good as u64));
             }
             // Data from before the crash may not be durable yet, and from now on anything may depend on it.
-            actions.push(Action::Sync(file.clone(), good as u64));
+            actions.push(FileChange::Sync(file.clone(), good as u64));
             records.retain(|(layer, _)| *layer != COUNT);
             let stale = generations.into_iter().map(|(_, name)| name.clone()).collect();
             return Ok((Self { generation, length: good as u64, stale }, records, actions));
@@ -110,10 +110,14 @@ impl Journal {
     ///
     /// # Errors
     /// What `read` gave is damaged.
-    pub fn take(&mut self, stored: Vec<Stored>, read: impl Fn(&str) -> Vec<u8>) -> Result<Vec<Action>, DamagedFile> {
+    pub fn take(
+        &mut self,
+        stored: Vec<Stored>,
+        read: impl Fn(&str) -> Vec<u8>,
+    ) -> Result<Vec<FileChange>, DamagedFile> {
         let mut actions = Vec::new();
         if !stored.is_empty() {
-            actions.extend(std::mem::take(&mut self.stale).into_iter().map(Action::Remove));
+            actions.extend(std::mem::take(&mut self.stale).into_iter().map(FileChange::Remove));
         }
         let urgent = stored.iter().any(|stored| !matches!(stored, Stored::Lazy(..)));
         if stored.iter().any(|stored| matches!(stored, Stored::Instead(..))) {
@@ -124,24 +128,24 @@ impl Journal {
             actions.push(self.append(&step));
         }
         if urgent {
-            actions.push(Action::Sync(name(self.generation), self.length));
+            actions.push(FileChange::Sync(name(self.generation), self.length));
         }
         Ok(actions)
     }
 
-    fn append(&mut self, step: &[(u32, Vec<u8>)]) -> Action {
+    fn append(&mut self, step: &[(u32, Vec<u8>)]) -> FileChange {
         let mut bytes = Vec::new();
         records::append(&mut bytes, step);
         self.length += bytes.len() as u64;
         if self.generation == 0 {
             self.generation = 1;
-            return Action::Create(name(1), bytes);
+            return FileChange::Create(name(1), bytes);
         }
-        Action::Append(name(self.generation), bytes)
+        FileChange::Append(name(self.generation), bytes)
     }
 
     /// The next generation: the content of `old`, and all records of a step that replaces something.
-    fn begin(&mut self, old: &[u8], step: Vec<Stored>) -> Result<Action, DamagedFile> {
+    fn begin(&mut self, old: &[u8], step: Vec<Stored>) -> Result<FileChange, DamagedFile> {
         let before = name(self.generation.max(1));
         let (mut all, _) = records::parse(old).map_err(|damaged| DamagedFile { file: before.clone(), damaged })?;
         all.retain(|(of, _)| *of != COUNT);
@@ -160,7 +164,7 @@ impl Journal {
         }
         self.generation = self.generation.max(1) + 1;
         self.length = bytes.len() as u64;
-        Ok(Action::Create(name(self.generation), bytes))
+        Ok(FileChange::Create(name(self.generation), bytes))
     }
 }
 
@@ -173,17 +177,17 @@ fn in_addition(stored: Stored) -> Records {
 }
 
 /// Applies an action to files in memory.
-pub fn apply(files: &mut Files, action: &Action) {
+pub fn apply(files: &mut Files, action: &FileChange) {
     match action {
-        Action::Create(name, bytes) => {
+        FileChange::Create(name, bytes) => {
             files.insert(name.clone(), bytes.clone());
         }
-        Action::Append(name, bytes) => files.entry(name.clone()).or_default().extend_from_slice(bytes),
-        Action::Cut(name, length) => files.entry(name.clone()).or_default().truncate(*length as usize),
-        Action::Remove(name) => {
+        FileChange::Append(name, bytes) => files.entry(name.clone()).or_default().extend_from_slice(bytes),
+        FileChange::Cut(name, length) => files.entry(name.clone()).or_default().truncate(*length as usize),
+        FileChange::Remove(name) => {
             files.remove(name);
         }
-        Action::Sync(..) => {}
+        FileChange::Sync(..) => {}
     }
 }
 
@@ -208,14 +212,14 @@ fn is_whole(generation: u64, records: &Records) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Action, Files, Journal, apply};
+    use super::{FileChange, Files, Journal, apply};
     use crate::stack::Stored;
 
     fn record(layer: u32, text: &str) -> Stored {
         Stored::Record(layer, text.into())
     }
 
-    fn store(journal: &mut Journal, files: &mut Files, stored: Vec<Stored>) -> Vec<Action> {
+    fn store(journal: &mut Journal, files: &mut Files, stored: Vec<Stored>) -> Vec<FileChange> {
         let actions = journal.take(stored, |name| files[name].clone()).unwrap();
         actions.iter().for_each(|action| apply(files, action));
         actions
@@ -260,9 +264,9 @@ mod tests {
     fn only_what_has_to_be_durable_is_synced() {
         let (mut journal, mut files) = (Journal::default(), Files::new());
         let lazy = store(&mut journal, &mut files, vec![Stored::Lazy(0, b"one".to_vec())]);
-        assert!(!lazy.iter().any(|action| matches!(action, Action::Sync(..))));
+        assert!(!lazy.iter().any(|action| matches!(action, FileChange::Sync(..))));
         let stored = store(&mut journal, &mut files, vec![record(0, "two")]);
-        assert_eq!(stored.last(), Some(&Action::Sync("stable.log".to_owned(), 38)));
+        assert_eq!(stored.last(), Some(&FileChange::Sync("stable.log".to_owned(), 38)));
         assert_eq!(store(&mut journal, &mut files, vec![]), []);
     }
 }

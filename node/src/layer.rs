@@ -7,7 +7,7 @@
 
 use serde::Deserialize;
 
-use crate::bugs::{Bug, Planted};
+use crate::bugs::{Bug, PlantedBugs};
 use crate::id::NodeId;
 use crate::indication::Indication;
 use crate::packet::{Packet, Payload};
@@ -83,7 +83,7 @@ pub trait Layer: std::fmt::Debug {
 
 /// The common information for all layers.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct NodeIdentity {
     /// This node.
     pub me: NodeId,
     /// All nodes, including this one, in the order of `init`.
@@ -93,7 +93,7 @@ pub struct Identity {
     /// The seed of random choices.
     pub seed: u64,
     /// The planted bugs, if any.
-    pub bugs: Planted,
+    pub bugs: PlantedBugs,
 }
 
 /// An action of a layer, in order.
@@ -127,7 +127,7 @@ pub enum Wish {
 #[derive(Debug)]
 pub struct Context<'a> {
     /// Who this node is.
-    pub identity: &'a Identity,
+    pub identity: &'a NodeIdentity,
     /// The time of this step.
     pub now: Nanos,
     outbox: Vec<Wish>,
@@ -135,7 +135,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     /// A context with an empty outbox.
-    pub fn new(identity: &'a Identity, now: Nanos) -> Self {
+    pub fn new(identity: &'a NodeIdentity, now: Nanos) -> Self {
         Self { identity, now, outbox: Vec::new() }
     }
 

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::id::NodeId;
 use crate::indication::Indication;
-use crate::journal::{Action, DamagedFile, Files, Journal};
+use crate::journal::{DamagedFile, FileChange, Files, Journal};
 use crate::layer::Nanos;
 use crate::packet::{Key, Packet, Payload};
 use crate::records::Records;
@@ -75,7 +75,7 @@ impl<C> Node<C> {
     ///
     /// # Errors
     /// A record before the end of a file is damaged.
-    pub fn open(stack: Stack, files: &Files) -> Result<(Self, Vec<Action>), DamagedFile> {
+    pub fn open(stack: Stack, files: &Files) -> Result<(Self, Vec<FileChange>), DamagedFile> {
         let (journal, records, actions) = Journal::open(files)?;
         let (stored, delivered, waiting) = (Vec::new(), Vec::new(), BTreeMap::new());
         Ok((Self { stack, journal, records, stored, delivered, waiting, numbered: 0 }, actions))
@@ -123,7 +123,7 @@ impl<C> Node<C> {
     ///
     /// # Errors
     /// What `read` gave is damaged.
-    pub fn sync(&mut self, read: impl Fn(&str) -> Vec<u8>) -> Result<Vec<Action>, DamagedFile> {
+    pub fn sync(&mut self, read: impl Fn(&str) -> Vec<u8>) -> Result<Vec<FileChange>, DamagedFile> {
         self.journal.take(std::mem::take(&mut self.stored), read)
     }
 

@@ -32,7 +32,7 @@ use crate::request::Request;
 
 /// For whom a node waits before it answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum RegisterMode {
     /// For a quorum, and reads write back what they have found.
     WithWriteBack,
     /// For a quorum, and reads write nothing.
@@ -44,7 +44,7 @@ pub enum Mode {
 /// One node's copies, and the requests that wait for others.
 #[derive(Debug)]
 pub struct Registers {
-    mode: Mode,
+    mode: RegisterMode,
     copies: BTreeMap<String, Copy>,
     open: BTreeMap<u64, Open>,
 }
@@ -107,7 +107,7 @@ impl Message {
 
 impl Registers {
     /// Registers of which each node has a copy.
-    pub fn new(mode: Mode) -> Self {
+    pub fn new(mode: RegisterMode) -> Self {
         Self { mode, copies: BTreeMap::new(), open: BTreeMap::new() }
     }
 
@@ -123,7 +123,7 @@ impl Registers {
 
     fn begin(&mut self, request: u64, key: String, write: Option<Value>, cx: &mut Context<'_>) {
         let latest = self.copy(&key);
-        if self.mode == Mode::AtOnce {
+        if self.mode == RegisterMode::AtOnce {
             return self.answer_at_once(request, key, write, cx);
         }
         let answered = BTreeSet::from([cx.me()]);
@@ -162,7 +162,7 @@ impl Registers {
             return;
         }
         let is_read = open.write.is_none();
-        if open.phase == Phase::Put || is_read && self.mode == Mode::WithoutWriteBack {
+        if open.phase == Phase::Put || is_read && self.mode == RegisterMode::WithoutWriteBack {
             let value = Reply::value("value", &open.latest.value);
             self.open.remove(&request);
             return cx.reply(request, if is_read { value } else { Reply::Done });
@@ -201,7 +201,7 @@ impl Layer for Registers {
             }
             Some(Message::Put { request, key, copy }) => {
                 self.store(&key, &copy);
-                if self.mode != Mode::AtOnce {
+                if self.mode != RegisterMode::AtOnce {
                     cx.send(To::One(from), Message::Stored { request }.packet(from));
                 }
             }

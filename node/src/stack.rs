@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::id::NodeId;
 use crate::indication::Indication;
-use crate::layer::{Context, Identity, Layer, Nanos, To, Wish};
+use crate::layer::{Context, Layer, Nanos, NodeIdentity, To, Wish};
 use crate::packet::{Key, Packet, Payload};
 use crate::reply::Reply;
 
@@ -50,7 +50,7 @@ pub enum Stored {
 
 /// Layers from top to bottom.
 pub struct Stack {
-    identity: Identity,
+    identity: NodeIdentity,
     layers: Vec<Box<dyn Layer>>,
     timers: BTreeMap<(usize, u32), Nanos>,
     /// The position of the last delivery, if a layer has a log.
@@ -68,7 +68,7 @@ enum Event {
 
 impl Stack {
     /// A stack of these layers, from top to bottom.
-    pub fn new(identity: Identity, layers: Vec<Box<dyn Layer>>) -> Self {
+    pub fn new(identity: NodeIdentity, layers: Vec<Box<dyn Layer>>) -> Self {
         assert!(!layers.is_empty(), "a stack has at least one layer");
         let position = layers.iter().any(|layer| layer.is_logged()).then_some(0);
         Self { identity, layers, timers: BTreeMap::new(), position }

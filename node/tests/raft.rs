@@ -5,19 +5,19 @@ use crate::network::replicas::{
     unsafe_in,
 };
 use crate::network::{MS, Network, State};
-use temblor_node::consensus::raft::{COMPACT_MAX, ELECTION_MIN_NS, Elections, HEARTBEAT_NS, Raft};
+use temblor_node::consensus::raft::{COMPACT_MAX, ELECTION_MIN_NS, HEARTBEAT_NS, Raft, RaftVariant};
 use temblor_node::id::NodeId;
 use temblor_node::indication::Indication;
 use temblor_node::layer::Layer;
 
 const NOTHING: Vec<String> = Vec::new();
 
-fn raft_of(nodes: u32, elections: Elections) -> Network {
+fn raft_of(nodes: u32, elections: RaftVariant) -> Network {
     Network::of(move || vec![Box::new(Raft::new(elections)) as Box<dyn Layer>], nodes)
 }
 
 fn raft(nodes: u32) -> Network {
-    raft_of(nodes, Elections::AtOnce)
+    raft_of(nodes, RaftVariant::AtOnce)
 }
 
 fn indications<'a>(network: &'a Network, at: u32, name: &str) -> Vec<&'a Indication> {
@@ -352,7 +352,7 @@ fn a_snapshot_of_what_the_log_has_changes_nothing() {
 
 #[test]
 fn who_was_cut_off_raises_the_term_when_it_is_back_but_not_with_pre_votes() {
-    for (elections, disturbs) in [(Elections::AtOnce, true), (Elections::WithPreVote, false)] {
+    for (elections, disturbs) in [(RaftVariant::AtOnce, true), (RaftVariant::WithPreVote, false)] {
         let mut network = raft_of(3, elections);
         let (at, in_term) = elected_after(&mut network, 0);
         let other = at % 3 + 1;
@@ -368,7 +368,7 @@ fn who_was_cut_off_raises_the_term_when_it_is_back_but_not_with_pre_votes() {
 
 #[test]
 fn a_pre_vote_is_refused_by_who_hears_a_leader_and_binds_nobody() {
-    let mut network = raft_of(3, Elections::WithPreVote);
+    let mut network = raft_of(3, RaftVariant::WithPreVote);
     let (at, in_term) = elected_after(&mut network, 0);
     network.run_for(HEARTBEAT_NS);
     let (voter, asker) = (at % 3 + 1, (at + 1) % 3 + 1);
@@ -388,7 +388,7 @@ fn a_pre_vote_is_refused_by_who_hears_a_leader_and_binds_nobody() {
 
 #[test]
 fn a_lone_node_delivers_what_it_is_asked_to() {
-    for elections in [Elections::AtOnce, Elections::WithPreVote] {
+    for elections in [RaftVariant::AtOnce, RaftVariant::WithPreVote] {
         let mut network = raft_of(1, elections);
         network.broadcast(1, 7);
         network.run_for(300 * MS);
@@ -416,10 +416,10 @@ fn a_candidate_that_nobody_answers_asks_again_and_then_stands_again() {
 fn whatever_happens_logs_agree_and_all_is_delivered_in_the_end() {
     for seed in 0..100 {
         let (nodes, elections) = match seed % 4 {
-            0 => (3, Elections::AtOnce),
-            1 => (5, Elections::WithPreVote),
-            2 => (5, Elections::AtOnce),
-            _ => (3, Elections::WithPreVote),
+            0 => (3, RaftVariant::AtOnce),
+            1 => (5, RaftVariant::WithPreVote),
+            2 => (5, RaftVariant::AtOnce),
+            _ => (3, RaftVariant::WithPreVote),
         };
         let network = chaos(raft_of(nodes, elections).seeded(seed), 40 + seed);
         assert_eq!((unsafe_in(&network), missing(&network)), (NOTHING, NOTHING), "{seed}");

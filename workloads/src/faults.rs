@@ -1,11 +1,11 @@
 //! The table of faults: what each does, the evidence that it had an effect, and the models that allow it.
 
-use crate::plan::{Fate, Kind, Mode};
+use crate::plan::{Kind, PartitionMode, PlannedFate};
 use crate::setting::{Crashes, Links, Setting};
 
 /// One line of the table.
 #[derive(Debug)]
-pub struct Fault {
+pub struct FaultEntry {
     /// Its name in plans and on the command line.
     pub name: &'static str,
     /// Its class: `--nemesis` takes either.
@@ -24,8 +24,8 @@ pub struct Fault {
 pub const BITES: &str = "bites";
 
 /// Every fault, in alphabetical order within its class.
-pub const FAULTS: &[Fault] = &[
-    Fault {
+pub const FAULTS: &[FaultEntry] = &[
+    FaultEntry {
         name: "lose-unsynced",
         class: "disk",
         what: "SIGKILL; only a part of the node's unsynced data survives",
@@ -33,7 +33,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each file's length before and after",
         within: recovers_from_disk,
     },
-    Fault {
+    FaultEntry {
         name: "torn-write",
         class: "disk",
         what: "SIGKILL; the last bytes that the node had synced become zeros",
@@ -41,7 +41,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each file, the position, and the hash before and after",
         within: |_| false,
     },
-    Fault {
+    FaultEntry {
         name: "truncate-tail",
         class: "disk",
         what: "SIGKILL; the last bytes that the node had synced are lost",
@@ -49,7 +49,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each file's length before and after",
         within: |_| false,
     },
-    Fault {
+    FaultEntry {
         name: "bitflip",
         class: "disk",
         what: "SIGKILL; one bit that the node had synced flips",
@@ -57,7 +57,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each file, the position, and the hash before and after",
         within: |_| false,
     },
-    Fault {
+    FaultEntry {
         name: "wipe",
         class: "disk",
         what: "SIGKILL; all files of the node are lost",
@@ -65,7 +65,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each file's length before",
         within: |_| false,
     },
-    Fault {
+    FaultEntry {
         name: "kill",
         class: "kill",
         what: "SIGKILL to all processes of the node; it restarts if the model allows it",
@@ -73,7 +73,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "the wait status of the process; the node is ready again",
         within: |setting| setting.crashes != Crashes::None && setting.faulty_max > 0,
     },
-    Fault {
+    FaultEntry {
         name: "kill-all",
         class: "kill",
         what: "SIGKILL to every running node, then a restart of all",
@@ -81,7 +81,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "as for a kill, for each node",
         within: |setting| setting.crashes == Crashes::Recover && setting.faulty_max as usize >= setting.nodes.len(),
     },
-    Fault {
+    FaultEntry {
         name: "restart",
         class: "kill",
         what: "SIGKILL, then an immediate restart",
@@ -89,7 +89,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "the wait status; ready again",
         within: recovers,
     },
-    Fault {
+    FaultEntry {
         name: "rolling-restart",
         class: "kill",
         what: "one node after the other is killed and restarted",
@@ -97,7 +97,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "as for a kill, for each node",
         within: |setting| setting.crashes == Crashes::Recover && setting.faulty_max as usize >= setting.nodes.len(),
     },
-    Fault {
+    FaultEntry {
         name: "crash-loop",
         class: "kill",
         what: "the node is killed several times, each time soon after its restart",
@@ -105,7 +105,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each wait status, and how many lives ended before they were ready",
         within: recovers,
     },
-    Fault {
+    FaultEntry {
         name: "crash-during-recovery",
         class: "kill",
         what: "the node is killed, restarted, and killed again before it can have recovered",
@@ -113,7 +113,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each wait status, and how many lives ended before they were ready",
         within: recovers,
     },
-    Fault {
+    FaultEntry {
         name: "pause",
         class: "pause",
         what: "SIGSTOP, and SIGCONT after a while",
@@ -121,7 +121,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "the kernel reports that all threads stopped and continued",
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "stutter",
         class: "pause",
         what: "SIGSTOP and SIGCONT in turns",
@@ -129,7 +129,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "how often and how long the process was stopped, as reported by the kernel",
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "partition",
         class: "partition",
         what: "directed links are cut: messages are dropped or held, or connections are reset",
@@ -138,7 +138,7 @@ pub const FAULTS: &[Fault] = &[
         // Held frames are only late; [`is_within`] checks the other modes.
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "half-open",
         class: "connection",
         what: "the receiver's end of a connection closes; the sender's end stays open, but its data is lost",
@@ -146,7 +146,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "closed connections and lost messages on each link",
         within: fair_loss,
     },
-    Fault {
+    FaultEntry {
         name: "reset-connections",
         class: "connection",
         what: "all open connections are reset, once",
@@ -154,7 +154,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "connections closed on each link",
         within: fair_loss,
     },
-    Fault {
+    FaultEntry {
         name: BITES,
         class: "link",
         what: "single messages, named by their keys, are lost, duplicated or delayed",
@@ -163,7 +163,7 @@ pub const FAULTS: &[Fault] = &[
         // Every model allows a late frame; [`is_within`] checks the other fates.
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "delay",
         class: "link",
         what: "each message is delayed by the same time; the link keeps its order",
@@ -171,7 +171,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "duplicate",
         class: "link",
         what: "a message is sent twice with some probability",
@@ -179,7 +179,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "duplicated messages on each link",
         within: fair_loss,
     },
-    Fault {
+    FaultEntry {
         name: "flap",
         class: "link",
         what: "links are cut and restored in turns",
@@ -187,7 +187,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "each transition, and dropped messages on each link",
         within: fair_loss,
     },
-    Fault {
+    FaultEntry {
         name: "jitter",
         class: "link",
         what: "each message is delayed by a random time; the link keeps its order",
@@ -195,7 +195,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "loss",
         class: "link",
         what: "a message is lost with some probability",
@@ -203,7 +203,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "lost messages on each link",
         within: fair_loss,
     },
-    Fault {
+    FaultEntry {
         name: "rate",
         class: "link",
         what: "a link carries a limited number of bytes per second; any further messages wait",
@@ -211,7 +211,7 @@ pub const FAULTS: &[Fault] = &[
         evidence: "delayed messages on each link, and for how long",
         within: |_| true,
     },
-    Fault {
+    FaultEntry {
         name: "reorder",
         class: "link",
         what: "a message is delayed with some probability, and later messages overtake it",
@@ -222,7 +222,7 @@ pub const FAULTS: &[Fault] = &[
 ];
 
 /// The fault with this name.
-pub fn find(name: &str) -> Option<&'static Fault> {
+pub fn find(name: &str) -> Option<&'static FaultEntry> {
     FAULTS.iter().find(|fault| fault.name == name)
 }
 
@@ -264,10 +264,11 @@ pub fn class_of(kind: &Kind) -> &'static str {
 /// Whether the model allows this particular fault. Reliable links allow partitions that only hold frames.
 pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
     match kind {
-        Kind::Partition { mode, .. } => *mode == Mode::Hold || fair_loss(setting),
+        Kind::Partition { mode, .. } => *mode == PartitionMode::Hold || fair_loss(setting),
         // Frames that a killed node had not sent are lost because of its crash.
         Kind::Bites { frames, .. } => {
-            let only_late = frames.iter().all(|bite| matches!(bite.fate, Fate::LateUs(_) | Fate::AtUs(_)));
+            let only_late =
+                frames.iter().all(|bite| matches!(bite.fate, PlannedFate::LateUs(_) | PlannedFate::AtUs(_)));
             only_late || fair_loss(setting)
         }
         kind => find(name_of(kind)).is_some_and(|fault| (fault.within)(setting)),
@@ -275,7 +276,7 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
 }
 
 /// Whether the fault can disturb anything: if nodes do not communicate, links do not matter.
-pub fn matters(fault: &Fault, setting: &Setting) -> bool {
+pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
     !setting.silent || matches!(fault.class, "kill" | "pause")
 }
 

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use crate::chance::{happens, mix, of_bytes};
 use crate::occurrences::Occurrences;
-use crate::plan::{Fate, Kind, Mode};
+use crate::plan::{Kind, PartitionMode, PlannedFate};
 
 /// A fault in force on one link.
 #[derive(Clone, Debug)]
@@ -36,22 +36,22 @@ pub struct ActiveFault {
     /// The fault's id in the plan.
     pub id: u32,
     /// Its effect on frames.
-    pub effect: Effect,
+    pub effect: FaultEffect,
     /// Its counters of frames.
     pub seen: Occurrences,
     /// Until when earlier frames occupy a link with a limited rate, ns.
     pub busy_until_ns: u64,
     /// The fates of single frames, by the hash of the key and the occurrence.
-    fates: Arc<BTreeMap<(u64, u32), Vec<Fate>>>,
+    fates: Arc<BTreeMap<(u64, u32), Vec<PlannedFate>>>,
     /// Whether it affected the last decision: it blocked the frame, or delayed or duplicated one that nothing blocked.
     pub struck: bool,
 }
 
 /// The effect of a fault on a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub enum FaultEffect {
     /// It blocks every frame.
-    Cut(Mode),
+    Cut(PartitionMode),
     /// It loses every frame without the sender noticing.
     HalfOpen,
     /// It loses a frame with this probability, in millionths.
@@ -93,7 +93,7 @@ pub struct Frame<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     /// The fault that blocks it, and how; then nothing else matters. A half-open connection drops it.
-    pub blocked: Option<(u32, Mode)>,
+    pub blocked: Option<(u32, PartitionMode)>,
     /// Its total delay since it reached the link, ns. The last fault that delayed it is `delayed_by`.
     pub delay_ns: u64,
     /// It arrives at this time of the main phase, ns, or as soon as possible after that, regardless of the order. Virtual
@@ -116,12 +116,12 @@ impl ActiveFault {
     pub fn on_link(id: u32, kind: &Kind, (from, to): (&str, &str)) -> Option<Self> {
         let fault = Self::new(id, kind)?;
         let Kind::Bites { frames, silent } = kind else { return Some(fault) };
-        let mut fates: BTreeMap<(u64, u32), Vec<Fate>> = BTreeMap::new();
+        let mut fates: BTreeMap<(u64, u32), Vec<PlannedFate>> = BTreeMap::new();
         for bite in frames.iter().filter(|bite| bite.link.0 == from && bite.link.1 == to) {
             fates.entry((of_bytes(bite.key.as_bytes()), bite.nth)).or_default().push(bite.fate);
         }
         let is_silent = silent.iter().any(|node| node == from);
-        let effect = if is_silent { Effect::BitesAlone } else { Effect::Bites };
+        let effect = if is_silent { FaultEffect::BitesAlone } else { FaultEffect::Bites };
         Some(Self { effect, fates: Arc::new(fates), ..fault })
     }
 
@@ -129,17 +129,17 @@ impl ActiveFault {
     pub fn new(id: u32, kind: &Kind) -> Option<Self> {
         let ns = |us: &u64| us.saturating_mul(1_000);
         let effect = match kind {
-            Kind::Partition { mode, .. } => Effect::Cut(*mode),
-            Kind::Flap { .. } => Effect::Cut(Mode::Drop),
-            Kind::HalfOpen { .. } => Effect::HalfOpen,
-            Kind::Loss { chance_ppm, .. } => Effect::Loss(*chance_ppm),
-            Kind::Duplicate { chance_ppm, .. } => Effect::Duplicate(*chance_ppm),
-            Kind::Delay { delay_us, .. } => Effect::Delay(ns(delay_us)),
-            Kind::Jitter { delay_max_us, mean_us: 0, .. } => Effect::Jitter(ns(delay_max_us)),
-            Kind::Jitter { delay_max_us, mean_us, .. } => Effect::Exponential(ns(mean_us), ns(delay_max_us)),
-            Kind::Reorder { chance_ppm, delay_us, .. } => Effect::Reorder(*chance_ppm, ns(delay_us)),
-            Kind::Rate { bytes_per_second, .. } => Effect::Rate(*bytes_per_second),
-            Kind::Bites { .. } => Effect::Bites,
+            Kind::Partition { mode, .. } => FaultEffect::Cut(*mode),
+            Kind::Flap { .. } => FaultEffect::Cut(PartitionMode::Drop),
+            Kind::HalfOpen { .. } => FaultEffect::HalfOpen,
+            Kind::Loss { chance_ppm, .. } => FaultEffect::Loss(*chance_ppm),
+            Kind::Duplicate { chance_ppm, .. } => FaultEffect::Duplicate(*chance_ppm),
+            Kind::Delay { delay_us, .. } => FaultEffect::Delay(ns(delay_us)),
+            Kind::Jitter { delay_max_us, mean_us: 0, .. } => FaultEffect::Jitter(ns(delay_max_us)),
+            Kind::Jitter { delay_max_us, mean_us, .. } => FaultEffect::Exponential(ns(mean_us), ns(delay_max_us)),
+            Kind::Reorder { chance_ppm, delay_us, .. } => FaultEffect::Reorder(*chance_ppm, ns(delay_us)),
+            Kind::Rate { bytes_per_second, .. } => FaultEffect::Rate(*bytes_per_second),
+            Kind::Bites { .. } => FaultEffect::Bites,
             _ => return None,
         };
         let (seen, fates) = (Occurrences::default(), Arc::default());
@@ -149,13 +149,13 @@ impl ActiveFault {
     /// Whether the decision needs the frame's key.
     pub fn needs_key(&self) -> bool {
         match self.effect {
-            Effect::Loss(_)
-            | Effect::Duplicate(_)
-            | Effect::Jitter(_)
-            | Effect::Exponential(..)
-            | Effect::Reorder(..) => true,
-            Effect::Bites | Effect::BitesAlone => true,
-            Effect::Cut(_) | Effect::HalfOpen | Effect::Delay(_) | Effect::Rate(_) => false,
+            FaultEffect::Loss(_)
+            | FaultEffect::Duplicate(_)
+            | FaultEffect::Jitter(_)
+            | FaultEffect::Exponential(..)
+            | FaultEffect::Reorder(..) => true,
+            FaultEffect::Bites | FaultEffect::BitesAlone => true,
+            FaultEffect::Cut(_) | FaultEffect::HalfOpen | FaultEffect::Delay(_) | FaultEffect::Rate(_) => false,
         }
     }
 }
@@ -170,7 +170,7 @@ pub fn decide(seed: u64, active: &mut [ActiveFault], frame: Frame<'_>) -> Decisi
     let link = (frame.from as u64) << 32 | frame.to as u64;
     for fault in active.iter_mut() {
         fault.struck = match fault.effect {
-            Effect::Bites | Effect::BitesAlone => fault.bite(key, &mut decision),
+            FaultEffect::Bites | FaultEffect::BitesAlone => fault.bite(key, &mut decision),
             _ => {
                 let hash = fault.draw(seed, link, key);
                 fault.meet(hash, frame.bytes, frame.at_ns, &mut decision)
@@ -199,21 +199,21 @@ impl ActiveFault {
         let fates = self.fates.get(&(key, nth)).map_or(&[][..], Vec::as_slice);
         for fate in fates {
             match fate {
-                Fate::Lost => decision.blocked = decision.blocked.or(Some((self.id, Mode::Drop))),
-                Fate::Doubled => decision.doubled_by = Some(self.id),
-                Fate::LateUs(late_us) => {
+                PlannedFate::Lost => decision.blocked = decision.blocked.or(Some((self.id, PartitionMode::Drop))),
+                PlannedFate::Doubled => decision.doubled_by = Some(self.id),
+                PlannedFate::LateUs(late_us) => {
                     decision.set_aside_by = Some(self.id);
                     decision.takes_ns = Some(late_us.saturating_mul(1_000));
                     decision.delay(self.id, late_us.saturating_mul(1_000));
                 }
-                Fate::AtUs(at_us) => {
+                PlannedFate::AtUs(at_us) => {
                     decision.arrives_ns = Some(at_us.saturating_mul(1_000));
                     decision.delayed_by = Some(self.id);
                 }
             }
         }
-        if fates.is_empty() && self.effect == Effect::BitesAlone {
-            return decision.block(self.id, Mode::Drop);
+        if fates.is_empty() && self.effect == FaultEffect::BitesAlone {
+            return decision.block(self.id, PartitionMode::Drop);
         }
         !fates.is_empty()
     }
@@ -221,21 +221,23 @@ impl ActiveFault {
     /// Applies this fault to a decision. Returns whether it had an effect.
     fn meet(&mut self, hash: u64, bytes: u64, at_ns: u64, decision: &mut Decision) -> bool {
         match self.effect {
-            Effect::Cut(mode) => decision.block(self.id, mode),
-            Effect::HalfOpen => decision.block(self.id, Mode::Drop),
-            Effect::Loss(ppm) => happens(hash, ppm) && decision.block(self.id, Mode::Drop),
-            Effect::Duplicate(ppm) if happens(hash, ppm) => {
+            FaultEffect::Cut(mode) => decision.block(self.id, mode),
+            FaultEffect::HalfOpen => decision.block(self.id, PartitionMode::Drop),
+            FaultEffect::Loss(ppm) => happens(hash, ppm) && decision.block(self.id, PartitionMode::Drop),
+            FaultEffect::Duplicate(ppm) if happens(hash, ppm) => {
                 decision.doubled_by = Some(self.id);
                 true
             }
-            Effect::Delay(delay_ns) => decision.delay(self.id, delay_ns),
-            Effect::Jitter(most_ns) => decision.delay(self.id, up_to(hash, most_ns)),
-            Effect::Exponential(mean_ns, most_ns) => decision.delay(self.id, exponential(hash, mean_ns).min(most_ns)),
-            Effect::Reorder(ppm, delay_ns) if happens(hash, ppm) => {
+            FaultEffect::Delay(delay_ns) => decision.delay(self.id, delay_ns),
+            FaultEffect::Jitter(most_ns) => decision.delay(self.id, up_to(hash, most_ns)),
+            FaultEffect::Exponential(mean_ns, most_ns) => {
+                decision.delay(self.id, exponential(hash, mean_ns).min(most_ns))
+            }
+            FaultEffect::Reorder(ppm, delay_ns) if happens(hash, ppm) => {
                 decision.set_aside_by = Some(self.id);
                 decision.delay(self.id, delay_ns)
             }
-            Effect::Rate(bytes_per_second) if decision.blocked.is_none() => {
+            FaultEffect::Rate(bytes_per_second) if decision.blocked.is_none() => {
                 let copies = 1 + u64::from(decision.doubled_by.is_some());
                 let came_ns = at_ns.saturating_add(decision.delay_ns);
                 let begins_ns = came_ns.max(self.busy_until_ns);
@@ -243,14 +245,18 @@ impl ActiveFault {
                 self.busy_until_ns = begins_ns.saturating_add(takes_ns);
                 decision.delay(self.id, self.busy_until_ns - came_ns)
             }
-            Effect::Duplicate(_) | Effect::Reorder(..) | Effect::Rate(_) | Effect::Bites | Effect::BitesAlone => false,
+            FaultEffect::Duplicate(_)
+            | FaultEffect::Reorder(..)
+            | FaultEffect::Rate(_)
+            | FaultEffect::Bites
+            | FaultEffect::BitesAlone => false,
         }
     }
 }
 
 impl Decision {
     /// The first that blocks wins.
-    fn block(&mut self, id: u32, mode: Mode) -> bool {
+    fn block(&mut self, id: u32, mode: PartitionMode) -> bool {
         self.blocked = self.blocked.or(Some((id, mode)));
         true
     }

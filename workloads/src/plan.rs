@@ -213,13 +213,13 @@ pub struct Bite {
     /// The number of the frame among those with this key on this link since the fault began, from 1.
     pub nth: u32,
     /// What becomes of it.
-    pub fate: Fate,
+    pub fate: PlannedFate,
 }
 
 /// What becomes of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Fate {
+pub enum PlannedFate {
     /// It is lost.
     Lost,
     /// It is sent twice.
@@ -258,7 +258,7 @@ pub enum Direction {
 /// What a partition does to blocked frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Mode {
+pub enum PartitionMode {
     /// They are lost.
     #[default]
     Drop,

@@ -8,7 +8,7 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::faults::{FAULTS, is_within, name_of};
-use crate::plan::{Anchor, AroundLeader, Bite, Fate, Fault, Kind, LEADER, Link, Plan, Seen, When, check_time};
+use crate::plan::{Anchor, AroundLeader, Bite, Fault, Kind, LEADER, Link, Plan, PlannedFate, Seen, When, check_time};
 use crate::setting::Setting;
 
 /// The largest message number, 2^53 - 1. Every JSON reader handles numbers up to this exactly.
@@ -341,8 +341,8 @@ impl<'a> Names<'a> {
             self.link((&bite.link.0, &bite.link.1), place)?;
             counted(u64::from(bite.nth), place)?;
             match bite.fate {
-                Fate::LateUs(time_us) | Fate::AtUs(time_us) => within_a_year(time_us, place)?,
-                Fate::Lost | Fate::Doubled => {}
+                PlannedFate::LateUs(time_us) | PlannedFate::AtUs(time_us) => within_a_year(time_us, place)?,
+                PlannedFate::Lost | PlannedFate::Doubled => {}
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Histories of registers that somebody might have recorded: clients call, something takes effect at some moment, and most calls return.
 
-use temblor_checkers::linearizability::operation::{Action, NEVER, Operation};
+use temblor_checkers::linearizability::operation::{Action, NEVER, TimedOperation};
 
 /// What a history is like.
 pub struct Shape {
@@ -20,7 +20,7 @@ struct Register {
     written: u32,
     /// How many calls and returns there were.
     places: u32,
-    operations: Vec<Operation>,
+    operations: Vec<TimedOperation>,
 }
 
 /// What a client is at.
@@ -45,7 +45,7 @@ impl Dice {
 
 impl Shape {
     /// The operations on each key.
-    pub fn draw(&self) -> Vec<Vec<Operation>> {
+    pub fn draw(&self) -> Vec<Vec<TimedOperation>> {
         let mut dice = Dice(0x9E37_79B9_7F4A_7C15);
         let mut registers: Vec<Register> = (0..self.keys).map(|_| Register::default()).collect();
         let mut clients = vec![Client::Idle; self.clients as usize];
@@ -87,7 +87,7 @@ impl Register {
             1 => Action::Cas(self.value, new),
             _ => Action::Read(0),
         };
-        self.operations.push(Operation { action, call: self.places, end: NEVER });
+        self.operations.push(TimedOperation { action, call: self.places, end: NEVER });
         self.places += 1;
         self.operations.len() - 1
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use history::Shape;
 use nix::time::{ClockId, clock_gettime};
-use temblor_checkers::linearizability::operation::{Object, Operation};
-use temblor_checkers::linearizability::{Found, search};
+use temblor_checkers::linearizability::operation::{Object, TimedOperation};
+use temblor_checkers::linearizability::{SearchResult, search};
 
 /// So much effort for each key; a hundred million take about a second.
 const EFFORT: u64 = 10_000_000_000;
@@ -33,7 +33,7 @@ fn main() {
     println!("{:<42} {:>10} {:>12} {:>14} {:>7}", "history", "operations", "temblor, ms", "porcupine, ms", "ratio");
     for (name, shape) in SHAPES.iter().filter(|(name, _)| name.contains(&only)) {
         let keys = shape.draw();
-        let here = timed(|| keys.iter().all(|key| search(&Object::Register, key, EFFORT).0 == Found::Order));
+        let here = timed(|| keys.iter().all(|key| search(&Object::Register, key, EFFORT).0 == SearchResult::Order));
         let there = if is_alone { (0.0, true) } else { by_porcupine(&keys) };
         assert!(here.1, "{name}: an order that exists was not found");
         let bound = if there.1 { "" } else { ">" };
@@ -48,7 +48,7 @@ fn main() {
 }
 
 /// How long the other search takes, and whether it came to an end.
-fn by_porcupine(keys: &[Vec<Operation>]) -> (f64, bool) {
+fn by_porcupine(keys: &[Vec<TimedOperation>]) -> (f64, bool) {
     let keys: Vec<_> = keys.iter().map(|key| register::translate(key)).collect();
     let patience = Duration::from_secs(PATIENCE_S);
     timed(|| {

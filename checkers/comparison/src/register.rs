@@ -1,6 +1,6 @@
 //! A register as porcupine-rs wants to have it.
 
-use temblor_checkers::linearizability::operation::{Action, Operation};
+use temblor_checkers::linearizability::operation::{Action, TimedOperation};
 
 #[derive(Clone, Debug)]
 pub struct Register;
@@ -25,7 +25,7 @@ impl porcupine_rs::Model for Register {
 }
 
 /// The same operations. What never returned does so after everything else, and is left out if it was a read.
-pub fn translate(operations: &[Operation]) -> Vec<porcupine_rs::Operation<Register>> {
+pub fn translate(operations: &[TimedOperation]) -> Vec<porcupine_rs::Operation<Register>> {
     let last = 2 * operations.len() as i64;
     let used = operations.iter().filter(|operation| operation.returned() || !operation.action.is_read());
     used.map(|operation| porcupine_rs::Operation {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::Source;
-use super::plain::{Plain, Shape, push};
+use super::plain::{Plain, ValueShape, push};
 use crate::header::{Acknowledges, Condition, Crashes, FORMAT, Header, Refusals};
 
 /// Foreign histories do not name the node, so all ops get this one.
@@ -14,7 +14,7 @@ const NODE: &str = "system";
 const STEP: u64 = 1_000_000;
 
 /// The kind of object, and the position in the history.
-pub struct Objects {
+pub struct ObjectReader {
     kind: Kind,
     /// The clients that wait for a reply, each with what it asked for.
     waiting: BTreeMap<u64, Access>,
@@ -63,12 +63,12 @@ pub fn is_something_else(op: &Value) -> bool {
     f == "run" || op["process"].is_u64() && !is_access
 }
 
-impl Objects {
+impl ObjectReader {
     /// The kind of object that an op uses, if the op shows it.
     ///
     /// # Errors
     /// We can't judge such objects.
-    pub fn of(op: &Value, source: Source) -> Result<Option<Objects>, String> {
+    pub fn of(op: &Value, source: Source) -> Result<Option<ObjectReader>, String> {
         if !op["process"].is_u64() || op["value"].is_object() {
             return Ok(None);
         }
@@ -81,7 +81,7 @@ impl Objects {
             ("txn", _) => return Err("transactions are for later; temblor judges registers and texts".to_owned()),
             _ => return Ok(None),
         };
-        Ok(Some(Objects { kind, waiting: BTreeMap::new(), index: 0, time: 0, is_over: false }))
+        Ok(Some(ObjectReader { kind, waiting: BTreeMap::new(), index: 0, time: 0, is_over: false }))
     }
 
     /// The header, which says which properties to check.
@@ -128,10 +128,10 @@ impl Objects {
         let Some(op) = Plain::read(line).filter(|_| self.kind == Kind::Registers) else { return false };
         let is_read = op.f == b"read";
         let (key, fields) = match (op.f, op.value) {
-            (b"read" | b"write", Shape::One(value)) => (0, [("value", value), ("", None)]),
-            (b"read" | b"write", Shape::Two(key, value)) => (key, [("value", value), ("", None)]),
-            (b"cas", Shape::Two(from, to @ Some(_))) => (0, [("from", Some(from)), ("to", to)]),
-            (b"cas", Shape::Three(key, from, to)) => (key, [("from", Some(from)), ("to", Some(to))]),
+            (b"read" | b"write", ValueShape::One(value)) => (0, [("value", value), ("", None)]),
+            (b"read" | b"write", ValueShape::Two(key, value)) => (key, [("value", value), ("", None)]),
+            (b"cas", ValueShape::Two(from, to @ Some(_))) => (0, [("from", Some(from)), ("to", to)]),
+            (b"cas", ValueShape::Three(key, from, to)) => (key, [("from", Some(from)), ("to", Some(to))]),
             _ => return false,
         };
         let client = u64::from(op.client);

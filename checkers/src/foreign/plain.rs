@@ -7,12 +7,12 @@ pub struct Plain<'a> {
     pub client: u32,
     pub kind: &'a [u8],
     pub f: &'a [u8],
-    pub value: Shape,
+    pub value: ValueShape,
 }
 
 /// How a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum ValueShape {
     /// `3` or `null`.
     One(Option<u64>),
     /// `[1,2]`, of which the second may be `null`.
@@ -25,7 +25,7 @@ impl<'a> Plain<'a> {
     /// The op of a line in JSON; `None` if it is not plain.
     pub fn read(line: &'a [u8]) -> Option<Plain<'a>> {
         let mut rest = Rest(line.strip_prefix(b"{")?);
-        let (mut time, mut client, mut kind, mut f, mut value) = (None, None, None, None, Shape::One(None));
+        let (mut time, mut client, mut kind, mut f, mut value) = (None, None, None, None, ValueShape::One(None));
         loop {
             let key = rest.text()?;
             rest.literal(b":")?;
@@ -93,9 +93,9 @@ impl<'a> Rest<'a> {
         if self.literal(b"null").is_some() { Some(None) } else { self.number().map(Some) }
     }
 
-    fn shape(&mut self) -> Option<Shape> {
+    fn shape(&mut self) -> Option<ValueShape> {
         if self.literal(b"[").is_none() {
-            return self.one().map(Shape::One);
+            return self.one().map(ValueShape::One);
         }
         let first = self.number()?;
         self.literal(b",")?;
@@ -104,9 +104,9 @@ impl<'a> Rest<'a> {
             self.literal(b",")?;
             let to = self.number()?;
             self.literal(b"]")?;
-            Shape::Three(first, from, to)
+            ValueShape::Three(first, from, to)
         } else {
-            Shape::Two(first, self.one()?)
+            ValueShape::Two(first, self.one()?)
         };
         self.literal(b"]").map(|()| shape)
     }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::Judge;
-use crate::ledger::answers::Answer;
+use crate::ledger::answers::RecordedReply;
 use crate::ledger::faults::Moment;
 use crate::op::{Kind, Names, Op, Other};
 
@@ -25,7 +25,7 @@ impl Judge {
     pub(super) fn answer(&mut self, op: &Op, client: u32, other: &Other, names: &Names) {
         let node = other.value.get("node").and_then(Value::as_str).and_then(|name| names.find(name));
         let Some(node) = node else { return };
-        let answer = Answer { at: Moment::of(op), client, node };
+        let answer = RecordedReply { at: Moment::of(op), client, node };
         let (answers, value) = (&mut self.ledger.answers, |name| other.value.get(name).unwrap_or(&Value::Null));
         match (other.f.as_str(), op.kind) {
             ("echo", Kind::Invoke) => answers.request_echo(answer.at, client, value("echo")),

@@ -4,9 +4,9 @@ use super::classification::classification;
 use super::outcome::{judged, outcome};
 use super::{Close, Judge};
 use crate::latencies::statistics;
-use crate::ledger::faults::Fault;
+use crate::ledger::faults::RecordedFault;
 use crate::op::{Names, Node, Op};
-use crate::proof::{Proof, Search};
+use crate::proof::{PointSearch, Proof};
 use crate::property::{Ending, Finding};
 use crate::table::CHECKERS;
 use crate::verdict::{Counts, FORMAT, NO_EFFECT, Outcome, Verdict};
@@ -19,8 +19,8 @@ pub struct Findings {
     proofs: Vec<Proof>,
     /// The property of the verdict that each proof belongs to.
     owners: Vec<usize>,
-    faults: Vec<Fault>,
-    search: Search,
+    faults: Vec<RecordedFault>,
+    search: PointSearch,
 }
 
 impl Findings {
@@ -100,7 +100,7 @@ pub(super) fn weigh(judge: Judge, group: &[Node], names: &Names) -> Findings {
     let statistics = statistics(&ledger, names);
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
-    let search = Search::of(&proofs);
+    let search = PointSearch::of(&proofs);
     Findings { verdict, proofs, owners, faults: ledger.faults.into_all(), search }
 }
 

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use super::Judge;
 use crate::ledger::faults::Moment;
-use crate::ledger::messages::{Id, Mark};
+use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
 use crate::property::Invention;
 
@@ -47,7 +47,7 @@ pub struct Covered {
 
 /// A waiting line.
 #[derive(Clone, Copy, Debug)]
-pub enum Held {
+pub enum WaitingLine {
     /// A delivery.
     Delivery(Message, Moment),
     /// A report of a broadcast.
@@ -65,7 +65,7 @@ pub enum Held {
 /// One queue per node.
 #[derive(Default)]
 pub struct HoldBack {
-    queues: Vec<VecDeque<Held>>,
+    queues: Vec<VecDeque<WaitingLine>>,
     waiting: usize,
 }
 
@@ -77,7 +77,7 @@ impl HoldBack {
     }
 
     /// Adds a line to the queue.
-    pub fn push(&mut self, node: Node, held: Held) {
+    pub fn push(&mut self, node: Node, held: WaitingLine) {
         if node.at() >= self.queues.len() {
             self.queues.resize_with(node.at() + 1, VecDeque::new);
         }
@@ -86,18 +86,18 @@ impl HoldBack {
     }
 
     /// Adds lines to the front of the queue.
-    pub fn put_first(&mut self, node: Node, held: Vec<Held>) {
+    pub fn put_first(&mut self, node: Node, held: Vec<WaitingLine>) {
         self.waiting += held.len();
         held.into_iter().rev().for_each(|held| self.queues[node.at()].push_front(held));
     }
 
     /// The first waiting line of this node.
-    pub fn first(&self, node: Node) -> Option<Held> {
+    pub fn first(&self, node: Node) -> Option<WaitingLine> {
         self.queues.get(node.at())?.front().copied()
     }
 
     /// The first waiting line of this node, mutable.
-    pub fn first_mut(&mut self, node: Node) -> Option<&mut Held> {
+    pub fn first_mut(&mut self, node: Node) -> Option<&mut WaitingLine> {
         self.queues.get_mut(node.at())?.front_mut()
     }
 
@@ -108,7 +108,7 @@ impl HoldBack {
 
     /// Whether the first waiting line of this node is a delivery of this message.
     pub fn awaits(&self, node: Node, message: Message) -> bool {
-        matches!(self.first(node), Some(Held::Delivery(first, _)) if first == message)
+        matches!(self.first(node), Some(WaitingLine::Delivery(first, _)) if first == message)
     }
 
     /// Removes the first waiting line.
@@ -126,7 +126,7 @@ impl HoldBack {
 impl Judge {
     /// Holds a delivery back.
     pub(super) fn hold(&mut self, node: Node, message: Message) {
-        self.held.push(node, Held::Delivery(message, self.last));
+        self.held.push(node, WaitingLine::Delivery(message, self.last));
         if self.held.overfull(node) {
             let mut released = Vec::new();
             self.release_from(node, &mut released);
@@ -160,8 +160,8 @@ impl Judge {
         while let Some(held) = self.held.first(node) {
             let id = self.message_of(held);
             let waits = match held {
-                Held::Delivery(..) => !id.is_some_and(|id| self.ledger.settled(id)),
-                Held::Snapshot(_) => !self.is_known(node),
+                WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.settled(id)),
+                WaitingLine::Snapshot(_) => !self.is_known(node),
                 _ => false,
             };
             if waits && !self.held.overfull(node) {
@@ -171,7 +171,7 @@ impl Judge {
                 self.ledger.give_up(id);
             }
             self.let_go(node, held, id);
-            if let Held::Broadcast(id) = held {
+            if let WaitingLine::Broadcast(id) = held {
                 released.push(self.ledger.messages.get(id).number);
             }
         }
@@ -185,7 +185,7 @@ impl Judge {
             for node in self.held.nodes() {
                 while let Some(held) = self.held.first(node) {
                     let id = self.message_of(held);
-                    if matches!(held, Held::Delivery(..)) && id.is_some_and(|id| self.comes_later(id)) {
+                    if matches!(held, WaitingLine::Delivery(..)) && id.is_some_and(|id| self.comes_later(id)) {
                         break;
                     }
                     self.let_go(node, held, id);
@@ -204,27 +204,27 @@ impl Judge {
     /// Whether the broadcast of a message is waiting.
     fn comes_later(&self, id: Id) -> bool {
         let entry = self.ledger.messages.get(id);
-        entry.is(Mark::Broadcast) && !entry.is(Mark::Judged)
+        entry.is(MessageFlag::Broadcast) && !entry.is(MessageFlag::Judged)
     }
 
-    fn message_of(&mut self, held: Held) -> Option<Id> {
+    fn message_of(&mut self, held: WaitingLine) -> Option<Id> {
         match held {
-            Held::Delivery(message, _) => self.ledger.messages.find(message),
-            Held::Broadcast(id) => Some(id),
-            Held::Snapshot(_) | Held::Covered(_) | Held::Exit | Held::Restart => None,
+            WaitingLine::Delivery(message, _) => self.ledger.messages.find(message),
+            WaitingLine::Broadcast(id) => Some(id),
+            WaitingLine::Snapshot(_) | WaitingLine::Covered(_) | WaitingLine::Exit | WaitingLine::Restart => None,
         }
     }
 
-    fn let_go(&mut self, node: Node, held: Held, id: Option<Id>) {
+    fn let_go(&mut self, node: Node, held: WaitingLine, id: Option<Id>) {
         self.held.pop(node);
         match (held, id) {
-            (Held::Snapshot(snapshot), _) => self.open(node, snapshot),
-            (Held::Covered(covered), _) => self.uncover(node, covered),
-            (Held::Exit, _) => self.ledger.left(node),
-            (Held::Restart, _) => self.restart(node),
-            (Held::Broadcast(id), _) => self.pass_broadcast(node, id),
-            (Held::Delivery(_, at), Some(id)) => self.pass(node, id, at),
-            (Held::Delivery(message, at), None) => {
+            (WaitingLine::Snapshot(snapshot), _) => self.open(node, snapshot),
+            (WaitingLine::Covered(covered), _) => self.uncover(node, covered),
+            (WaitingLine::Exit, _) => self.ledger.left(node),
+            (WaitingLine::Restart, _) => self.restart(node),
+            (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),
+            (WaitingLine::Delivery(_, at), Some(id)) => self.pass(node, id, at),
+            (WaitingLine::Delivery(message, at), None) => {
                 let invention = Invention { node, message, at };
                 self.checkers.iter_mut().for_each(|checker| checker.invented(&invention));
             }

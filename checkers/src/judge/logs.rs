@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::Judge;
-use super::hold_back::{Covered, Held, Snapshot};
+use super::hold_back::{Covered, Snapshot, WaitingLine};
 use crate::header::Crashes;
-use crate::ledger::delivery_log::{Reported as Position, hash};
+use crate::ledger::delivery_log::{PositionFit as Position, hash};
 use crate::ledger::nodes::NodeState;
 use crate::op::{Message, Node};
-use crate::property::{LogError, Reported};
+use crate::property::{LogError, ReportContent};
 
 impl Judge {
     /// A node reports a delivery at a position. Returns whether this is a new delivery, which must be judged.
@@ -17,11 +17,11 @@ impl Judge {
         let displaced = match self.ledger.nodes.get_mut(node).log.report(position, message) {
             Position::Next => None,
             Position::Again => {
-                self.report(node, Reported::Repeated);
+                self.report(node, ReportContent::Repeated);
                 return false;
             }
             Position::Covered => {
-                self.wait(node, Held::Covered(Covered { position, message, at: self.last }));
+                self.wait(node, WaitingLine::Covered(Covered { position, message, at: self.last }));
                 return false;
             }
             Position::Other(before) => Some(LogError::Other { position, before, after: message }),
@@ -29,7 +29,7 @@ impl Judge {
         };
         let news = !matches!(displaced, Some(LogError::Other { .. }));
         if let Some(displaced) = displaced {
-            self.report(node, Reported::LogError(displaced));
+            self.report(node, ReportContent::LogError(displaced));
         }
         news
     }
@@ -41,11 +41,11 @@ impl Judge {
         let snapshot = Snapshot { from, through, hash, at: self.last, known: 1 };
         self.ledger.nodes.get_mut(node).log.install(through);
         self.awaited = self.awaited.max(through);
-        self.wait(node, Held::Snapshot(snapshot));
+        self.wait(node, WaitingLine::Snapshot(snapshot));
     }
 
     /// Queues a line if earlier lines of the same node are waiting; otherwise handles it now.
-    fn wait(&mut self, node: Node, held: Held) {
+    fn wait(&mut self, node: Node, held: WaitingLine) {
         let is_first = !self.held.holds(node);
         self.held.push(node, held);
         if is_first || self.held.overfull(node) {
@@ -56,7 +56,7 @@ impl Judge {
     /// Releases nodes that waited for the messages in their snapshots, as far as these are known by now.
     pub(super) fn release_snapshots(&mut self) {
         for node in self.held.nodes() {
-            if matches!(self.held.first(node), Some(Held::Snapshot(_))) {
+            if matches!(self.held.first(node), Some(WaitingLine::Snapshot(_))) {
                 self.go_on(node);
             }
         }
@@ -71,9 +71,9 @@ impl Judge {
 
     /// Whether all messages of the snapshot that a node waits for are known.
     pub(super) fn is_known(&mut self, node: Node) -> bool {
-        let Some(Held::Snapshot(snapshot)) = self.held.first(node) else { return true };
+        let Some(WaitingLine::Snapshot(snapshot)) = self.held.first(node) else { return true };
         let unknown = self.first_unknown(&snapshot);
-        if let (Some(known), Some(Held::Snapshot(snapshot))) = (unknown, self.held.first_mut(node)) {
+        if let (Some(known), Some(WaitingLine::Snapshot(snapshot))) = (unknown, self.held.first_mut(node)) {
             snapshot.known = known;
         }
         unknown.is_none()
@@ -96,7 +96,7 @@ impl Judge {
                 known.into_values().collect()
             }
         };
-        let deliveries = messages.into_iter().map(|message| Held::Delivery(message, snapshot.at));
+        let deliveries = messages.into_iter().map(|message| WaitingLine::Delivery(message, snapshot.at));
         self.held.put_first(node, deliveries.collect());
     }
 
@@ -105,7 +105,7 @@ impl Judge {
         let known = || hash((1..=snapshot.through).filter_map(|position| self.known(position)));
         if snapshot.hash.is_some_and(|said| said != known()) {
             let displaced = LogError::Snapshot { through: snapshot.through };
-            self.report_at(node, snapshot.at, Reported::LogError(displaced));
+            self.report_at(node, snapshot.at, ReportContent::LogError(displaced));
         }
     }
 
@@ -114,14 +114,14 @@ impl Judge {
         let of_other = |(other, state): (Node, &NodeState)| state.log.at(position).filter(|_| other != node);
         let there = self.ledger.nodes.iter().find_map(of_other);
         let what = match there.filter(|before| *before != message) {
-            Some(before) => Reported::LogError(LogError::Other { position, before, after: message }),
-            None => Reported::Repeated,
+            Some(before) => ReportContent::LogError(LogError::Other { position, before, after: message }),
+            None => ReportContent::Repeated,
         };
         self.report_at(node, at, what);
         let id = self.ledger.messages.find(message);
         if there.is_none() && !id.is_some_and(|id| self.ledger.nodes.has(node, id)) {
             // The snapshot was opened without this message, because no other node had reported it.
-            self.held.put_first(node, vec![Held::Delivery(message, at)]);
+            self.held.put_first(node, vec![WaitingLine::Delivery(message, at)]);
         }
     }
 

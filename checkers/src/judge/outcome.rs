@@ -9,7 +9,7 @@ use crate::op::Node;
 use crate::proof::Proof;
 use crate::property::{Ending, Finding, listed};
 use crate::spread::{Spread, spread};
-use crate::table::{Checker, Kind};
+use crate::table::{Checker, PropertyKind};
 use crate::tally::KEPT;
 use crate::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing};
 
@@ -47,7 +47,7 @@ pub fn judged(checker: &Checker, finding: Finding, header: Option<&Header>, end:
     }
     // A silent node is lost liveness, whatever property reports it.
     let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| proof.shape == "silent");
-    if checker.kind == Kind::Both && is_silence && standing == Standing::Promised {
+    if checker.kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
     let reason = (judgement == Judgement::Unknown).then(|| reason(unknown.or(doubt), &kept));
@@ -164,7 +164,7 @@ fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {
 fn standing(checker: &Checker, promised: Option<Condition>, header: Option<&Header>, end: &Ending<'_>) -> Standing {
     let Some(condition) = promised else { return Standing::NotPromised };
     let broken = condition_broken(condition, end);
-    let outside = || header.filter(|_| checker.kind == Kind::Liveness).and_then(|h| outside_the_model(h, end));
+    let outside = || header.filter(|_| checker.kind == PropertyKind::Liveness).and_then(|h| outside_the_model(h, end));
     match broken.or_else(outside) {
         Some(why) => Standing::NotInForce(why),
         None => Standing::Promised,

@@ -3,17 +3,17 @@
 use serde_json::Value;
 
 use super::Judge;
-use super::hold_back::Held;
-use crate::ledger::nodes::Cause;
+use super::hold_back::WaitingLine;
+use crate::ledger::nodes::ExitCause;
 use crate::ledger::replicated_log::Entry;
 use crate::op::{Names, Node, Other};
-use crate::property::{Misbehaviour, Reported};
+use crate::property::{Misbehaviour, ReportContent};
 
 impl Judge {
     /// Takes a report that is kept as JSON.
     pub(super) fn other(&mut self, node: Node, other: &Other, names: &Names) {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str);
-        let misbehaved = |misdeed: Misbehaviour, what: String| Some(Reported::Misbehaved(misdeed, what));
+        let misbehaved = |misdeed: Misbehaviour, what: String| Some(ReportContent::Misbehaved(misdeed, what));
         let what = match other.f.as_str() {
             "exit" => Some(self.exit(node, text("status"), names)),
             "installed" => {
@@ -47,22 +47,22 @@ impl Judge {
         }
     }
 
-    fn exit(&mut self, node: Node, status: Option<&str>, names: &Names) -> Reported {
+    fn exit(&mut self, node: Node, status: Option<&str>, names: &Names) -> ReportContent {
         let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
-        let cause = if by_kill { Cause::Kill } else { Cause::Itself };
+        let cause = if by_kill { ExitCause::Kill } else { ExitCause::Itself };
         self.ledger.exited(node, cause);
         self.ledger.faults.exited(self.last);
         if self.held.holds(node) {
-            self.held.push(node, Held::Exit);
+            self.held.push(node, WaitingLine::Exit);
         } else {
             self.ledger.left(node);
         }
-        Reported::Exited(cause, status.unwrap_or("status unknown").to_owned())
+        ReportContent::Exited(cause, status.unwrap_or("status unknown").to_owned())
     }
 }
 
 /// A report about a replica's term or log; `None` if it is something else.
-fn replicated(f: &str, value: &Value, names: &Names) -> Option<Reported> {
+fn replicated(f: &str, value: &Value, names: &Names) -> Option<ReportContent> {
     let number = |key: &str| value.get(key).and_then(Value::as_u64);
     let node = |key: &str| names.find(value.get(key)?.as_str()?);
     let entry = || {
@@ -70,13 +70,13 @@ fn replicated(f: &str, value: &Value, names: &Names) -> Option<Reported> {
         Some(Entry { index: number("index").filter(|index| *index > 0)?, term: number("term")?, hash })
     };
     Some(match f {
-        "follows" => Reported::Follows(number("term")?, node("leader")?),
-        "term" => Reported::Term(number("term")?),
-        "vote" => Reported::Voted(number("term")?, node("for")?),
-        "append" => Reported::Appended(entry()?),
-        "truncate" => Reported::Truncated(number("from")?),
-        "snapshot" => Reported::Snapshot(entry()?),
-        "commit" => Reported::Committed(number("index")?),
+        "follows" => ReportContent::Follows(number("term")?, node("leader")?),
+        "term" => ReportContent::Term(number("term")?),
+        "vote" => ReportContent::Voted(number("term")?, node("for")?),
+        "append" => ReportContent::Appended(entry()?),
+        "truncate" => ReportContent::Truncated(number("from")?),
+        "snapshot" => ReportContent::Snapshot(entry()?),
+        "commit" => ReportContent::Committed(number("index")?),
         _ => return None,
     })
 }

@@ -12,7 +12,7 @@ const KEPT: usize = 10_000;
 
 /// A reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer {
+pub struct RecordedReply {
     /// Its line.
     pub at: Moment,
     /// The client that received it.
@@ -29,7 +29,7 @@ pub struct WrongEcho {
     /// The text to echo.
     pub sent: String,
     /// The reply.
-    pub answer: Answer,
+    pub answer: RecordedReply,
     /// The text that came back.
     pub received: String,
 }
@@ -40,9 +40,9 @@ pub struct RepeatedId {
     /// The id, as JSON.
     pub id: String,
     /// The first reply with it.
-    pub first: Answer,
+    pub first: RecordedReply,
     /// The second reply with it.
-    pub again: Answer,
+    pub again: RecordedReply,
 }
 
 /// All echoes and ids of a history.
@@ -59,7 +59,7 @@ pub struct Answers {
     /// By client: its open echo request.
     sent: BTreeMap<u32, (Moment, Value)>,
     /// By id: the first reply with it.
-    given: BTreeMap<String, Answer>,
+    given: BTreeMap<String, RecordedReply>,
 }
 
 impl Answers {
@@ -69,7 +69,7 @@ impl Answers {
     }
 
     /// A client receives an echo.
-    pub fn receive_echo(&mut self, answer: Answer, received: &Value) {
+    pub fn receive_echo(&mut self, answer: RecordedReply, received: &Value) {
         let Some((asked, sent)) = self.sent.remove(&answer.client) else { return };
         self.echoes += 1;
         if sent != *received && self.wrong_echoes.len() < KEPT {
@@ -84,7 +84,7 @@ impl Answers {
     }
 
     /// A client receives an id.
-    pub fn receive_id(&mut self, answer: Answer, id: &Value) {
+    pub fn receive_id(&mut self, answer: RecordedReply, id: &Value) {
         self.ids += 1;
         let id = id.to_string();
         match self.given.get(&id) {

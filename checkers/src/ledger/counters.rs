@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::answers::excerpt;
 use super::reads::whole;
-use super::requests::{NEVER, Request};
+use super::requests::{NEVER, RecordedRequest};
 use crate::op::{Kind, Node};
 
 /// One add.
@@ -35,7 +35,7 @@ pub struct Counters {
 
 impl Counters {
     /// Takes a client's add, or its reply.
-    pub fn take(&mut self, request: &Request, delta: &Value) {
+    pub fn take(&mut self, request: &RecordedRequest, delta: &Value) {
         let Some(delta) = whole(delta) else {
             self.not_whole.get_or_insert_with(|| excerpt(delta));
             return;

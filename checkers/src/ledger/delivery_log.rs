@@ -22,7 +22,7 @@ pub struct DeliveryLog {
 
 /// How a reported position fits the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reported {
+pub enum PositionFit {
     /// It is the next one.
     Next,
     /// It was reported before, with the same message.
@@ -42,21 +42,21 @@ impl DeliveryLog {
     }
 
     /// Takes the report of a position.
-    pub fn report(&mut self, position: u64, message: Message) -> Reported {
+    pub fn report(&mut self, position: u64, message: Message) -> PositionFit {
         let next = self.next();
         let there = if position < next { self.at(position) } else { None };
         match there {
-            Some(there) if there == message => return Reported::Again,
-            Some(there) => return Reported::Other(there),
+            Some(there) if there == message => return PositionFit::Again,
+            Some(there) => return PositionFit::Other(there),
             None => self.put(position, message),
         }
         self.last = self.last.max(position);
         let is_covered = |(first, last): &(u64, u64)| (*first..=*last).contains(&position);
         match position {
-            _ if position > next => Reported::Skipped(next),
-            _ if position < next && self.covered.iter().any(is_covered) => Reported::Covered,
+            _ if position > next => PositionFit::Skipped(next),
+            _ if position < next && self.covered.iter().any(is_covered) => PositionFit::Covered,
             // It is the next one, or follows a gap that was already reported.
-            _ => Reported::Next,
+            _ => PositionFit::Next,
         }
     }
 
@@ -97,15 +97,15 @@ pub fn hash(messages: impl Iterator<Item = Message>) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{DeliveryLog, Reported, hash};
+    use super::{DeliveryLog, PositionFit, hash};
 
     #[test]
     fn a_position_holds_one_message_and_none_is_left_out() {
         let mut log = DeliveryLog::default();
         let reports = [(1, 17), (2, 18), (1, 17), (2, 19), (5, 20), (6, 21), (5, 20), (3, 22)];
         let said = reports.map(|(position, message)| log.report(position, message));
-        let (next, again) = (Reported::Next, Reported::Again);
-        assert_eq!(said, [next, next, again, Reported::Other(18), Reported::Skipped(3), next, again, next]);
+        let (next, again) = (PositionFit::Next, PositionFit::Again);
+        assert_eq!(said, [next, next, again, PositionFit::Other(18), PositionFit::Skipped(3), next, again, next]);
         log.install(9);
         assert_eq!((log.next(), log.at(6), log.at(7), log.at(9)), (10, Some(21), None, None));
         log.install(3);
@@ -120,7 +120,10 @@ mod tests {
         log.install(2);
         let said =
             [(3, 19), (3, 19), (4, 20), (5, 21), (2, 18)].map(|(position, message)| log.report(position, message));
-        assert_eq!(said, [Reported::Covered, Reported::Again, Reported::Covered, Reported::Next, Reported::Covered]);
+        assert_eq!(
+            said,
+            [PositionFit::Covered, PositionFit::Again, PositionFit::Covered, PositionFit::Next, PositionFit::Covered]
+        );
         assert_eq!(log.among(2..=4).collect::<Vec<_>>(), [(2, 18), (3, 19), (4, 20)]);
     }
 
@@ -128,7 +131,7 @@ mod tests {
     fn the_highest_numbers_cost_nothing() {
         let mut log = DeliveryLog::default();
         log.install(u64::MAX);
-        assert_eq!((log.next(), log.report(7, 1)), (u64::MAX, Reported::Covered));
+        assert_eq!((log.next(), log.report(7, 1)), (u64::MAX, PositionFit::Covered));
         assert_eq!(log.among(1..=u64::MAX).collect::<Vec<_>>(), [(7, 1)]);
     }
 

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::answers::Answer;
+use super::answers::RecordedReply;
 use super::faults::Moment;
 use super::messages::Id;
-use super::requests::{NEVER, Request};
+use super::requests::{NEVER, RecordedRequest};
 use super::values::Values;
 use crate::op::{Kind, Message, Node};
 
@@ -52,7 +52,7 @@ pub struct Sight {
 #[derive(Clone, Copy, Debug)]
 pub struct Repetition {
     /// The first such reply.
-    pub answer: Answer,
+    pub answer: RecordedReply,
     /// How often it contains the element.
     pub times: u32,
 }
@@ -66,7 +66,7 @@ pub struct Elements {
     pub is_set: bool,
     elements: Vec<Element>,
     /// Elements that were read before any client added them, with the first such reply.
-    pub invented: BTreeMap<Id, Answer>,
+    pub invented: BTreeMap<Id, RecordedReply>,
     /// Elements that one reply contained more than once.
     pub repeated: BTreeMap<Id, Repetition>,
     /// How many elements all replies contained in total, without repetitions.
@@ -102,7 +102,7 @@ impl Elements {
     }
 
     /// Takes a client's add of an element, or its reply.
-    pub fn add(&mut self, request: &Request, element: &Value) {
+    pub fn add(&mut self, request: &RecordedRequest, element: &Value) {
         let id = self.values.place(element);
         self.is_set = true;
         self.request(request.kind, id, request.at, request.node);
@@ -147,7 +147,7 @@ impl Elements {
     }
 
     /// Takes the elements of a reply, whose request was sent at `asked_ns`.
-    pub fn answered(&mut self, answer: Answer, asked_ns: u64, list: &[Id]) {
+    pub fn answered(&mut self, answer: RecordedReply, asked_ns: u64, list: &[Id]) {
         if self.reads.is_empty() {
             self.reads.push(0);
         }
@@ -201,7 +201,7 @@ impl Elements {
     }
 
     #[cold]
-    fn repeats(&mut self, id: Id, answer: Answer) {
+    fn repeats(&mut self, id: Id, answer: RecordedReply) {
         let repetition = self.repeated.entry(id).or_insert(Repetition { answer, times: 1 });
         repetition.times += u32::from(repetition.answer.at == answer.at);
     }

@@ -28,7 +28,7 @@ impl Moment {
 
 /// One fault.
 #[derive(Clone, Debug)]
-pub struct Fault {
+pub struct RecordedFault {
     /// What it was: `kill`, `partition`, ...
     pub f: String,
     /// When it was requested.
@@ -43,9 +43,9 @@ pub struct Fault {
 
 /// Everything that the nemesis did.
 #[derive(Default)]
-pub struct Faults {
-    open: BTreeMap<u64, Fault>,
-    past: Vec<Fault>,
+pub struct FaultLedger {
+    open: BTreeMap<u64, RecordedFault>,
+    past: Vec<RecordedFault>,
     /// How many faults had an effect, by class (`link`, `kill`, ...).
     pub bites: BTreeMap<String, u64>,
     /// The classes and names of faults that had an effect (`link` and `loss`).
@@ -69,7 +69,7 @@ pub struct FaultState {
     pub in_force: bool,
 }
 
-impl Faults {
+impl FaultLedger {
     /// Whether no fault was in force since the file first named the message at this position.
     #[inline]
     pub fn calm_since(&self, place: usize) -> bool {
@@ -125,7 +125,7 @@ impl Faults {
     }
 
     /// All faults in the order of their requests, including those that were never lifted.
-    pub fn into_all(self) -> Vec<Fault> {
+    pub fn into_all(self) -> Vec<RecordedFault> {
         let mut all = self.past;
         all.extend(self.open.into_values());
         all.sort_by_key(|fault| fault.began.index);
@@ -146,7 +146,7 @@ impl Faults {
         }
         let node = node.and_then(|name| names.find(name));
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
-        let fault = Fault { f: other.f.clone(), began: Moment::of(op), ended: None, node, links };
+        let fault = RecordedFault { f: other.f.clone(), began: Moment::of(op), ended: None, node, links };
         self.open.insert(id, fault);
     }
 

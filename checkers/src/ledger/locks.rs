@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::reads::whole;
-use super::requests::Request;
+use super::requests::RecordedRequest;
 use crate::op::{Kind, Node};
 
 /// A client holds a lock.
@@ -51,7 +51,7 @@ pub struct StaleToken {
 
 /// One lock.
 #[derive(Debug, Default)]
-pub struct Lock {
+pub struct LockHistory {
     /// Two holders at the same time.
     pub clashes: Vec<Clash>,
     /// Tokens that break fencing.
@@ -77,7 +77,7 @@ struct Open {
 #[derive(Debug, Default)]
 pub struct Locks {
     /// By key, as JSON.
-    pub locks: BTreeMap<String, Lock>,
+    pub locks: BTreeMap<String, LockHistory>,
     /// Completed requests for a lock that another client held in the meantime.
     pub contested: u64,
     /// Replies that could have broken fencing: every grant of a lock after its first, and every reply to a release with an old
@@ -87,7 +87,7 @@ pub struct Locks {
 
 impl Locks {
     /// Takes a client's request for a lock, or its reply.
-    pub fn acquire(&mut self, request: &Request, value: &Value) {
+    pub fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
         let (now_ns, client) = (request.at.time, request.client);
         lock.holds.retain(|hold| hold.until_ns > now_ns);
@@ -117,7 +117,7 @@ impl Locks {
     }
 
     /// Takes a client's release of a lock, or its reply.
-    pub fn release(&mut self, request: &Request, value: &Value) {
+    pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
         if request.kind == Kind::Invoke {
             lock.holds.retain(|hold| hold.client != request.client);
@@ -135,7 +135,7 @@ impl Locks {
     }
 }
 
-impl Lock {
+impl LockHistory {
     fn ask(&mut self, client: u32) {
         let open = self.opened(client);
         self.open.insert(client, open);
@@ -157,7 +157,7 @@ impl Lock {
 }
 
 /// The lock that a request names.
-fn lock<'a>(locks: &'a mut BTreeMap<String, Lock>, value: &Value) -> &'a mut Lock {
+fn lock<'a>(locks: &'a mut BTreeMap<String, LockHistory>, value: &Value) -> &'a mut LockHistory {
     let key = value.get("key").unwrap_or(&Value::Null).to_string();
     locks.entry(key).or_default()
 }

@@ -19,7 +19,7 @@ impl Id {
 
 /// Events of a message, one bit each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark {
+pub enum MessageFlag {
     /// A client requested it.
     Invoked = 1,
     /// Its sender reported its broadcast.
@@ -53,12 +53,12 @@ pub struct MessageState {
 
 impl MessageState {
     /// Whether this event happened.
-    pub fn is(&self, mark: Mark) -> bool {
+    pub fn is(&self, mark: MessageFlag) -> bool {
         self.marks & mark as u8 != 0
     }
 
     /// Records an event. Returns whether it is new.
-    pub fn mark(&mut self, mark: Mark) -> bool {
+    pub fn mark(&mut self, mark: MessageFlag) -> bool {
         let news = !self.is(mark);
         self.marks |= mark as u8;
         news
@@ -66,7 +66,7 @@ impl MessageState {
 
     /// Records that a delivery was judged without the broadcast.
     pub fn give_up(&mut self) {
-        self.marks |= Mark::GivenUp as u8;
+        self.marks |= MessageFlag::GivenUp as u8;
     }
 }
 

@@ -10,7 +10,7 @@ pub const MAX_NODES: usize = 1024;
 
 /// Why a life ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum ExitCause {
     /// The nemesis killed it.
     Kill,
     /// No fault caused it: the node exited by itself.
@@ -35,7 +35,7 @@ pub struct NodeState {
     /// How many lives ended by themselves.
     pub falls: u32,
     /// Why it is down now, if it is.
-    pub down: Option<Cause>,
+    pub down: Option<ExitCause>,
     /// Whether the heal did not reach it: it is down, or cut off, for good.
     pub unhealed: bool,
     /// Whether its last life with obligations is over, in its own order. In mode `recover`: whether it installed a snapshot of

@@ -39,12 +39,12 @@ pub struct Account {
     /// How many faults had begun when the first request was made.
     faults_before: u64,
     /// The first lines about it.
-    pub lines: Vec<Line>,
+    pub lines: Vec<PurchaseLine>,
 }
 
 /// A line about a purchase.
 #[derive(Clone, Debug)]
-pub struct Line {
+pub struct PurchaseLine {
     /// Which line.
     pub at: Moment,
     /// Its author.
@@ -90,7 +90,7 @@ pub struct Reading {
 
 /// All payments of a history.
 #[derive(Debug, Default)]
-pub struct Payments {
+pub struct PaymentLedger {
     /// By purchase.
     pub accounts: BTreeMap<Purchase, Account>,
     /// The last reading of the ledger.
@@ -109,14 +109,14 @@ impl Account {
         self.asked.saturating_sub(self.failed)
     }
 
-    fn note(&mut self, line: Line) {
+    fn note(&mut self, line: PurchaseLine) {
         if self.lines.len() < KEPT {
             self.lines.push(line);
         }
     }
 }
 
-impl Payments {
+impl PaymentLedger {
     /// Takes a client's request for a charge, or its reply, with the current state of faults.
     pub fn request(&mut self, kind: Kind, at: Moment, who: Author, value: &Value, fault_state: FaultState) {
         let Some((purchase, number)) = purchase(value).zip(value.get("charge").and_then(Value::as_u64)) else { return };
@@ -144,7 +144,7 @@ impl Payments {
             }
             Kind::Info => LineKind::Unsure(number),
         };
-        account.note(Line { at, who, what });
+        account.note(PurchaseLine { at, who, what });
     }
 
     /// The server reported a charge. A repeated report after a restart is not a second charge.
@@ -153,9 +153,9 @@ impl Payments {
         let position = value.get("pos").and_then(Value::as_u64).unwrap_or_default();
         let key = value.get("key").and_then(Value::as_str).map(str::to_owned);
         let account = self.accounts.entry(purchase).or_default();
-        let known = |line: &Line| matches!(line.what, LineKind::Charged(known, _) if known == position);
+        let known = |line: &PurchaseLine| matches!(line.what, LineKind::Charged(known, _) if known == position);
         if !account.lines.iter().any(known) {
-            account.note(Line { at, who: Author::Server(server), what: LineKind::Charged(position, key) });
+            account.note(PurchaseLine { at, who: Author::Server(server), what: LineKind::Charged(position, key) });
         }
     }
 

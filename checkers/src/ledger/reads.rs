@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::answers::{Answer, excerpt};
+use super::answers::{RecordedReply, excerpt};
 use super::bits::Bits;
 use super::elements::Elements;
 use super::messages::Id;
-use super::requests::Request;
+use super::requests::RecordedRequest;
 use crate::op::{Kind, Node};
 
 /// The largest whole number that is exact in every JSON reader.
@@ -20,18 +20,18 @@ const EXACT: f64 = (1_u64 << 53) as f64;
 #[derive(Clone, Debug)]
 pub struct Read {
     /// The reply.
-    pub answer: Answer,
+    pub answer: RecordedReply,
     /// The line of the request.
     pub asked: u64,
     /// What was read.
-    pub found: Found,
+    pub found: ReadValue,
     /// Whether a later read of the node got no reply. Then this is not its final content.
     pub is_overtaken: bool,
 }
 
 /// What was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum ReadValue {
     /// A list of elements.
     Elements(Vec<Id>),
     /// A whole number.
@@ -40,7 +40,7 @@ pub enum Found {
     Other(String),
 }
 
-impl Found {
+impl ReadValue {
     /// The elements as a set; empty for anything else.
     pub fn elements(&self) -> Bits {
         let mut elements = Bits::default();
@@ -92,15 +92,15 @@ impl Reads {
     }
 
     /// A client's read of a whole node ended.
-    pub fn take(&mut self, request: &Request, value: &Value) {
+    pub fn take(&mut self, request: &RecordedRequest, value: &Value) {
         let before = self.parts.remove(&request.client);
         let asked = request.asked.index;
         match request.kind {
             Kind::Invoke => {}
             Kind::Ok => {
-                let answer = Answer { at: request.at, client: request.client, node: request.node };
+                let answer = RecordedReply { at: request.at, client: request.client, node: request.node };
                 let found = self.found(value, before.unwrap_or_default());
-                if let Found::Elements(list) = &found {
+                if let ReadValue::Elements(list) = &found {
                     self.elements.answered(answer, request.asked.time, list);
                 }
                 if self.is_final(asked) {
@@ -115,16 +115,16 @@ impl Reads {
         }
     }
 
-    fn found(&mut self, value: &Value, mut before: Vec<Id>) -> Found {
+    fn found(&mut self, value: &Value, mut before: Vec<Id>) -> ReadValue {
         self.elements.is_set |= value.get("value").is_some();
         let value = value.get("messages").or_else(|| value.get("value"));
         match value {
             Some(Value::Array(list)) => {
                 before.extend(list.iter().filter_map(|value| self.elements.read(value)));
-                Found::Elements(before)
+                ReadValue::Elements(before)
             }
-            None => Found::Elements(before),
-            Some(value) => whole(value).map_or_else(|| Found::Other(excerpt(value)), Found::Number),
+            None => ReadValue::Elements(before),
+            Some(value) => whole(value).map_or_else(|| ReadValue::Other(excerpt(value)), ReadValue::Number),
         }
     }
 }

@@ -67,7 +67,7 @@ pub struct RegisterRequest {
 
 /// All operations on one register.
 #[derive(Debug, Default)]
-pub struct Register {
+pub struct RegisterHistory {
     /// Its key.
     pub key: u64,
     /// The operations, in the order of their calls.
@@ -78,9 +78,9 @@ pub struct Register {
 
 /// All registers.
 #[derive(Debug, Default)]
-pub struct Registers {
+pub struct RegisterLedger {
     /// The registers, in the order of first mention.
-    pub all: Vec<Register>,
+    pub all: Vec<RegisterHistory>,
     /// What a refusal reveals.
     pub refusals: Refusals,
     /// Their initial value.
@@ -92,7 +92,7 @@ pub struct Registers {
     by_word: BTreeMap<String, u64>,
 }
 
-impl Registers {
+impl RegisterLedger {
     /// Takes the settings in the header.
     pub fn begin(&mut self, header: Option<&Header>) {
         self.refusals = header.map(|header| header.refusals).unwrap_or_default();
@@ -141,10 +141,10 @@ impl Registers {
     pub fn asked(&mut self, at: Moment, client: u32, node: Node, key: u64, access: Access) {
         let all = &mut self.all;
         let register = *self.by_key.entry(key).or_insert_with(|| {
-            all.push(Register { key, ..Register::default() });
+            all.push(RegisterHistory { key, ..RegisterHistory::default() });
             all.len() - 1
         });
-        let Register { requests, places, .. } = &mut self.all[register];
+        let RegisterHistory { requests, places, .. } = &mut self.all[register];
         self.open.insert(client, (register, requests.len()));
         requests.push(RegisterRequest { access, call: *places, end: NEVER, client, node, asked: at, answered: at });
         *places += 1;
@@ -153,7 +153,7 @@ impl Registers {
     /// A client's operation has completed. Returns when it started. A reply without a request is ignored.
     pub fn ended(&mut self, at: Moment, client: u32, kind: Kind, answer: Access) -> Option<Moment> {
         let (register, request) = self.open.remove(&client)?;
-        let Register { requests, places, .. } = &mut self.all[register];
+        let RegisterHistory { requests, places, .. } = &mut self.all[register];
         let request = &mut requests[request];
         request.answered = at;
         request.access = match (kind, request.access, answer) {
@@ -178,7 +178,7 @@ impl Registers {
     }
 }
 
-impl Register {
+impl RegisterHistory {
     /// The operation whose call has this position.
     pub fn request(&self, call: u32) -> Option<&RegisterRequest> {
         let at = self.requests.binary_search_by_key(&call, |request| request.call).ok()?;

@@ -1,12 +1,12 @@
 //! The terms and logs of the nodes, as they report them.
 
 use super::replicated_log::ReplicatedLog;
-use super::reports::Reported;
+use super::reports::ReportContent;
 use crate::op::Node;
 
 /// One node of a replicated system.
 #[derive(Debug, Default)]
-pub struct Replica {
+pub struct ReplicaHistory {
     /// Its log.
     pub log: ReplicatedLog,
     /// Its current term.
@@ -22,31 +22,31 @@ pub struct Replica {
 /// All of them.
 #[derive(Debug, Default)]
 pub struct Replicas {
-    replicas: Vec<Replica>,
-    silent: Replica,
+    replicas: Vec<ReplicaHistory>,
+    silent: ReplicaHistory,
 }
 
 impl Replicas {
     /// A node. Without any reports it has an empty log.
-    pub fn get(&self, node: Node) -> &Replica {
+    pub fn get(&self, node: Node) -> &ReplicaHistory {
         self.replicas.get(node.at()).unwrap_or(&self.silent)
     }
 
     /// Takes a node's report, after the checkers have seen it.
-    pub fn take(&mut self, node: Node, what: &Reported) {
+    pub fn take(&mut self, node: Node, what: &ReportContent) {
         let replica = self.get_mut(node);
         match *what {
-            Reported::Leads(term) => (replica.term, replica.leads) = (Some(term), Some(term)),
-            Reported::Follows(term, _) => replica.now_in(term, replica.leads.filter(|leads| *leads > term)),
-            Reported::Term(term) => {
+            ReportContent::Leads(term) => (replica.term, replica.leads) = (Some(term), Some(term)),
+            ReportContent::Follows(term, _) => replica.now_in(term, replica.leads.filter(|leads| *leads > term)),
+            ReportContent::Term(term) => {
                 replica.now_in(term, replica.leads.filter(|leads| *leads >= term));
                 replica.highest = replica.highest.max(Some(term));
             }
-            Reported::Voted(term, _) => replica.highest = replica.highest.max(Some(term)),
-            Reported::Appended(entry) => replica.log.append(entry),
-            Reported::Truncated(from) => replica.log.truncate(from),
-            Reported::Snapshot(entry) => replica.log.snapshot(entry),
-            Reported::Committed(index) => replica.committed = index,
+            ReportContent::Voted(term, _) => replica.highest = replica.highest.max(Some(term)),
+            ReportContent::Appended(entry) => replica.log.append(entry),
+            ReportContent::Truncated(from) => replica.log.truncate(from),
+            ReportContent::Snapshot(entry) => replica.log.snapshot(entry),
+            ReportContent::Committed(index) => replica.committed = index,
             _ => {}
         }
     }
@@ -58,15 +58,15 @@ impl Replicas {
         (replica.leads, replica.committed) = (None, 0);
     }
 
-    fn get_mut(&mut self, node: Node) -> &mut Replica {
+    fn get_mut(&mut self, node: Node) -> &mut ReplicaHistory {
         if node.at() >= self.replicas.len() {
-            self.replicas.resize_with(node.at() + 1, Replica::default);
+            self.replicas.resize_with(node.at() + 1, ReplicaHistory::default);
         }
         &mut self.replicas[node.at()]
     }
 }
 
-impl Replica {
+impl ReplicaHistory {
     fn now_in(&mut self, term: u64, leads: Option<u64>) {
         (self.term, self.leads) = (Some(term), leads);
     }

@@ -19,7 +19,7 @@ pub struct Entry {
 
 /// A moment in the life of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
+pub struct LogVersion {
     /// How many times entries had been removed by then.
     cuts: usize,
     /// The last index at that time, if known.
@@ -115,12 +115,12 @@ impl ReplicatedLog {
     }
 
     /// The log as it is now.
-    pub fn version(&self) -> Version {
-        Version { cuts: self.cuts.len(), end: self.end }
+    pub fn version(&self) -> LogVersion {
+        LogVersion { cuts: self.cuts.len(), end: self.end }
     }
 
     /// The entry at an index in this version, if known.
-    pub fn entry_in(&self, version: Version, index: u64) -> Option<Entry> {
+    pub fn entry_in(&self, version: LogVersion, index: u64) -> Option<Entry> {
         version.end.filter(|end| index <= *end)?;
         let later = self.cuts[version.cuts..].iter().find(|cut| cut.from <= index);
         later.map_or_else(|| self.known(index), |cut| nth(cut.first, &cut.entries, index))

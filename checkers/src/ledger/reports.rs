@@ -1,24 +1,24 @@
 //! What nodes report of themselves.
 
 use super::faults::Moment;
-use super::nodes::Cause;
+use super::nodes::ExitCause;
 use super::replicated_log::Entry;
 use crate::op::{Message, Node};
 
 /// A report by a node, or an observation about it.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct NodeReport {
     /// The node.
     pub node: Node,
     /// The line.
     pub at: Moment,
     /// What.
-    pub what: Reported,
+    pub what: ReportContent,
 }
 
 /// The content of a report.
 #[derive(Clone, Debug)]
-pub enum Reported {
+pub enum ReportContent {
     /// It leads this term.
     Leads(u64),
     /// In this term it follows that node.
@@ -36,7 +36,7 @@ pub enum Reported {
     /// The entries of its log up to this index are committed.
     Committed(u64),
     /// A life of it ended; the status in the history's words.
-    Exited(Cause, String),
+    Exited(ExitCause, String),
     /// It reported the same delivery at the same position again.
     Repeated,
     /// Its delivery log changed.

@@ -13,7 +13,7 @@ const KINDS: usize = 64;
 
 /// A client's request, or its completion.
 #[derive(Clone, Copy, Debug)]
-pub struct Request {
+pub struct RecordedRequest {
     /// Its type.
     pub kind: Kind,
     /// When it was sent.
@@ -37,14 +37,14 @@ pub struct Count {
 
 /// All requests of a history.
 #[derive(Debug, Default)]
-pub struct Requests {
+pub struct RequestLedger {
     /// By kind.
     pub counts: BTreeMap<String, Count>,
     /// By client: when it sent its open request, and to which node.
     open: BTreeMap<u32, (Moment, Node)>,
 }
 
-impl Requests {
+impl RequestLedger {
     /// Counts a request, or its completion.
     pub fn count(&mut self, f: &str, kind: Kind) {
         let count = Count { asked: u64::from(kind == Kind::Invoke), ok: u64::from(kind == Kind::Ok) };
@@ -57,7 +57,7 @@ impl Requests {
     }
 
     /// Finds the request that this line completes. A reply without a request counts as its own request.
-    pub fn take(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> Request {
+    pub fn take(&mut self, kind: Kind, at: Moment, client: u32, node: Node) -> RecordedRequest {
         let (asked, node) = match kind {
             Kind::Invoke => {
                 self.open.insert(client, (at, node));
@@ -65,6 +65,6 @@ impl Requests {
             }
             _ => self.open.remove(&client).unwrap_or((at, node)),
         };
-        Request { kind, asked, at, client, node }
+        RecordedRequest { kind, asked, at, client, node }
     }
 }

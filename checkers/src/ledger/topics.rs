@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::messages::Id;
 use super::reads::whole;
-use super::requests::{NEVER, Request};
+use super::requests::{NEVER, RecordedRequest};
 use super::values::Values;
 use crate::op::{Kind, Node};
 
@@ -33,7 +33,7 @@ pub struct OffsetEntry {
 
 /// A message of a topic.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sent {
+pub struct TopicMessage {
     /// How often clients sent it.
     pub asked: u32,
     /// How many of these requests definitely failed.
@@ -111,13 +111,13 @@ pub struct Commit {
 
 /// One log.
 #[derive(Debug, Default)]
-pub struct Topic {
+pub struct TopicHistory {
     /// By offset.
     pub entries: BTreeMap<i64, OffsetEntry>,
     /// By offset and message: further messages at an offset that already has one, with their first lines.
     pub conflicts: BTreeMap<(i64, Id), u64>,
     /// By message.
-    pub sent: BTreeMap<Id, Sent>,
+    pub sent: BTreeMap<Id, TopicMessage>,
     /// Messages that a poll returned before any client sent them, with their first lines.
     pub invented: BTreeMap<Id, (u64, Node)>,
     /// Polls that went back.
@@ -142,7 +142,7 @@ pub struct Topic {
 #[derive(Default)]
 pub struct Topics {
     /// By key.
-    pub topics: BTreeMap<String, Topic>,
+    pub topics: BTreeMap<String, TopicHistory>,
     /// The messages.
     pub values: Values,
     /// Replies with offsets that are not whole numbers: line and node.
@@ -159,7 +159,7 @@ pub struct Topics {
 
 impl Topics {
     /// Takes a client's send of a message, or its reply.
-    pub fn send(&mut self, request: &Request, value: &Value) {
+    pub fn send(&mut self, request: &RecordedRequest, value: &Value) {
         let (Some(key), Some(message)) = (value.get("key").and_then(Value::as_str), value.get("msg")) else { return };
         let message = self.values.place(message);
         let topic = topic(&mut self.topics, key);
@@ -184,7 +184,7 @@ impl Topics {
     }
 
     /// Takes the result of a poll; `is_final` if it began after the heal.
-    pub fn poll(&mut self, request: &Request, value: &Value, is_final: bool) {
+    pub fn poll(&mut self, request: &RecordedRequest, value: &Value, is_final: bool) {
         if request.kind != Kind::Ok {
             return;
         }
@@ -213,7 +213,7 @@ impl Topics {
     }
 
     /// A client commits offsets.
-    pub fn commit(&mut self, request: &Request, value: &Value) {
+    pub fn commit(&mut self, request: &RecordedRequest, value: &Value) {
         let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
         for (key, offset) in offsets {
             let topic = topic(&mut self.topics, key);
@@ -231,7 +231,7 @@ impl Topics {
     }
 
     /// Takes a list of committed offsets. A node may list the offset after the committed one, where a client would continue.
-    pub fn list(&mut self, request: &Request, value: &Value) {
+    pub fn list(&mut self, request: &RecordedRequest, value: &Value) {
         let offsets = value.get("offsets").and_then(Value::as_object).into_iter().flatten();
         for (key, offset) in offsets.filter(|_| request.kind == Kind::Ok) {
             let Some(listed) = whole(offset) else { continue };
@@ -256,7 +256,7 @@ impl Topics {
     }
 }
 
-impl Sent {
+impl TopicMessage {
     /// How many offsets it may have: one for each request that may have taken effect.
     pub fn allowed(&self) -> u32 {
         self.asked.saturating_sub(self.failed).max(1)
@@ -268,9 +268,9 @@ pub fn before(commits: &[Commit], line: u64) -> Option<Commit> {
     commits[..commits.partition_point(|commit| commit.line < line)].last().copied()
 }
 
-impl Topic {
+impl TopicHistory {
     /// Takes the messages that a poll returned. Returns their number.
-    fn polled(&mut self, request: &Request, from: Option<i64>, pairs: Vec<(i64, Id)>) -> u64 {
+    fn polled(&mut self, request: &RecordedRequest, from: Option<i64>, pairs: Vec<(i64, Id)>) -> u64 {
         let (line, node) = (request.at.index, request.node);
         let mut before = from.map(|from| from.saturating_sub(1));
         for (nth, (after, message)) in pairs.iter().enumerate() {
@@ -319,9 +319,9 @@ impl Topic {
     }
 }
 
-fn topic<'a>(topics: &'a mut BTreeMap<String, Topic>, key: &str) -> &'a mut Topic {
+fn topic<'a>(topics: &'a mut BTreeMap<String, TopicHistory>, key: &str) -> &'a mut TopicHistory {
     if !topics.contains_key(key) {
-        topics.insert(key.to_owned(), Topic::default());
+        topics.insert(key.to_owned(), TopicHistory::default());
     }
     topics.get_mut(key).expect("it was put in")
 }

@@ -2,14 +2,14 @@
 //!
 //! It shares nothing with the search except the type of an operation. Every witness is confirmed by it.
 
-use super::operation::{Action, NEVER, Object, Operation};
+use super::operation::{Action, NEVER, Object, TimedOperation};
 
 /// The limit of steps: enough for any ten operations, and for more if few of them are open at a time.
 const STEPS: u64 = 10_000_000;
 
 /// The content of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Content {
+pub enum ObjectState {
     /// The value of a register.
     Value(u32),
     /// A text.
@@ -18,7 +18,7 @@ pub enum Content {
 
 /// Whether there is an order of all completed operations, with any of the others, in which every reply is right. `None` if that
 /// takes too long.
-pub fn has_order(object: &Object, operations: &[Operation]) -> Option<bool> {
+pub fn has_order(object: &Object, operations: &[TimedOperation]) -> Option<bool> {
     let mut trial = Trial { object, asked: None, found: Vec::new(), steps: STEPS };
     let found = trial.goes_on(&mut operations.to_vec(), &object.initially(), None);
     (found || trial.steps > 0).then_some(found)
@@ -26,7 +26,7 @@ pub fn has_order(object: &Object, operations: &[Operation]) -> Option<bool> {
 
 /// All possible contents of the object at the moment an operation took effect, given all orders of the others. `None` if that
 /// takes too long.
-pub fn possible(object: &Object, operations: &[Operation], call: u32) -> Option<Vec<Content>> {
+pub fn possible(object: &Object, operations: &[TimedOperation], call: u32) -> Option<Vec<ObjectState>> {
     let mut trial = Trial { object, asked: Some(call), found: Vec::new(), steps: STEPS };
     trial.goes_on(&mut operations.to_vec(), &object.initially(), None);
     trial.found.sort();
@@ -34,17 +34,17 @@ pub fn possible(object: &Object, operations: &[Operation], call: u32) -> Option<
 }
 
 impl Object {
-    fn initially(&self) -> Content {
+    fn initially(&self) -> ObjectState {
         match self {
-            Object::Register => Content::Value(0),
-            Object::Text(texts) => Content::Text(texts.first().cloned().unwrap_or_default()),
+            Object::Register => ObjectState::Value(0),
+            Object::Text(texts) => ObjectState::Text(texts.first().cloned().unwrap_or_default()),
         }
     }
 
-    fn operand(&self, number: u32) -> Content {
+    fn operand(&self, number: u32) -> ObjectState {
         match self {
-            Object::Register => Content::Value(number),
-            Object::Text(texts) => Content::Text(texts[number as usize].clone()),
+            Object::Register => ObjectState::Value(number),
+            Object::Text(texts) => ObjectState::Text(texts[number as usize].clone()),
         }
     }
 }
@@ -54,13 +54,13 @@ struct Trial<'a> {
     /// The call of the operation whose possible contents we want.
     asked: Option<u32>,
     /// The contents in the orders found so far.
-    found: Vec<Content>,
+    found: Vec<ObjectState>,
     steps: u64,
 }
 
 impl Trial<'_> {
     /// Whether the remaining operations have an order from here on. If we want the possible contents, this tries all orders.
-    fn goes_on(&mut self, left: &mut Vec<Operation>, held: &Content, answer: Option<&Content>) -> bool {
+    fn goes_on(&mut self, left: &mut Vec<TimedOperation>, held: &ObjectState, answer: Option<&ObjectState>) -> bool {
         let returning = left.iter().map(|operation| operation.end).filter(|end| *end != NEVER).min();
         let Some(first_end) = returning else {
             if let Some(answer) = answer.filter(|answer| !self.found.contains(answer)) {
@@ -87,7 +87,7 @@ impl Trial<'_> {
         false
     }
 
-    fn apply(&self, held: &Content, action: Action) -> Option<Content> {
+    fn apply(&self, held: &ObjectState, action: Action) -> Option<ObjectState> {
         let operand = |number| self.object.operand(number);
         match action {
             Action::Read(value) => (*held == operand(value)).then(|| held.clone()),
@@ -95,7 +95,9 @@ impl Trial<'_> {
             Action::Write(value) => Some(operand(value)),
             Action::Cas(from, to) => (*held == operand(from)).then(|| operand(to)),
             Action::Append(value) => match (held, operand(value)) {
-                (Content::Text(text), Content::Text(more)) => Some(Content::Text([text.as_slice(), &more].concat())),
+                (ObjectState::Text(text), ObjectState::Text(more)) => {
+                    Some(ObjectState::Text([text.as_slice(), &more].concat()))
+                }
                 _ => None,
             },
         }

@@ -5,11 +5,11 @@
 //! is given. Of two chains one has to come first if one of its operations had returned before one of the other was called; there is an order
 //! unless that holds both ways for some two of them (Gibbons and Korach 1997, "Testing shared memories").
 
-use super::operation::{Action, NEVER, Operation};
+use super::operation::{Action, NEVER, TimedOperation};
 use super::states::INDIFFERENT;
 
 /// Whether there is an order; `None` if some value may have been written twice, or somebody found something else than he expected.
-pub fn has_order(operations: &[Operation]) -> Option<bool> {
+pub fn has_order(operations: &[TimedOperation]) -> Option<bool> {
     let mut values = Values::of(operations)?;
     Some(values.are_written(operations) && values.are_compared_once(operations) && values.chains_fit(operations))
 }
@@ -41,7 +41,7 @@ struct Span {
 const EMPTY: Span = Span { first_end: NEVER, last_call: BEGINNING };
 
 impl Span {
-    fn of(operation: &Operation) -> Span {
+    fn of(operation: &TimedOperation) -> Span {
         Span { first_end: operation.end.saturating_add(1), last_call: operation.call + 1 }
     }
 
@@ -61,9 +61,9 @@ impl Span {
 struct Values(Vec<Value>);
 
 impl Values {
-    fn of(operations: &[Operation]) -> Option<Values> {
+    fn of(operations: &[TimedOperation]) -> Option<Values> {
         let unknown = Value { writer: NOBODY, next: NOBODY, is_seen: false, reads: EMPTY };
-        let operands = |operation: &Operation| operation.action.makes().max(operation.action.needs());
+        let operands = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
         let last = operations.iter().filter_map(operands).filter(|value| *value != INDIFFERENT).max();
         let mut values = vec![unknown; last.unwrap_or(0) as usize + 1];
         for (at, operation) in operations.iter().enumerate() {
@@ -87,7 +87,7 @@ impl Values {
     }
 
     /// Whether each value that was seen was written. A compare-and-set that never returned saw what it expected, if what it wrote was seen.
-    fn are_written(&mut self, operations: &[Operation]) -> bool {
+    fn are_written(&mut self, operations: &[TimedOperation]) -> bool {
         let mut seen: Vec<usize> = (1..self.0.len()).filter(|value| self.0[*value].is_seen).collect();
         while let Some(value) = seen.pop() {
             let Some(writer) = operations.get(self.0[value].writer as usize) else { return false };
@@ -102,11 +102,11 @@ impl Values {
     }
 
     /// Notes which value replaced which; whether no value was replaced twice.
-    fn are_compared_once(&mut self, operations: &[Operation]) -> bool {
+    fn are_compared_once(&mut self, operations: &[TimedOperation]) -> bool {
         (1..self.0.len()).all(|value| {
             let Value { writer, is_seen, .. } = self.0[value];
             match operations.get(writer as usize) {
-                Some(Operation { action: Action::Cas(from, _), end, .. }) if is_seen || *end != NEVER => {
+                Some(TimedOperation { action: Action::Cas(from, _), end, .. }) if is_seen || *end != NEVER => {
                     std::mem::replace(&mut self.0[*from as usize].next, writer) == NOBODY
                 }
                 _ => true,
@@ -114,7 +114,7 @@ impl Values {
         })
     }
 
-    fn chains_fit(&self, operations: &[Operation]) -> bool {
+    fn chains_fit(&self, operations: &[TimedOperation]) -> bool {
         let mut chains = Vec::with_capacity(operations.len());
         let mut compared = 0;
         for (value, Value { writer, is_seen, .. }) in self.0.iter().enumerate() {
@@ -134,7 +134,7 @@ impl Values {
     }
 
     /// The chain that begins with this value, and how many others follow in it; `None` if it contradicts itself.
-    fn chain(&self, mut value: usize, mut chain: Span, operations: &[Operation]) -> Option<(Span, usize)> {
+    fn chain(&self, mut value: usize, mut chain: Span, operations: &[TimedOperation]) -> Option<(Span, usize)> {
         for length in 0.. {
             let Value { next, reads, .. } = self.0[value];
             if !chain.go_on(reads) {

@@ -11,9 +11,9 @@
 //! - A part of a compare-and-set: it can become a plain write or, if no operation can have seen the write, a plain
 //!   read.
 
-use super::operation::{Action, NEVER, Object, Operation, renumber};
+use super::operation::{Action, NEVER, Object, TimedOperation, renumber};
 use super::texts;
-use super::{Found, search};
+use super::{SearchResult, search};
 
 /// The effort for one trial, beside a little for each operation. We only look for cores where that is quick.
 const EFFORT: u64 = 1_000_000;
@@ -23,7 +23,7 @@ const ALL: u64 = 300_000_000;
 const COPY: u64 = 20;
 
 /// Returns the smallest core found, in the order of the calls. Operations keep their positions in the history.
-pub fn core(object: &Object, operations: &[Operation]) -> (Object, Vec<Operation>) {
+pub fn core(object: &Object, operations: &[TimedOperation]) -> (Object, Vec<TimedOperation>) {
     let mut trials = Trials { object: object.clone(), left: ALL };
     let mut core = trials.cut(operations);
     loop {
@@ -41,23 +41,23 @@ struct Trials {
 }
 
 impl Trials {
-    fn has_no_order(&mut self, operations: &[Operation]) -> bool {
+    fn has_no_order(&mut self, operations: &[TimedOperation]) -> bool {
         let mut operations = operations.to_vec();
         renumber(&mut operations);
         let effort = (EFFORT + 100 * operations.len() as u64).min(self.left);
         let (found, unused) = search(&self.object, &operations, effort);
         self.left -= effort - unused;
-        matches!(found, Found::Nothing(_))
+        matches!(found, SearchResult::Nothing(_))
     }
 
     /// Pays for one more trial with this history, if enough effort is left.
-    fn can_try(&mut self, operations: &[Operation]) -> bool {
+    fn can_try(&mut self, operations: &[TimedOperation]) -> bool {
         self.left = self.left.saturating_sub(COPY * operations.len() as u64);
         self.left > 0
     }
 
     /// The history up to the first return that leaves no valid order.
-    fn cut(&mut self, operations: &[Operation]) -> Vec<Operation> {
+    fn cut(&mut self, operations: &[TimedOperation]) -> Vec<TimedOperation> {
         let mut ends: Vec<u32> = operations.iter().filter(|one| one.returned()).map(|one| one.end).collect();
         ends.sort_unstable();
         let (mut from, mut to) = (0, ends.len().saturating_sub(1));
@@ -69,7 +69,7 @@ impl Trials {
     }
 
     /// Removes as many operations as possible: first many at a time, then single ones.
-    fn thin_out(&mut self, mut core: Vec<Operation>) -> Vec<Operation> {
+    fn thin_out(&mut self, mut core: Vec<TimedOperation>) -> Vec<TimedOperation> {
         let mut size = core.len().div_ceil(2);
         while size > 0 {
             let mut at = 0;
@@ -97,7 +97,7 @@ impl Trials {
     }
 
     /// Turns a compare-and-set into a write or a read. Returns whether that was possible.
-    fn weaken(&mut self, core: &mut [Operation]) -> bool {
+    fn weaken(&mut self, core: &mut [TimedOperation]) -> bool {
         for at in 0..core.len() {
             let operation = core[at];
             let Action::Cas(from, to) = operation.action else { continue };
@@ -119,9 +119,9 @@ impl Trials {
 }
 
 /// The history up to this return.
-pub(super) fn until(operations: &[Operation], end: u32) -> Vec<Operation> {
+pub(super) fn until(operations: &[TimedOperation], end: u32) -> Vec<TimedOperation> {
     let called = operations.iter().filter(|operation| operation.call < end);
-    let cut = called.map(|one| Operation { end: if one.end > end { NEVER } else { one.end }, ..*one });
+    let cut = called.map(|one| TimedOperation { end: if one.end > end { NEVER } else { one.end }, ..*one });
     cut.filter(|operation| operation.returned() || !operation.action.is_read()).collect()
 }
 
@@ -140,13 +140,13 @@ impl Window {
         self.until = self.until.max(other.until);
     }
 
-    fn is_open_to(self, operation: &Operation) -> bool {
+    fn is_open_to(self, operation: &TimedOperation) -> bool {
         operation.end > self.from && operation.call <= self.until
     }
 }
 
 /// The operations on a register without `gone`, and without all that may have seen their changes.
-fn without(operations: &[Operation], gone: std::ops::Range<usize>) -> Vec<Operation> {
+fn without(operations: &[TimedOperation], gone: std::ops::Range<usize>) -> Vec<TimedOperation> {
     let mut out = operations[gone.clone()].to_vec();
     let mut left = [&operations[..gone.start], &operations[gone.end..]].concat();
     loop {
@@ -156,7 +156,7 @@ fn without(operations: &[Operation], gone: std::ops::Range<usize>) -> Vec<Operat
             let is_change = operation.returned() && !operation.action.is_read();
             covers[at] = covers[at + 1].min(if is_change { operation.end } else { NEVER });
         }
-        let operands = |operation: &Operation| operation.action.makes().max(operation.action.needs());
+        let operands = |operation: &TimedOperation| operation.action.makes().max(operation.action.needs());
         let count = operations.iter().filter_map(operands).max().map_or(0, |most| most as usize + 1);
         let (mut windows, mut any) = (vec![SHUT; count], SHUT);
         for change in out.iter().filter(|operation| !operation.action.is_read()) {
@@ -167,7 +167,7 @@ fn without(operations: &[Operation], gone: std::ops::Range<usize>) -> Vec<Operat
                 windows[value as usize].widen(window);
             }
         }
-        let may_have_seen = |operation: &Operation| match operation.action {
+        let may_have_seen = |operation: &TimedOperation| match operation.action {
             Action::Differs(_) => any.is_open_to(operation),
             action => action.needs().is_some_and(|value| windows[value as usize].is_open_to(operation)),
         };

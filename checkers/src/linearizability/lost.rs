@@ -7,7 +7,7 @@ use super::states::{INDIFFERENT, States};
 
 /// Lost operations, grouped by effect.
 #[derive(Clone, Default)]
-pub struct Lost {
+pub struct LostOperations {
     kinds: Vec<Kind>,
 }
 
@@ -17,7 +17,7 @@ struct Kind {
     count: usize,
 }
 
-impl Lost {
+impl LostOperations {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.kinds.iter().all(|kind| kind.count == 0)

@@ -21,7 +21,7 @@ pub enum Action {
 
 /// An operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Operation {
+pub struct TimedOperation {
     /// Its effect.
     pub action: Action,
     /// Its call, as a position in the order of all calls and returns of the object.
@@ -66,7 +66,7 @@ impl Action {
     }
 }
 
-impl Operation {
+impl TimedOperation {
     /// Whether it returned.
     pub fn returned(&self) -> bool {
         self.end != NEVER
@@ -74,8 +74,8 @@ impl Operation {
 }
 
 /// Renumbers calls and returns without gaps, in the same order.
-pub fn renumber(operations: &mut [Operation]) {
-    let ends = |operation: &Operation| [operation.call, operation.end];
+pub fn renumber(operations: &mut [TimedOperation]) {
+    let ends = |operation: &TimedOperation| [operation.call, operation.end];
     let mut places: Vec<u32> = operations.iter().flat_map(ends).filter(|place| *place != NEVER).collect();
     places.sort_unstable();
     let rank = |place: u32| places.partition_point(|other| *other < place) as u32;

@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::operation::{Action, Operation};
+use super::operation::{Action, TimedOperation};
 use super::states::{INDIFFERENT, Outlook, States};
 
 /// The states of a text.
@@ -33,8 +33,8 @@ struct Prefix {
 
 impl<'a> Prefixes<'a> {
     /// The states for these operations, and the operations with texts replaced by states. An append keeps its text.
-    pub fn of(operations: &[Operation], texts: &'a [Vec<u8>]) -> (Prefixes<'a>, Vec<Operation>) {
-        let read = |operation: &Operation| match operation.action {
+    pub fn of(operations: &[TimedOperation], texts: &'a [Vec<u8>]) -> (Prefixes<'a>, Vec<TimedOperation>) {
+        let read = |operation: &TimedOperation| match operation.action {
             Action::Read(text) if operation.returned() => Some((texts[text as usize].as_slice(), operation.end)),
             _ => None,
         };
@@ -51,7 +51,7 @@ impl<'a> Prefixes<'a> {
                 Action::Write(text) => Action::Write(state(text)),
                 other => other,
             };
-            Operation { action, ..*operation }
+            TimedOperation { action, ..*operation }
         });
         let turned = turned.collect();
         (prefixes, turned)

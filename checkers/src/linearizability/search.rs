@@ -31,14 +31,14 @@ use std::hash::BuildHasherDefault;
 
 use super::configuration::{Configuration, Spent};
 use super::hashing::Mixer;
-use super::lost::Lost;
-use super::operation::{Action, NEVER, Operation};
+use super::lost::LostOperations;
+use super::operation::{Action, NEVER, TimedOperation};
 use super::slots::Slots;
 use super::states::{INDIFFERENT, Outlook, States};
 
 /// What a search follows, and how operations that never returned may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum SearchMode {
     /// A few ways at a time, and more where these lead nowhere. Of several ways to the same point, only the one that uses fewest.
     Narrow,
     /// All ways, and operations that never returned take effect as often as needed: finding no order is a proof, but an order that used one
@@ -50,7 +50,7 @@ pub enum Mode {
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum SearchResult {
     /// There is a valid order.
     Order,
     /// There is none. That was certain by this position in the order of calls and returns.
@@ -74,8 +74,8 @@ type Reached<S> = (Configuration<S>, bool);
 /// A running search.
 pub struct Search<'a, T, S> {
     states: T,
-    operations: &'a [Operation],
-    mode: Mode,
+    operations: &'a [TimedOperation],
+    mode: SearchMode,
     /// How often a narrow search has gone back from the place where it is stuck.
     tries: u32,
     /// The remaining effort, in comparisons of configurations or steps that take as long.
@@ -85,7 +85,7 @@ pub struct Search<'a, T, S> {
     open: Vec<(u32, Action)>,
     /// The open operations that are possible in every state: writes and appends.
     everywhere: S,
-    lost: Lost,
+    lost: LostOperations,
     configurations: Vec<Configuration<S>>,
     reached: Vec<Reached<S>>,
     known: HashSet<Reached<S>, BuildHasherDefault<Mixer>>,
@@ -100,7 +100,7 @@ struct Mark<S> {
     next: usize,
     open: Vec<(u32, Action)>,
     everywhere: S,
-    lost: Lost,
+    lost: LostOperations,
     configurations: Vec<Configuration<S>>,
     has_dropped: bool,
 }
@@ -118,7 +118,7 @@ const FREE: (u32, Action) = (NEVER, Action::Read(INDIFFERENT));
 
 impl<'a, T: States, S: Slots> Search<'a, T, S> {
     /// A search over operations in the order of their calls, with limited effort.
-    pub fn new(states: T, operations: &'a [Operation], mode: Mode, effort: u64) -> Self {
+    pub fn new(states: T, operations: &'a [TimedOperation], mode: SearchMode, effort: u64) -> Self {
         let state = states.settle(0, 0);
         let (none, spent) = (S::default(), Spent::default());
         let first = Configuration { state, duties: none.clone(), options: none.clone(), spent };
@@ -131,7 +131,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             now: 0,
             open: Vec::new(),
             everywhere: none,
-            lost: Lost::default(),
+            lost: LostOperations::default(),
             configurations: vec![first],
             reached: Vec::new(),
             known: HashSet::default(),
@@ -141,14 +141,14 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
     }
 
     /// Runs the search. Also returns the remaining effort.
-    pub fn run(mut self, events: &[u32]) -> (Found, u64) {
+    pub fn run(mut self, events: &[u32]) -> (SearchResult, u64) {
         let mut marks: Vec<Mark<S>> = Vec::new();
         let (mut next, mut stuck_at) = (0, 0);
         while let Some(event) = events.get(next) {
             if next > stuck_at {
                 self.tries = 0;
             }
-            if self.mode == Mode::Narrow && marks.last().is_none_or(|mark| mark.next + SPAN <= next) {
+            if self.mode == SearchMode::Narrow && marks.last().is_none_or(|mark| mark.next + SPAN <= next) {
                 marks.push(self.mark(next));
             }
             self.now = next as u32;
@@ -159,9 +159,9 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
                     self.call(call >> 1);
                     continue;
                 }
-                end if !self.end(end >> 1) => return (Found::Unknown, 0),
+                end if !self.end(end >> 1) => return (SearchResult::Unknown, 0),
                 _ if !self.configurations.is_empty() => continue,
-                _ if !self.has_dropped => return (Found::Nothing(self.now), self.effort),
+                _ if !self.has_dropped => return (SearchResult::Nothing(self.now), self.effort),
                 _ => {}
             }
             stuck_at = stuck_at.max(next - 1);
@@ -169,10 +169,10 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
             self.tries += 1;
             match marks.last() {
                 Some(mark) if marks.len() > 1 || self.tries < 4 => next = self.go_back(mark),
-                _ => return (Found::Unknown, self.effort),
+                _ => return (SearchResult::Unknown, self.effort),
             }
         }
-        (if self.has_borrowed { Found::Unknown } else { Found::Order }, self.effort)
+        (if self.has_borrowed { SearchResult::Unknown } else { SearchResult::Order }, self.effort)
     }
 
     fn mark(&self, next: usize) -> Mark<S> {
@@ -197,7 +197,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
     /// How many configurations to keep.
     fn width(&self) -> usize {
-        if self.mode == Mode::Narrow { FEW << (2 * self.tries) } else { usize::MAX }
+        if self.mode == SearchMode::Narrow { FEW << (2 * self.tries) } else { usize::MAX }
     }
 
     fn call(&mut self, at: u32) {
@@ -354,7 +354,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
         to.state = state;
         match source {
             Source::Open(slot) => to = to.without(slot),
-            Source::Lost(_) if self.mode == Mode::Generous => self.has_borrowed = true,
+            Source::Lost(_) if self.mode == SearchMode::Generous => self.has_borrowed = true,
             Source::Lost(kind) => to.spent.add(kind),
         }
         if is_write {
@@ -400,7 +400,7 @@ impl<'a, T: States, S: Slots> Search<'a, T, S> {
 
     /// Continues from this configuration later, if it is new.
     fn reach(&mut self, reached: Reached<S>) {
-        let is_thrifty = self.mode == Mode::Narrow;
+        let is_thrifty = self.mode == SearchMode::Narrow;
         let mut point = reached.clone();
         if is_thrifty {
             point.0.spent.clear();

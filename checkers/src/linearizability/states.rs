@@ -1,6 +1,6 @@
 //! The states of an object as the search needs them: numbers, with the time until which each matters.
 
-use super::operation::{Action, NEVER, Operation};
+use super::operation::{Action, NEVER, TimedOperation};
 
 /// Represents all states that no later operation can distinguish.
 pub const INDIFFERENT: u32 = u32::MAX;
@@ -32,7 +32,7 @@ pub struct Outlook {
 }
 
 /// The states of a register: its values.
-pub struct Values {
+pub struct RegisterStates {
     /// By value: until when an operation may read it.
     seen_until: Vec<u32>,
     /// By value: what it has to expect between two calls of operations that write it. `made` is the second one.
@@ -43,17 +43,17 @@ pub struct Values {
     is_compared: bool,
 }
 
-impl Values {
+impl RegisterStates {
     /// The states for these operations.
-    pub fn of(operations: &[Operation]) -> Values {
-        let operands = |operation: &Operation| match operation.action {
+    pub fn of(operations: &[TimedOperation]) -> RegisterStates {
+        let operands = |operation: &TimedOperation| match operation.action {
             Action::Cas(from, to) => from.max(to),
             Action::Read(value) | Action::Differs(value) | Action::Write(value) | Action::Append(value) => value,
         };
         let count =
             operations.iter().map(operands).filter(|value| *value != INDIFFERENT).max().unwrap_or(0) as usize + 1;
         let (mut begins, mut outlooks) = (vec![1; count + 1], Vec::new());
-        let made = |operation: &Operation| operation.action.makes().filter(|value| *value != INDIFFERENT);
+        let made = |operation: &TimedOperation| operation.action.makes().filter(|value| *value != INDIFFERENT);
         operations.iter().filter_map(made).for_each(|value| begins[value as usize] += 1);
         let mut sum = 0;
         for begin in &mut begins {
@@ -69,8 +69,8 @@ impl Values {
             }
         }
         latest.copy_from_slice(&begins[..count]);
-        let mut values = Values { seen_until: vec![0; count], outlooks, begins, latest, is_compared: false };
-        for Operation { action, call, end } in operations {
+        let mut values = RegisterStates { seen_until: vec![0; count], outlooks, begins, latest, is_compared: false };
+        for TimedOperation { action, call, end } in operations {
             if *end != NEVER {
                 if let Action::Differs(value) = action {
                     values.is_compared = true;
@@ -103,7 +103,7 @@ impl Values {
     }
 
     /// A lost compare-and-set needs its expected value for as long as its new value matters.
-    fn follow_lost(&mut self, operations: &[Operation]) {
+    fn follow_lost(&mut self, operations: &[TimedOperation]) {
         let lost = operations.iter().filter(|operation| !operation.returned());
         let mut steps: Vec<(u32, u32)> = lost
             .filter_map(|operation| match operation.action {
@@ -137,7 +137,7 @@ fn raise(place: &mut u32, to: u32) {
     *place = (*place).max(to);
 }
 
-impl States for Values {
+impl States for RegisterStates {
     #[inline]
     fn step(&mut self, state: u32, action: Action) -> Option<u32> {
         match action {

@@ -7,14 +7,18 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::operation::{Action, Object, Operation};
+use super::operation::{Action, Object, TimedOperation};
 
 /// The history without these operations; `None` if that removes nothing.
-pub fn without(object: &Object, operations: &[Operation], gone: Range<usize>) -> Option<(Object, Vec<Operation>)> {
+pub fn without(
+    object: &Object,
+    operations: &[TimedOperation],
+    gone: Range<usize>,
+) -> Option<(Object, Vec<TimedOperation>)> {
     let Object::Text(texts) = object else { return None };
     let text = |number: u32| texts[number as usize].as_slice();
-    let left: Vec<Operation> = [&operations[..gone.start], &operations[gone.end..]].concat();
-    let written = |operation: &Operation| match operation.action {
+    let left: Vec<TimedOperation> = [&operations[..gone.start], &operations[gone.end..]].concat();
+    let written = |operation: &TimedOperation| match operation.action {
         Action::Write(number) | Action::Append(number) => Some(text(number)).filter(|text| !text.is_empty()),
         _ => None,
     };
@@ -49,7 +53,7 @@ pub fn without(object: &Object, operations: &[Operation], gone: Range<usize>) ->
         if short.len() == read.len() {
             smaller.push(operation);
         } else {
-            smaller.push(Operation { action: Action::Read(texts.len() as u32), ..operation });
+            smaller.push(TimedOperation { action: Action::Read(texts.len() as u32), ..operation });
             texts.push(short);
         }
     }

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use crate::ledger::bits::ones;
-use crate::ledger::messages::{Id, Mark};
+use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
 use crate::proof::{OpRef, Point, Proof};
@@ -187,7 +187,8 @@ fn delivered_by(nodes: &[Node], word: usize, end: &Ending<'_>) -> u64 {
 fn acknowledged(word: usize, end: &Ending<'_>) -> u64 {
     let messages = &end.ledger.messages;
     let ids = 64 * word..messages.len().min(64 * word + 64);
-    ids.filter(|at| messages.get(Id(*at as u32)).is(Mark::Acknowledged)).fold(0, |bits, at| bits | 1 << (at % 64))
+    ids.filter(|at| messages.get(Id(*at as u32)).is(MessageFlag::Acknowledged))
+        .fold(0, |bits, at| bits | 1 << (at % 64))
 }
 
 impl Missing {

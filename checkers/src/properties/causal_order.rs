@@ -17,7 +17,7 @@ use crate::ledger::bits::Bits;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
-use crate::ledger::{Ledger, Place};
+use crate::ledger::{Ledger, StreamPosition};
 use crate::op::Node;
 use crate::options::FifoGaps;
 use crate::proof::{OpRef, Point, Proof};
@@ -141,7 +141,7 @@ fn view_of(views: &mut Vec<View>, node: Node) -> &mut View {
 /// How many messages of each sender must come first, and the sender of the first number. Without a frontier we only know this
 /// for the message's own sender.
 #[inline]
-fn needs<'a>(frontiers: &'a Flight, id: Id, place: &'a Place) -> (usize, &'a [u32]) {
+fn needs<'a>(frontiers: &'a Flight, id: Id, place: &'a StreamPosition) -> (usize, &'a [u32]) {
     frontiers.get(id).map_or((place.sender.at(), std::slice::from_ref(&place.after)), |frontier| (0, frontier))
 }
 
@@ -177,7 +177,7 @@ impl View {
 impl CausalOrder {
     /// Compares a delivery with the frontier of its message. Returns whether no cause is missing.
     #[inline]
-    fn compare(&mut self, ledger: &Ledger, delivery: &Delivery, place: Place) -> bool {
+    fn compare(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
         let (first, needs) = needs(&self.frontiers, delivery.id, &place);
         let view = &mut self.views[delivery.node.at()];
         if within(needs, &view.reached[first..]) {
@@ -216,7 +216,7 @@ impl CausalOrder {
     }
 
     /// The weak form: this message comes after one that it precedes. Missing messages are allowed.
-    fn late(&mut self, ledger: &Ledger, delivery: &Delivery, place: Place) -> bool {
+    fn late(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) -> bool {
         let view = &mut self.views[delivery.node.at()];
         let rank = ledger.rank(delivery.id);
         let (called, caller) = view.called[place.sender.at()];
@@ -239,7 +239,7 @@ impl CausalOrder {
 
     /// Adds a delivered message and its causes to the past of the node's next broadcast.
     #[inline]
-    fn join(&mut self, ledger: &Ledger, delivery: &Delivery, place: Place, complete: bool) {
+    fn join(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition, complete: bool) {
         let view = &mut self.views[delivery.node.at()];
         let sender = place.sender.at();
         // The message itself is already in the past, and so are its causes if none is missing.

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::replicas::Replica;
+use crate::ledger::replicas::ReplicaHistory;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges commit order.
@@ -38,19 +38,19 @@ pub fn commit_order() -> Box<dyn Property> {
 }
 
 impl Property for CommitOrder {
-    fn reported(&mut self, ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let replica = ledger.replicas.get(report.node);
         let found = match report.what {
-            Reported::Committed(index) => {
+            ReportContent::Committed(index) => {
                 self.reports += 1;
                 disorder(replica, index)
             }
-            Reported::Truncated(from) if from <= replica.committed => {
+            ReportContent::Truncated(from) if from <= replica.committed => {
                 let sentence =
                     format!("removed entry {from}, though it had committed entries up to {}", replica.committed);
                 Some(("committed-lost", sentence, format!("removes entry {from} and everything after it")))
             }
-            Reported::Appended(entry) if loses_committed(replica, entry) => {
+            ReportContent::Appended(entry) if loses_committed(replica, entry) => {
                 let sentence = format!(
                     "had committed entries up to {}, but now its log ends with a different entry {}",
                     replica.committed, entry.index
@@ -75,13 +75,13 @@ impl Property for CommitOrder {
 }
 
 /// Whether a new last entry replaces committed entries.
-fn loses_committed(replica: &Replica, entry: Entry) -> bool {
+fn loses_committed(replica: &ReplicaHistory, entry: Entry) -> bool {
     let is_other = || replica.log.entry(entry.index).is_some_and(|there| there != entry);
     entry.index < replica.committed || entry.index == replica.committed && is_other()
 }
 
 /// What is wrong with a commit index, if anything.
-fn disorder(replica: &Replica, index: u64) -> Option<(&'static str, String, String)> {
+fn disorder(replica: &ReplicaHistory, index: u64) -> Option<(&'static str, String, String)> {
     let step = format!("reports entries up to {index} as committed");
     if index < replica.committed {
         let sentence = format!("moved its commit index back from {} to {index}", replica.committed);
@@ -132,8 +132,8 @@ pub fn state_machine_safety() -> Box<dyn Property> {
 }
 
 impl Property for StateMachineSafety {
-    fn reported(&mut self, ledger: &Ledger, report: &Report) {
-        let Reported::Committed(index) = report.what else { return };
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        let ReportContent::Committed(index) = report.what else { return };
         let replica = ledger.replicas.get(report.node);
         for entry in replica.log.entries(replica.committed.saturating_add(1)..=index) {
             self.commits(entry.index, Claim { hash: entry.hash, node: report.node, at: report.at });

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::ledger::counters::Add;
-use crate::ledger::reads::{Found, Read};
+use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -52,7 +52,7 @@ impl Property for CounterSums {
             if sums.0 != due.may {
                 sums = (due.may.clone(), Sums::of(&due.may));
             }
-            let Found::Number(number) = read.found else {
+            let ReadValue::Number(number) = read.found else {
                 exercised += 1;
                 tally.add(None, Rank::First, order, || no_number(read, end));
                 continue;
@@ -105,7 +105,7 @@ fn is_due(add: &Add, read: &Read, end: &Ending<'_>) -> bool {
 }
 
 fn wrong(read: &Read, due: &Due, (least, greatest): (i128, i128), end: &Ending<'_>) -> Proof {
-    let Found::Number(number) = read.found else { return no_number(read, end) };
+    let ReadValue::Number(number) = read.found else { return no_number(read, end) };
     let (node, sum) = (end.name(read.answer.node), due.sum);
     let known = match (least, greatest) {
         (0, 0) => format!("the acknowledged adds make {sum}"),
@@ -150,9 +150,9 @@ fn no_number(read: &Read, end: &Ending<'_>) -> Proof {
 
 fn point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     let found = match &read.found {
-        Found::Number(number) => number.to_string(),
-        Found::Other(other) => other.clone(),
-        Found::Elements(_) => "a list".to_owned(),
+        ReadValue::Number(number) => number.to_string(),
+        ReadValue::Other(other) => other.clone(),
+        ReadValue::Elements(_) => "a list".to_owned(),
     };
     let what = format!("reads {}: {found}", end.name(read.answer.node));
     Point::known(read.answer.at, &client(read), what, fact)

@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported, listed};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent, listed};
 use crate::tally::{Rank, Tally};
 
 /// Its name.
@@ -39,11 +39,11 @@ pub fn eventual_leadership() -> Box<dyn Property> {
 }
 
 impl Property for EventualLeadership {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         let (node, at) = (report.node, report.at);
         match report.what {
-            Reported::Leads(term) => self.claim = Some(TermReport { term, node, at }),
-            Reported::Term(term) if self.term.is_none_or(|highest| highest.term < term) => {
+            ReportContent::Leads(term) => self.claim = Some(TermReport { term, node, at }),
+            ReportContent::Term(term) if self.term.is_none_or(|highest| highest.term < term) => {
                 self.term = Some(TermReport { term, node, at });
             }
             _ => {}

@@ -20,7 +20,7 @@ use crate::header::Crashes;
 use crate::ledger::faults::Moment;
 use crate::ledger::messages::Id;
 use crate::ledger::streams::Reporting;
-use crate::ledger::{Ledger, Place};
+use crate::ledger::{Ledger, StreamPosition};
 use crate::op::{Message, Node};
 use crate::options::FifoGaps;
 use crate::proof::{OpRef, Point, Proof};
@@ -129,7 +129,7 @@ fn starts_in_the_middle(ledger: &Ledger, node: Node) -> bool {
 impl FifoOrder {
     /// The strict form: the node must have delivered all earlier messages.
     #[inline]
-    fn delivered_without_gap(&mut self, ledger: &Ledger, delivery: &Delivery, place: Place) {
+    fn delivered_without_gap(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         let stream = ledger.stream(place.sender);
         let has = |rank| ledger.nodes.has(delivery.node, stream.at(rank));
         let cursor = self.cursors.get_mut(delivery.node, place);
@@ -155,7 +155,7 @@ impl FifoOrder {
     /// A delivery that skips earlier messages: `first` is the first of them, `fresh` one that no earlier delivery
     /// skipped.
     #[cold]
-    fn skipped(&mut self, delivery: &Delivery, place: Place, fresh: Option<Id>, first: Id) {
+    fn skipped(&mut self, delivery: &Delivery, place: StreamPosition, fresh: Option<Id>, first: Id) {
         let rank = if fresh.is_some() { Rank::First } else { Rank::Consequence };
         self.tally.add(Some(place.sender), rank, delivery.at.index, || Inversion {
             node: delivery.node,
@@ -176,11 +176,11 @@ impl FifoOrder {
     }
 
     /// The weak form: the node must not have delivered a later message.
-    fn delivered_in_order(&mut self, ledger: &Ledger, delivery: &Delivery, place: Place) {
+    fn delivered_in_order(&mut self, ledger: &Ledger, delivery: &Delivery, place: StreamPosition) {
         if let Some(rank) = ledger.rank(delivery.id) {
             // A message requested in one life and acknowledged in the next comes before the others of the next life.
             let life = ledger.stream(place.sender).life_of(rank);
-            self.perhaps_late(delivery, Place { life, ..place }, rank);
+            self.perhaps_late(delivery, StreamPosition { life, ..place }, rank);
         }
         let caller = self.callers.get_mut(delivery.node, place);
         if caller.by.is_none() || place.after > caller.called {
@@ -189,7 +189,7 @@ impl FifoOrder {
     }
 
     /// Reports a violation if a later message of the same life has already been delivered.
-    fn perhaps_late(&mut self, delivery: &Delivery, place: Place, rank: u32) {
+    fn perhaps_late(&mut self, delivery: &Delivery, place: StreamPosition, rank: u32) {
         let caller = self.callers.get_mut(delivery.node, place);
         let Some((early, at)) = caller.by.filter(|_| rank < caller.called) else { return };
         let blamed = std::mem::replace(&mut caller.blamed, true);
@@ -206,7 +206,7 @@ impl FifoOrder {
 impl<C: Default> Each<C> {
     /// The value for this node and the sender's life at this position.
     #[inline]
-    fn get_mut(&mut self, node: Node, place: Place) -> &mut C {
+    fn get_mut(&mut self, node: Node, place: StreamPosition) -> &mut C {
         if place.life > 0 {
             return self.later.entry(node).or_default().entry((place.sender, place.life)).or_default();
         }

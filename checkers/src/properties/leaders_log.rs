@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::replicated_log::{Entry, Version};
+use crate::ledger::replicated_log::{Entry, LogVersion};
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges leader append-only.
@@ -41,8 +41,10 @@ pub fn leader_append_only() -> Box<dyn Property> {
 }
 
 impl Property for LeaderAppendOnly {
-    fn reported(&mut self, ledger: &Ledger, report: &Report) {
-        let (Reported::Appended(Entry { index: from, .. }) | Reported::Truncated(from)) = report.what else { return };
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        let (ReportContent::Appended(Entry { index: from, .. }) | ReportContent::Truncated(from)) = report.what else {
+            return;
+        };
         let replica = ledger.replicas.get(report.node);
         let Some(term) = replica.leads else { return };
         self.changes += 1;
@@ -84,7 +86,7 @@ struct Elected {
     term: u64,
     at: Moment,
     /// Its log at that moment.
-    log: Version,
+    log: LogVersion,
 }
 
 /// A node's report of a committed entry.
@@ -104,14 +106,14 @@ pub fn leader_completeness() -> Box<dyn Property> {
 }
 
 impl Property for LeaderCompleteness {
-    fn reported(&mut self, ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         let replica = ledger.replicas.get(report.node);
         let (node, at) = (report.node, report.at);
         match report.what {
-            Reported::Leads(term) => {
+            ReportContent::Leads(term) => {
                 self.leaders.push(Elected { node, term, at, log: replica.log.version() });
             }
-            Reported::Committed(index) => {
+            ReportContent::Committed(index) => {
                 let Some((term, entry)) = replica.term.zip(replica.log.entry(index)) else { return };
                 let commitment = Commitment { entry, term, node, at };
                 let farthest = self.commitments.entry(term).or_insert(commitment);

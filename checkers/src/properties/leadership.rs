@@ -11,7 +11,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges one leader per term.
@@ -41,12 +41,12 @@ pub fn one_leader_per_term() -> Box<dyn Property> {
 }
 
 impl Property for OneLeaderPerTerm {
-    fn reported(&mut self, ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
         match report.what {
-            Reported::Follows(term, leader) => {
+            ReportContent::Follows(term, leader) => {
                 self.followed.entry((term, leader)).or_insert((report.node, report.at));
             }
-            Reported::Leads(term) => {
+            ReportContent::Leads(term) => {
                 let life = ledger.nodes.get(report.node).lives;
                 self.claimed(term, Claim { node: report.node, life, at: report.at });
             }

@@ -7,9 +7,9 @@
 mod account;
 mod problem;
 
-use crate::ledger::registers::{Access, Register, Registers};
+use crate::ledger::registers::{Access, RegisterHistory, RegisterLedger};
 use crate::linearizability::operation::NEVER;
-use crate::linearizability::{Found, search};
+use crate::linearizability::{SearchResult, search};
 use crate::op::NULL;
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
@@ -52,7 +52,7 @@ impl Property for Linearizable {
 }
 
 /// The registers without a valid order, each with the position where that became certain, and the undecided registers.
-fn judged(registers: &Registers) -> (Vec<(&Register, u32)>, Vec<&Register>) {
+fn judged(registers: &RegisterLedger) -> (Vec<(&RegisterHistory, u32)>, Vec<&RegisterHistory>) {
     let (mut violated, mut undecided) = (Vec::new(), registers.all.iter().collect::<Vec<_>>());
     let (mut left, mut effort) = (ALL, FIRST);
     while !undecided.is_empty() && left > 0 {
@@ -61,10 +61,10 @@ fn judged(registers: &Registers) -> (Vec<(&Register, u32)>, Vec<&Register>) {
             let effort = (effort + 100 * problem.operations.len() as u64).min(left);
             let (found, unused) = search(&problem.object, &problem.operations, effort);
             left -= effort - unused;
-            if let Found::Nothing(place) = found {
+            if let SearchResult::Nothing(place) = found {
                 violated.push((*register, place));
             }
-            found == Found::Unknown
+            found == SearchResult::Unknown
         });
         effort *= 8;
     }
@@ -73,7 +73,7 @@ fn judged(registers: &Registers) -> (Vec<(&Register, u32)>, Vec<&Register>) {
 
 /// How many replies could have been stale: those to requests that began after some change had certainly taken effect, because it was
 /// acknowledged or seen.
-fn exercised(register: &Register, initially: u64) -> u64 {
+fn exercised(register: &RegisterHistory, initially: u64) -> u64 {
     let returned = || register.requests.iter().filter(|request| request.end != NEVER);
     let shows_change = |access: Access| match access {
         Access::Write(_) | Access::Cas(..) | Access::Append(_) => true,

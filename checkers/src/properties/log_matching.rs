@@ -10,7 +10,7 @@ use crate::ledger::faults::Moment;
 use crate::ledger::replicated_log::Entry;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges log matching.
@@ -38,9 +38,9 @@ pub fn log_matching() -> Box<dyn Property> {
 }
 
 impl Property for LogMatching {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
-        let (Reported::Appended(Entry { index, term, hash }) | Reported::Snapshot(Entry { index, term, hash })) =
-            report.what
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
+        let (ReportContent::Appended(Entry { index, term, hash })
+        | ReportContent::Snapshot(Entry { index, term, hash })) = report.what
         else {
             return;
         };

@@ -7,7 +7,7 @@
 //! - Commits are never behind: a listed committed offset is at least as high as every commit that was acknowledged before the
 //!   request. Maelstrom does not require this.
 
-use crate::ledger::topics::{Ahead, Listed, Topic, before};
+use crate::ledger::topics::{Ahead, Listed, TopicHistory, before};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -144,7 +144,7 @@ fn too_high(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {
 }
 
 /// The proof that a listed offset is too low; `None` if the commits before it no longer count.
-fn too_low(key: &str, topic: &Topic, listed: &Listed, end: &Ending<'_>) -> Option<Proof> {
+fn too_low(key: &str, topic: &TopicHistory, listed: &Listed, end: &Ending<'_>) -> Option<Proof> {
     let lasting = topic.commits.iter().filter(|(node, _)| end.binds(**node));
     let commits = lasting.filter_map(|(node, commits)| Some((before(commits, listed.asked)?, *node)));
     let (commit, by) = commits.max().filter(|(commit, _)| Some(commit.offset) > listed.offset)?;

@@ -8,7 +8,7 @@
 //! - Failed: the ledger has no charge that definitely failed.
 //! - Nothing invented: a client requested every charge in the ledger.
 
-use crate::ledger::payments::{Account, Author, Line, LineKind, Purchase, Reading};
+use crate::ledger::payments::{Account, Author, LineKind, Purchase, PurchaseLine, Reading};
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -112,14 +112,14 @@ fn requests(account: &Account, end: &Ending<'_>) -> String {
     if asked.is_empty() { "a charge".to_owned() } else { asked.join(" and ") }
 }
 
-fn client(line: &Line) -> Option<Node> {
+fn client(line: &PurchaseLine) -> Option<Node> {
     match line.who {
         Author::Client(_, node) => Some(node),
         Author::Server(_) => None,
     }
 }
 
-fn point(line: &Line, purchase: &Purchase, end: &Ending<'_>) -> Point {
+fn point(line: &PurchaseLine, purchase: &Purchase, end: &Ending<'_>) -> Point {
     let process = match line.who {
         Author::Client(number, _) => format!("client {number}"),
         Author::Server(node) => end.name(node).to_owned(),

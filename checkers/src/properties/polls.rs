@@ -12,7 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ledger::requests::NEVER;
-use crate::ledger::topics::{Disorder, FinalPoll, OffsetEntry, Topic};
+use crate::ledger::topics::{Disorder, FinalPoll, OffsetEntry, TopicHistory};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -125,7 +125,7 @@ fn witnesses(end: &Ending<'_>) -> u64 {
     end.group.iter().filter(|node| end.binds(**node)).fold(0, |bits, node| bits | 1 << node.at().min(63))
 }
 
-fn by_node(topic: &Topic) -> BTreeMap<Node, Vec<&FinalPoll>> {
+fn by_node(topic: &TopicHistory) -> BTreeMap<Node, Vec<&FinalPoll>> {
     let mut polls: BTreeMap<Node, Vec<&FinalPoll>> = BTreeMap::new();
     topic.final_polls.iter().for_each(|poll| polls.entry(poll.node).or_default().push(poll));
     polls

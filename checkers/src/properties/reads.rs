@@ -15,11 +15,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ledger::answers::Answer;
+use crate::ledger::answers::RecordedReply;
 use crate::ledger::bits::Bits;
 use crate::ledger::elements::{Elements, Repetition};
 use crate::ledger::messages::Id;
-use crate::ledger::reads::{Found, Read};
+use crate::ledger::reads::{Read, ReadValue};
 use crate::ledger::requests::NEVER;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
@@ -173,7 +173,7 @@ pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<Stri
 /// What is wrong with a node that knows only what clients told it.
 fn deaf(node: Node, lacked: u64, end: &Ending<'_>) -> String {
     let things = if end.ledger.reads.elements.is_set { "elements" } else { "messages" };
-    let is_empty = end.ledger.reads.last.get(&node).is_some_and(|read| read.found == Found::Elements(Vec::new()));
+    let is_empty = end.ledger.reads.last.get(&node).is_some_and(|read| read.found == ReadValue::Elements(Vec::new()));
     let node = end.name(node);
     if is_empty {
         return format!("the final read of {node} is empty, but other nodes acknowledged {lacked} {things}");
@@ -204,7 +204,7 @@ fn missing(id: Id, why: Why<'_>, read: &Read, end: &Ending<'_>) -> Proof {
     Proof { sentence, points, nodes, messages: messages(id, elements), shape: "missing-in-read", consequence_of: None }
 }
 
-fn invented_element(id: Id, answer: &Answer, elements: &Elements, end: &Ending<'_>) -> Proof {
+fn invented_element(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {
     let (name, node) = (elements.name(id), end.name(answer.node));
     let asked = if elements.is_set { "added" } else { "asked to broadcast" };
     let sentence = format!("{} of {node} holds {name}, which no client {asked}", which(answer, end));
@@ -242,27 +242,27 @@ fn messages(id: Id, elements: &Elements) -> Vec<u64> {
     elements.values.number(id).filter(|_| !elements.is_set).into_iter().collect()
 }
 
-fn which(answer: &Answer, end: &Ending<'_>) -> &'static str {
+fn which(answer: &RecordedReply, end: &Ending<'_>) -> &'static str {
     let last = end.ledger.reads.last.get(&answer.node);
     if last.is_some_and(|read| read.answer.at == answer.at) { "the final read" } else { "a read" }
 }
 
 fn point(read: &Read, fact: String, end: &Ending<'_>) -> Point {
     let what = match &read.found {
-        Found::Elements(list) => {
+        ReadValue::Elements(list) => {
             let noun = if end.ledger.reads.elements.is_set { "element" } else { "message" };
             let count = list.len();
             format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
         }
-        Found::Number(number) => number.to_string(),
-        Found::Other(other) => other.clone(),
+        ReadValue::Number(number) => number.to_string(),
+        ReadValue::Other(other) => other.clone(),
     };
     let what = format!("reads {}: {what}", end.name(read.answer.node));
     Point::known(read.answer.at, &client(read), what, fact)
 }
 
 /// A reply, not necessarily the last one of its node.
-fn answered(answer: &Answer, fact: String, end: &Ending<'_>) -> Point {
+fn answered(answer: &RecordedReply, fact: String, end: &Ending<'_>) -> Point {
     match end.ledger.reads.last.get(&answer.node).filter(|read| read.answer.at == answer.at) {
         Some(read) => point(read, fact, end),
         None => {

@@ -3,7 +3,7 @@
 //! - An echo returns exactly the text of its request.
 //! - Every generated id is unique, across all nodes, clients and crashes.
 
-use crate::ledger::answers::{Answer, RepeatedId, WrongEcho};
+use crate::ledger::answers::{RecordedReply, RepeatedId, WrongEcho};
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
@@ -58,7 +58,7 @@ fn echo(wrong: &WrongEcho, end: &Ending<'_>) -> Proof {
 
 fn id(repeated: &RepeatedId, end: &Ending<'_>) -> Proof {
     let RepeatedId { id, first, again } = repeated;
-    let point = |answer: &Answer, fact: &str| {
+    let point = |answer: &RecordedReply, fact: &str| {
         let what = format!("gets the id {id} from {}", end.name(answer.node));
         Point::known(answer.at, &format!("client {}", answer.client), what, fact)
     };

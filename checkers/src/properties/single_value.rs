@@ -10,7 +10,7 @@
 //! - Termination: if a correct node has proposed, every correct node decides.
 
 use crate::ledger::Ledger;
-use crate::ledger::messages::{Id, Mark};
+use crate::ledger::messages::{Id, MessageFlag};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Invention, Property};
@@ -164,7 +164,8 @@ impl Property for Termination {
             let mut tally = Tally::new();
             let correct = end.correct();
             let proposed = end.ledger.messages.iter().filter(|(_, entry)| {
-                (entry.is(Mark::Broadcast) || entry.is(Mark::Acknowledged)) && correct.contains(&entry.sender)
+                (entry.is(MessageFlag::Broadcast) || entry.is(MessageFlag::Acknowledged))
+                    && correct.contains(&entry.sender)
             });
             let Some((proposal, _)) = proposed.min_by_key(|(_, entry)| entry.number) else {
                 return end.finding_of_liveness(tally, 0);

@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, LogError, Property, Report, Reported};
+use crate::property::{Ending, Finding, LogError, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges stable logs.
@@ -24,10 +24,10 @@ pub fn stable_log() -> Box<dyn Property> {
 }
 
 impl Property for StableLog {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         match report.what {
-            Reported::Repeated => self.repeated += 1,
-            Reported::LogError(displaced) => {
+            ReportContent::Repeated => self.repeated += 1,
+            ReportContent::LogError(displaced) => {
                 self.repeated += 1;
                 let (node, at) = (report.node, report.at);
                 self.tally.add(None, Rank::First, at.index, || (node, at, displaced));

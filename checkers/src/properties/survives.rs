@@ -5,10 +5,10 @@
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
-use crate::ledger::nodes::Cause;
+use crate::ledger::nodes::ExitCause;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Misbehaviour, Property, Report, Reported};
+use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges `survives`.
@@ -32,11 +32,11 @@ pub fn survives() -> Box<dyn Property> {
 }
 
 impl Property for Survives {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         let (shape, what) = match &report.what {
-            Reported::Exited(Cause::Kill, _) => return,
-            Reported::Exited(Cause::Itself, status) => ("exit", format!("exited by itself ({status})")),
-            Reported::Misbehaved(misdeed, what) => (shape_of(*misdeed), what.clone()),
+            ReportContent::Exited(ExitCause::Kill, _) => return,
+            ReportContent::Exited(ExitCause::Itself, status) => ("exit", format!("exited by itself ({status})")),
+            ReportContent::Misbehaved(misdeed, what) => (shape_of(*misdeed), what.clone()),
             _ => return,
         };
         let earlier = self.failed.iter().find(|(node, _)| *node == report.node);

@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
-use crate::property::{Ending, Finding, Property, Report, Reported};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
 use crate::tally::{Rank, Tally};
 
 /// Judges that terms rise.
@@ -37,10 +37,10 @@ pub fn rising_terms() -> Box<dyn Property> {
 }
 
 impl Property for RisingTerms {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
         let (term, shape) = match report.what {
-            Reported::Term(term) => (term, "term-falls"),
-            Reported::Voted(term, _) => (term, "vote-in-the-past"),
+            ReportContent::Term(term) => (term, "term-falls"),
+            ReportContent::Voted(term, _) => (term, "vote-in-the-past"),
             _ => return,
         };
         let (node, at) = (report.node, report.at);
@@ -101,8 +101,8 @@ pub fn one_vote_per_term() -> Box<dyn Property> {
 }
 
 impl Property for OneVotePerTerm {
-    fn reported(&mut self, _ledger: &Ledger, report: &Report) {
-        let Reported::Voted(term, candidate) = report.what else { return };
+    fn reported(&mut self, _ledger: &Ledger, report: &NodeReport) {
+        let ReportContent::Voted(term, candidate) = report.what else { return };
         let (node, at) = (report.node, report.at);
         let first = *self.votes.entry((node, term)).or_insert((candidate, at));
         self.reports += 1;

@@ -12,7 +12,7 @@
 //!
 //! The deliveries of correct nodes are complete only at the end, so this is liveness: judged at the `drained` line.
 
-use crate::ledger::messages::{Id, Mark, MessageState};
+use crate::ledger::messages::{Id, MessageFlag, MessageState};
 use crate::ledger::streams::Reporting;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
@@ -59,13 +59,13 @@ impl Property for Validity {
 
 /// Whether validity requires a delivery of this message.
 fn owes(id: Id, entry: &MessageState, sender: Node, end: &Ending<'_>) -> bool {
-    let forever = end.acknowledged_for_ever() && entry.is(Mark::Acknowledged);
+    let forever = end.acknowledged_for_ever() && entry.is(MessageFlag::Acknowledged);
     forever || end.group.contains(&sender) && !end.ledger.faulty(sender) && end.ledger.counts_as_broadcast(id)
 }
 
 fn breach(id: Id, entry: &MessageState, sender: Node, correct: &[Node], end: &Ending<'_>) -> Option<Breach> {
     let (ledger, state) = (end.ledger, end.ledger.nodes.get(sender));
-    let silent = ledger.stream(sender).reporting != Reporting::Reports || entry.is(Mark::Broadcast);
+    let silent = ledger.stream(sender).reporting != Reporting::Reports || entry.is(MessageFlag::Broadcast);
     if !silent && state.crashes == 0 {
         return Some(Breach::NotTaken);
     }
@@ -80,7 +80,7 @@ fn broken(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
     let entry = end.ledger.messages.get(id);
     let (name, message) = (end.name(sender), end.message(id));
     let (sentence, shape, fact) = match breach {
-        Breach::Undelivered if entry.is(Mark::Broadcast) => {
+        Breach::Undelivered if entry.is(MessageFlag::Broadcast) => {
             let sentence = format!("{name} broadcast {message} but never delivered it");
             (sentence, "undelivered", format!("{name} must deliver its own message"))
         }
@@ -97,7 +97,7 @@ fn broken(id: Id, sender: Node, breach: Breach, end: &Ending<'_>) -> Proof {
             (sentence, "forgotten", "an acknowledged message must never be lost".to_owned())
         }
     };
-    let first = match entry.is(Mark::Broadcast) && breach == Breach::Undelivered {
+    let first = match entry.is(MessageFlag::Broadcast) && breach == Breach::Undelivered {
         true => vec![Point::find(OpRef::Broadcast(entry.number), fact)],
         false => vec![
             Point::find(OpRef::Request(entry.number), format!("{message} begins here")),

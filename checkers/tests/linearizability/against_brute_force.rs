@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use temblor_checkers::linearizability::brute_force::has_order;
-use temblor_checkers::linearizability::operation::{Action, Object, Operation};
-use temblor_checkers::linearizability::{Found, search};
+use temblor_checkers::linearizability::operation::{Action, Object, TimedOperation};
+use temblor_checkers::linearizability::{SearchResult, search};
 
 use crate::linearizability::aims::{AIMS, history};
 use crate::linearizability::dice::Dice;
@@ -43,9 +43,9 @@ fn the_search_finds_an_order_where_there_is_one_and_nowhere_else() {
     }
 }
 
-fn agrees(object: &Object, operations: &[Operation], expected: bool) {
+fn agrees(object: &Object, operations: &[TimedOperation], expected: bool) {
     let (found, _) = search(object, operations, EFFORT);
-    let agrees = if expected { found == Found::Order } else { matches!(found, Found::Nothing(_)) };
+    let agrees = if expected { found == SearchResult::Order } else { matches!(found, SearchResult::Nothing(_)) };
     assert!(
         agrees,
         "there is {} order, and the search says {found:?}: {object:?} {operations:#?}",
@@ -54,10 +54,10 @@ fn agrees(object: &Object, operations: &[Operation], expected: bool) {
 }
 
 /// The same after 70 reads at once, for which one machine word is too small.
-fn crowded(operations: &[Operation]) -> Vec<Operation> {
-    let reads = (0..70).map(|at| Operation { action: Action::Read(0), call: at, end: 70 + at });
+fn crowded(operations: &[TimedOperation]) -> Vec<TimedOperation> {
+    let reads = (0..70).map(|at| TimedOperation { action: Action::Read(0), call: at, end: 70 + at });
     let later = |place: u32| place.saturating_add(140);
     let moved =
-        operations.iter().map(|one| Operation { action: one.action, call: later(one.call), end: later(one.end) });
+        operations.iter().map(|one| TimedOperation { action: one.action, call: later(one.call), end: later(one.end) });
     reads.chain(moved).collect()
 }

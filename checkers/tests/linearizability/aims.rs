@@ -2,7 +2,7 @@
 //!
 //! A history is a run of a correct object in which some answers were then falsified.
 
-use temblor_checkers::linearizability::operation::{Action, NEVER, Object, Operation, renumber};
+use temblor_checkers::linearizability::operation::{Action, NEVER, Object, TimedOperation, renumber};
 
 use crate::linearizability::dice::Dice;
 
@@ -71,7 +71,7 @@ pub const AIMS: [Aim; 23] = [
 ];
 
 /// A history of this kind.
-pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<Operation>) {
+pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<TimedOperation>) {
     let is_text = aim.mix[3] > 0;
     let mut run =
         Run { object: if is_text { Content::Text(String::new()) } else { Content::Value(0) }, texts: Vec::new() };
@@ -79,7 +79,7 @@ pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<Operation>) {
         run.texts = aim.words.iter().map(|word| (*word).to_owned()).collect();
     }
     let count = 1 + dice.below(aim.operations);
-    let mut operations: Vec<Operation> = Vec::new();
+    let mut operations: Vec<TimedOperation> = Vec::new();
     // By client: its operation, and whether that has taken effect.
     let mut open: Vec<Option<(usize, bool)>> = vec![None; aim.clients as usize];
     let mut place = 0;
@@ -88,7 +88,7 @@ pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<Operation>) {
         let client = dice.below(aim.clients) as usize;
         match open[client] {
             None if operations.len() < count as usize => {
-                operations.push(Operation { action: drawn(aim, dice, operations.len()), call: place, end: NEVER });
+                operations.push(TimedOperation { action: drawn(aim, dice, operations.len()), call: place, end: NEVER });
                 open[client] = Some((operations.len() - 1, false));
             }
             Some((at, false)) if !dice.chance(aim.patience / 2) => {
@@ -187,7 +187,7 @@ impl Run {
 }
 
 /// Some of what was seen was something else.
-fn falsify(operations: &mut [Operation], (aim, dice): (&Aim, &mut Dice), texts: u32) {
+fn falsify(operations: &mut [TimedOperation], (aim, dice): (&Aim, &mut Dice), texts: u32) {
     let values = 1 + if texts > 0 {
         texts - 1
     } else if aim.values == 0 {

@@ -2,7 +2,7 @@
 
 use temblor_checkers::linearizability::brute_force::has_order;
 use temblor_checkers::linearizability::core::core;
-use temblor_checkers::linearizability::operation::{Action, Object, Operation};
+use temblor_checkers::linearizability::operation::{Action, Object, TimedOperation};
 
 use crate::linearizability::aims::{AIMS, history};
 use crate::linearizability::dice::Dice;
@@ -42,7 +42,7 @@ fn what_is_right_does_not_become_wrong_on_the_way() {
                 texts.len() as u32 - 1
             }
         };
-        let last = Operation { action: Action::Read(strange), call: 100, end: 101 };
+        let last = TimedOperation { action: Action::Read(strange), call: 100, end: 101 };
         operations.push(last);
         let (_, core) = core(&object, &operations);
         assert_eq!(core, [last], "{}: {object:?} {operations:#?}", aim.name);

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use temblor::machines::{Network, address};
+use temblor::machines::{MachineNetwork, address};
 
 /// Clients of the first node, each with one request at a time.
 const CLIENTS: usize = 32;
@@ -34,7 +34,7 @@ pub fn on_loopback() -> io::Result<f64> {
 }
 
 /// Each in a network of its own, with the usual ports.
-pub fn between_machines(network: &Network) -> io::Result<f64> {
+pub fn between_machines(network: &MachineNetwork) -> io::Result<f64> {
     let place = |at: usize| (address(at), 2_379);
     let start = |command: &mut Command, at: usize| {
         network.begin_life(at)?.enclose(command);

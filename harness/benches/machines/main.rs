@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 use std::{env, io, thread};
 
 use figures::median;
-use temblor::clock::Clock;
-use temblor::containment::{Mode, contain};
-use temblor::machines::{self, Blueprint, Network, Program, Settings, address};
+use temblor::clock::RunClock;
+use temblor::containment::{ContainmentMode, contain};
+use temblor::machines::{self, Blueprint, MachineNetwork, Program, SwitchboardSettings, address};
 
 /// How many machines are set up.
 const SIZES: [usize; 3] = [3, 5, 50];
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     if arguments.get(1).is_some_and(|role| role == "machine") {
         return machines::run(arguments.get(2).map(Path::new)).into();
     }
-    let measured = contain(Mode::Auto, || match measure() {
+    let measured = contain(ContainmentMode::Auto, || match measure() {
         Ok(()) => 0,
         Err(error) => panic!("{error}"),
     });
@@ -72,10 +72,11 @@ fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-fn open(machines: usize, folder: &Path) -> io::Result<Network> {
+fn open(machines: usize, folder: &Path) -> io::Result<MachineNetwork> {
     let trace = fs::File::create(folder.join("messages.jsonl"))?;
     let names = (1..=machines).map(|number| format!("n{number}")).collect();
-    Network::open(Settings { names, seed: 7, clock: Clock::start(), trace }).map_err(io::Error::other)
+    MachineNetwork::open(SwitchboardSettings { names, seed: 7, clock: RunClock::start(), trace })
+        .map_err(io::Error::other)
 }
 
 /// How long it takes until so many machines have answered a line each.
@@ -94,7 +95,7 @@ fn set_up(machines: usize) -> io::Result<Duration> {
     Ok(taken)
 }
 
-fn start(network: &Network, at: usize, folder: &Path) -> io::Result<Child> {
+fn start(network: &MachineNetwork, at: usize, folder: &Path) -> io::Result<Child> {
     let adapter = Program { name: "cat".to_owned(), command: vec!["cat".to_owned()], environment: [].into() };
     let (data, logs) = (folder.to_owned(), folder.to_owned());
     let name = format!("n{}", at + 1);
@@ -152,7 +153,7 @@ fn stream((mut here, mut there): (TcpStream, TcpStream)) -> io::Result<f64> {
 }
 
 /// How many packets the router carries in a second of its own processor time.
-fn packets(network: &Network) -> io::Result<f64> {
+fn packets(network: &MachineNetwork) -> io::Result<f64> {
     let [from, to] = [0, 1].map(|at| network.within(at, || UdpSocket::bind((address(at), 0))));
     let (from, to) = (from?, to?);
     from.connect(to.local_addr()?)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use temblor::cli::SystemArgs;
-use temblor::grounds::machine::{self, Ended, Interrupts, Launch, Setup};
+use temblor::grounds::machine::{self, Interrupts, Launch, RunEnd, Setup};
 use temblor::results::RunFolder;
 use temblor::system::System;
 use temblor_workloads::plan::Plan;
@@ -71,7 +71,7 @@ pub fn run(plan: &Plan) -> Measured {
     Measured { receipts, deliveries, begun_ns, window_ns, cpu }
 }
 
-fn carry_out(plan: &Plan, folder: &RunFolder) -> Ended {
+fn carry_out(plan: &Plan, folder: &RunFolder) -> RunEnd {
     let system = SystemArgs { algorithm: plan.algorithm.clone(), over: None, fanout: None, http: false };
     let system = System::find(&system, None).expect("it exists");
     let header = system.header(plan).expect("the table is sound");
@@ -92,7 +92,7 @@ fn carry_out(plan: &Plan, folder: &RunFolder) -> Ended {
 }
 
 /// A figure of a run in which something was lost would be none.
-fn is_sound(ended: &Ended, receipts: &Moments) {
+fn is_sound(ended: &RunEnd, receipts: &Moments) {
     let total = |name: &str| ended.facts["network"]["totals"][name].as_u64().expect("the network counts it");
     assert!(ended.failure.is_none() && !ended.aborted, "the run was written down: {ended:?}");
     // A few acknowledgements come while the nodes are ended.

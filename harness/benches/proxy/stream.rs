@@ -7,8 +7,8 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use temblor::clock::Clock;
-use temblor::proxy::{Framing, Proxy, Settings};
+use temblor::clock::RunClock;
+use temblor::proxy::{FrameFormat, Proxy, ProxySettings};
 use temblor_workloads::plan::Kind;
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -26,8 +26,9 @@ pub fn frames_per_second(delay: Delay) -> f64 {
     LocalSet::new().block_on(&runtime, async {
         let trace = tempfile::tempfile().expect("a temporary file");
         let nodes = ["n1", "n2"].map(str::to_owned).to_vec();
-        let proxy = Proxy::bind(Settings { nodes, seed: 7, trace, clock: Clock::start(), framing: Framing::Lines })
-            .expect("two listeners");
+        let proxy =
+            Proxy::bind(ProxySettings { nodes, seed: 7, trace, clock: RunClock::start(), framing: FrameFormat::Lines })
+                .expect("two listeners");
         if delay == Delay::TwentyMs {
             proxy.apply(1, &Kind::Delay { delay_us: DELAY_US, links: Vec::new() }, &[(0, 1)]);
         }

@@ -5,7 +5,7 @@ use std::fmt;
 use temblor::cli::{Executor, SystemArgs};
 use temblor::system::System;
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
-use temblor_workloads::faults::{BITES, FAULTS, Fault};
+use temblor_workloads::faults::{BITES, FAULTS, FaultEntry};
 use temblor_workloads::plan::Ask;
 use temblor_workloads::setting::{Crashes, Setting};
 use temblor_workloads::topology::Topology;
@@ -114,7 +114,7 @@ impl Combination {
     /// Names and classes of faults that the system's model allows, and now and then of others that cost it liveness only.
     fn choose_faults(&mut self, chance: &mut Chance, setting: &Setting) {
         let beyond = chance.one_in(8);
-        let matters = |fault: &&Fault| {
+        let matters = |fault: &&FaultEntry| {
             let apart = matches!(setting.asks, Ask::Echo | Ask::Generate);
             let felt = !apart || matches!(fault.class, "kill" | "pause");
             fault.name != BITES
@@ -122,7 +122,7 @@ impl Combination {
                 && (setting.nodes.len() > 1 || fault.class == "pause")
                 && if beyond { costs_liveness_only(fault, setting) } else { (fault.within)(setting) }
         };
-        let possible: Vec<&Fault> = FAULTS.iter().filter(matters).collect();
+        let possible: Vec<&FaultEntry> = FAULTS.iter().filter(matters).collect();
         let mut names: Vec<String> = match chance.below(8) {
             _ if beyond => (0..chance.size(1, 4)).map(|_| chance.of(&possible).name.to_owned()).collect(),
             0 => vec!["none".to_owned()],
@@ -207,13 +207,13 @@ impl fmt::Display for Combination {
 }
 
 /// One of these faults by its own name, or by that of its class.
-fn named(chance: &mut Chance, possible: &[&Fault]) -> String {
+fn named(chance: &mut Chance, possible: &[&FaultEntry]) -> String {
     let fault = *chance.of(possible);
     if chance.one_in(2) { fault.name.to_owned() } else { fault.class.to_owned() }
 }
 
 /// Whether a fault outside of the model can't make a node do anything wrong. Where nodes come back with nothing, too many crashes can.
-fn costs_liveness_only(fault: &Fault, setting: &Setting) -> bool {
+fn costs_liveness_only(fault: &FaultEntry, setting: &Setting) -> bool {
     let may_crash = match setting.crashes {
         Crashes::Recover => setting.durable,
         Crashes::Stop | Crashes::None => fault.name == "kill",

@@ -24,7 +24,7 @@ use super::schedule;
 use super::shard::Shard;
 use super::triage::{Earlier, triage};
 use crate::cli::{Executor, Keep};
-use crate::execution::{Execution, Order, block_on, execute, open_as};
+use crate::execution::{Execution, RunSpec, block_on, execute, open_as};
 use crate::grounds::machine::Interrupts;
 use crate::judging::History;
 use crate::mark::Mark;
@@ -333,7 +333,7 @@ impl<'a> Crew<'a> {
     /// Makes a run with all its files.
     fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
         let path = self.ground.folder.below(&CampaignFolder::run(k));
-        let order = Order {
+        let order = RunSpec {
             system: &cell.system,
             launch: &cell.launch,
             program: &crate::machine::program(&cell.launch.program)?,

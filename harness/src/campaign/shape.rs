@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use temblor_workloads::faults::{class_of, name_of};
-use temblor_workloads::plan::{Fate, Fault, Kind, Plan};
+use temblor_workloads::plan::{Fault, Kind, Plan, PlannedFate};
 
 use super::identity::Trouble;
 use crate::trial::Failure;
@@ -35,10 +35,10 @@ pub fn needs(plan: &Plan) -> BTreeSet<Trouble> {
     plan.faults.iter().map(trouble).collect()
 }
 
-fn fate(fate: &Fate) -> &'static str {
+fn fate(fate: &PlannedFate) -> &'static str {
     match fate {
-        Fate::LateUs(_) | Fate::AtUs(_) => "a late frame",
-        Fate::Lost => "a lost frame",
-        Fate::Doubled => "a doubled frame",
+        PlannedFate::LateUs(_) | PlannedFate::AtUs(_) => "a late frame",
+        PlannedFate::Lost => "a lost frame",
+        PlannedFate::Doubled => "a doubled frame",
     }
 }

@@ -29,7 +29,7 @@ use super::shape::shape;
 use super::summary::{Summary, cell_of};
 use crate::breaches::violations;
 use crate::cli::Executor;
-use crate::execution::{Order, block_on, execute, open_as};
+use crate::execution::{RunSpec, block_on, execute, open_as};
 use crate::grounds::machine::Interrupts;
 use crate::grounds::virtual_time::is_clockless;
 use crate::past::PastRun;
@@ -242,7 +242,7 @@ fn run_again(cell: &Cell, plan: &Plan, executor: Executor, path: &Path) -> Resul
     if path.exists() {
         std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
     }
-    let order = Order {
+    let order = RunSpec {
         system: &cell.system,
         launch: &cell.launch,
         program: &crate::machine::program(&cell.launch.program)?,

@@ -10,8 +10,8 @@ use temblor_workloads::draw::{Wishes, draw};
 use super::{answer, answer_json};
 use crate::cli::{DoctorArgs, Executor, SystemArgs};
 use crate::containment::probe;
-use crate::doctor::{self, Check, NodesAllowed, State, examine, nodes_allowed, of_rehearsal};
-use crate::execution::{INIT_TIMEOUT_US, Order, block_on, die_of_panics, execute, open};
+use crate::doctor::{self, Diagnosis, Health, NodesAllowed, examine, nodes_allowed, of_rehearsal};
+use crate::execution::{INIT_TIMEOUT_US, RunSpec, block_on, die_of_panics, execute, open};
 use crate::exit::Exit;
 use crate::grounds::machine::{Interrupts, rehearse};
 use crate::machine;
@@ -37,7 +37,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     checks.extend(examine(&probe, &args.out));
     checks.push(doctor::machines(&machines));
     let nodes = nodes_allowed();
-    let works = !checks.iter().any(Check::prevents_runs);
+    let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {
         let found = json!({ "format": 1, "works": works, "checks": checks, "nodes": nodes });
         answer_json(&serde_json::to_string_pretty(&found)?)?;
@@ -49,14 +49,15 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
 }
 
 /// The checks with real nodes: a single one, and a small run.
-async fn with_nodes() -> Result<Vec<Check>> {
+async fn with_nodes() -> Result<Vec<Diagnosis>> {
     let system = SystemArgs { algorithm: "retransmit".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&system, None)?;
     let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
     let mut checks = of_rehearsal(&rehearse(&system.launch(None)?, folder.path()).await);
-    if !checks.iter().any(Check::prevents_runs) {
+    if !checks.iter().any(Diagnosis::prevents_runs) {
         let run = trial(&system, folder.path()).await.unwrap_or_else(|error| {
-            Check::missing("run", format!("{error:#}")).enabled_by("temblor run retransmit --nodes 3 --nemesis none")
+            Diagnosis::missing("run", format!("{error:#}"))
+                .enabled_by("temblor run retransmit --nodes 3 --nemesis none")
         });
         checks.push(run.as_needed());
     }
@@ -64,12 +65,12 @@ async fn with_nodes() -> Result<Vec<Check>> {
 }
 
 /// A short run without faults.
-async fn trial(system: &System, folder: &Path) -> Result<Check> {
+async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
     let nodes = (1..=NODES).map(|number| format!("n{number}")).collect();
     let wishes = Wishes { nemesis: vec!["none".to_owned()], length_us: LENGTH_US, ..Wishes::default() };
     let plan = draw(&system.setting(nodes), &wishes, 1)?;
     let launch = system.launch(None)?;
-    let order = Order {
+    let order = RunSpec {
         system,
         launch: &launch,
         program: &machine::program(&launch.program)?,
@@ -84,20 +85,20 @@ async fn trial(system: &System, folder: &Path) -> Result<Check> {
     let counts = &execution.verdict.counts;
     let did = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
     Ok(match execution.exit() {
-        Exit::Clean => Check::ok("run", format!("{did}: every promised property held")),
-        Exit::Nothing | Exit::Failed => Check::missing("run", format!("{did}: nothing to judge"))
+        Exit::Clean => Diagnosis::ok("run", format!("{did}: every promised property held")),
+        Exit::Nothing | Exit::Failed => Diagnosis::missing("run", format!("{did}: nothing to judge"))
             .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
-        _ => Check::limited("run", format!("{did}: not every promise could be judged"))
+        _ => Diagnosis::limited("run", format!("{did}: not every promise could be judged"))
             .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
     })
 }
 
 /// One line, and the command below it.
-fn line(check: &Check) -> String {
+fn line(check: &Diagnosis) -> String {
     let state = match check.state {
-        State::Ok => "ok",
-        State::Limited => "limited",
-        State::Missing => "MISSING",
+        Health::Ok => "ok",
+        Health::Limited => "limited",
+        Health::Missing => "MISSING",
     };
     let mut text = format!("{state:<8} {:<12} {}\n", check.name, wrap(&check.found, INDENT));
     if let Some(command) = &check.enable {
@@ -123,12 +124,12 @@ fn table(nodes: &[NodesAllowed]) -> String {
 }
 
 /// The closing line.
-fn closing(checks: &[Check]) -> String {
-    let names = |such: &dyn Fn(&Check) -> bool| {
+fn closing(checks: &[Diagnosis]) -> String {
+    let names = |such: &dyn Fn(&Diagnosis) -> bool| {
         checks.iter().filter(|check| such(check)).map(|check| check.name).collect::<Vec<_>>().join(", ")
     };
-    let prevented = names(&Check::prevents_runs);
-    let less = names(&|check| check.state != State::Ok);
+    let prevented = names(&Diagnosis::prevents_runs);
+    let less = names(&|check| check.state != Health::Ok);
     match (prevented.as_str(), less.as_str()) {
         ("", "") => "OK: runs on real processes work, and so does everything else.".to_owned(),
         ("", less) => format!("OK: runs on real processes work. Some other features do not: {less}."),
@@ -139,11 +140,11 @@ fn closing(checks: &[Check]) -> String {
 #[cfg(test)]
 mod tests {
     use super::{closing, line, table};
-    use crate::doctor::{Check, nodes_allowed};
+    use crate::doctor::{Diagnosis, nodes_allowed};
 
     #[test]
     fn what_is_missing_is_said_with_its_command_in_80_columns() {
-        let check = Check::limited("cgroup v2", "word ".repeat(40)).enabled_by("x".repeat(70));
+        let check = Diagnosis::limited("cgroup v2", "word ".repeat(40)).enabled_by("x".repeat(70));
         let text = line(&check);
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert!(text.lines().last().unwrap().trim_start().starts_with("$ xxx"));
@@ -152,8 +153,8 @@ mod tests {
 
     #[test]
     fn the_closing_line_names_what_is_in_the_way() {
-        let (good, less) = (Check::ok("node", ""), Check::limited("timers", ""));
-        let bad = Check::missing("loopback", "").as_needed();
+        let (good, less) = (Diagnosis::ok("node", ""), Diagnosis::limited("timers", ""));
+        let bad = Diagnosis::missing("loopback", "").as_needed();
         assert!(closing(std::slice::from_ref(&good)).starts_with("OK: "));
         assert_eq!(
             closing(&[good.clone(), less.clone()]),

@@ -15,7 +15,7 @@ use crate::cli::{Executor, HuntArgs, SystemArgs};
 use crate::execution::die_of_panics;
 use crate::exit::{Exit, usage};
 use crate::files::replace;
-use crate::hunt::{Found, Quiet, Search, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
+use crate::hunt::{Hunt, HuntResult, Quiet, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
 use crate::render;
 use crate::system::{Subject, System};
 use crate::trial::Trials;
@@ -44,7 +44,7 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
     let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
     let starts: Vec<(usize, u64)> =
         (0..entries.len()).flat_map(|at| (1..=args.starts).map(move |k| (at, k * STRIDE))).collect();
-    let searches: Vec<Result<Search>> = side_by_side(workers(args), &starts, |(at, start)| {
+    let searches: Vec<Result<Hunt>> = side_by_side(workers(args), &starts, |(at, start)| {
         let entry = entries[*at];
         let hunted = hunt_one(args, entry, *start, folder.path());
         if let Ok(search) = &hunted {
@@ -52,7 +52,7 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
         }
         hunted
     });
-    let searches: Result<Vec<Search>> = searches.into_iter().collect();
+    let searches: Result<Vec<Hunt>> = searches.into_iter().collect();
     let searches = searches?;
     let quiet = quiet(args, folder.path())?;
     answer(&table(&entries, &searches))?;
@@ -80,7 +80,7 @@ fn wanted(name: &str) -> Result<Vec<&'static BugEntry>> {
         .collect()
 }
 
-fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path) -> Result<Search> {
+fn hunt_one(args: &HuntArgs, entry: &'static BugEntry, start: u64, folder: &Path) -> Result<Hunt> {
     let system = system(entry.algorithm, None, Some(entry.name))?;
     let launch = system.launch(None)?;
     let subject = Subject { system: &system, launch: &launch };
@@ -187,7 +187,7 @@ fn side_by_side<'a, T: Sync, R: Send>(workers: usize, items: &'a [T], work: impl
 }
 
 /// One search, in one line.
-fn search_line(search: &Search, start: u64) -> String {
+fn search_line(search: &Hunt, start: u64) -> String {
     let (name, seconds) = (search.entry.name, render::seconds(search.took.as_micros() as u64 / 1_000 * 1_000));
     match &search.found {
         None => format!("{name}: not found from seed {start}, {}, {seconds} s", counted(search.runs, "run", "runs")),
@@ -214,14 +214,14 @@ fn sized((operations, faults): (usize, usize)) -> (String, String) {
 }
 
 /// The table: a line for each bug.
-fn table(entries: &[&'static BugEntry], searches: &[Search]) -> String {
+fn table(entries: &[&'static BugEntry], searches: &[Hunt]) -> String {
     let mut text = String::from(
         "                                   plans       seconds      shrunk to, m/w\n\
          bug                       found median worst median worst   ops  faults\n",
     );
     for entry in entries {
-        let of_bug: Vec<&Search> = searches.iter().filter(|search| search.entry.name == entry.name).collect();
-        let found: Vec<&Search> = of_bug.iter().copied().filter(|search| search.found.is_some()).collect();
+        let of_bug: Vec<&Hunt> = searches.iter().filter(|search| search.entry.name == entry.name).collect();
+        let found: Vec<&Hunt> = of_bug.iter().copied().filter(|search| search.found.is_some()).collect();
         let (runs, worst_runs) = middle_and_worst(found.iter().map(|search| search.runs).collect());
         let (ms, worst_ms) = middle_and_worst(found.iter().map(|search| search.took.as_millis() as u64).collect());
         let sizes: Vec<_> = shrunk(&found).map(size).collect();
@@ -246,7 +246,7 @@ fn table(entries: &[&'static BugEntry], searches: &[Search]) -> String {
 }
 
 /// The shrunk plans of some searches.
-fn shrunk<'a>(searches: &'a [&Search]) -> impl Iterator<Item = &'a Plan> {
+fn shrunk<'a>(searches: &'a [&Hunt]) -> impl Iterator<Item = &'a Plan> {
     searches.iter().filter_map(|search| search.found.as_ref()?.shrunk.as_ref())
 }
 
@@ -288,10 +288,10 @@ fn alarms(all: &[(&Algorithm, Quiet)]) -> String {
 }
 
 /// Why plans for this bug stay large, if they do.
-fn why_large(entry: &BugEntry, searches: &[Search], budget: Duration) -> Option<String> {
+fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<String> {
     let found = searches.iter().filter(|search| search.entry.name == entry.name).filter_map(|s| s.found.as_ref());
     let is_large = |plan: &Plan| size(plan).0 > SMALL.0 || size(plan).1 > SMALL.1;
-    let large: Vec<&Found> = found.filter(|found| found.shrunk.as_ref().is_some_and(is_large)).collect();
+    let large: Vec<&HuntResult> = found.filter(|found| found.shrunk.as_ref().is_some_and(is_large)).collect();
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
@@ -307,7 +307,7 @@ fn why_large(entry: &BugEntry, searches: &[Search], budget: Duration) -> Option<
 }
 
 /// A false alarm is a violation; a missed bug, or an algorithm with fewer than `share` runs that count, is inconclusive.
-fn exit(searches: &[Search], quiet: &[(&Algorithm, Quiet)], share: u64) -> Exit {
+fn exit(searches: &[Hunt], quiet: &[(&Algorithm, Quiet)], share: u64) -> Exit {
     if quiet.iter().any(|(_, quiet)| !quiet.alarms.is_empty()) {
         return Exit::Violation;
     }

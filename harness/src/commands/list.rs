@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use temblor_checkers::table::{CHECKERS, Kind};
+use temblor_checkers::table::{CHECKERS, PropertyKind};
 use temblor_node::algorithms::{self, ALGORITHMS};
 use temblor_node::bugs::BUGS;
 use temblor_workloads::faults::FAULTS;
@@ -80,7 +80,7 @@ fn system(name: &str) -> Option<Value> {
                  "variants": variants.collect::<serde_json::Map<_, _>>() }))
 }
 
-fn fault(fault: &temblor_workloads::faults::Fault) -> Value {
+fn fault(fault: &temblor_workloads::faults::FaultEntry) -> Value {
     let mut row = json!({ "name": fault.name, "class": fault.class, "what": fault.what,
                           "parameters": fault.parameters, "evidence": fault.evidence });
     if fault.name == "partition" {
@@ -93,9 +93,9 @@ fn fault(fault: &temblor_workloads::faults::Fault) -> Value {
 
 fn checker(checker: &temblor_checkers::table::Checker) -> Value {
     let kind = match checker.kind {
-        Kind::Safety => "safety",
-        Kind::Liveness => "liveness",
-        Kind::Both => "both",
+        PropertyKind::Safety => "safety",
+        PropertyKind::Liveness => "liveness",
+        PropertyKind::Both => "both",
     };
     json!({ "name": checker.name, "kind": kind, "what": checker.definition,
             "source": checker.source, "exercised": checker.exercise })

@@ -28,7 +28,7 @@ mod shrink;
 mod test;
 
 use crate::cli::{Cli, Verb};
-use crate::containment::{Mode, contain};
+use crate::containment::{ContainmentMode, contain};
 use crate::exit::{Exit, UsageError};
 use crate::machines;
 use crate::render::wrap;
@@ -47,7 +47,7 @@ pub fn begin(cli: Cli) -> u8 {
         | Verb::Lectures(_)
         | Verb::Hunt(_)
         | Verb::Replay(_)
-        | Verb::Shrink(_) => match Mode::from_environment() {
+        | Verb::Shrink(_) => match ContainmentMode::from_environment() {
             Ok(mode) => contain(mode, || execute(cli).code()),
             Err(text) => {
                 note(&format!("error: {text}"));

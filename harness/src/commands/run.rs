@@ -16,9 +16,9 @@ use super::{answer, answer_json, complain, note, scene};
 use crate::cli::{Executor, RunArgs};
 use crate::difference::Difference;
 use crate::drawing;
-use crate::execution::{Execution, Order, block_on, die_of_panics, execute, open};
+use crate::execution::{Execution, RunSpec, block_on, die_of_panics, execute, open};
 use crate::exit::{Exit, usage};
-use crate::grounds::machine::{Ended, Interrupts, Launch};
+use crate::grounds::machine::{Interrupts, Launch, RunEnd};
 use crate::judging::{History, options};
 use crate::machine;
 use crate::render;
@@ -123,7 +123,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     let program = machine::program(&subject.launch.program)?;
     let (mut exit, mut finished, mut violations, mut idle) = (Exit::Clean, 0, 0, 0);
     let in_brief = plans.count() > 1 && !args.judge.json;
-    let mut shown: Option<Run> = None;
+    let mut shown: Option<FinishedRun> = None;
     for at in 0..plans.count() {
         let plan = plans.plan(subject.system, at)?;
         let run = run_one(args, subject, &program, &plan, (&interrupts, at == 0 || !in_brief)).await?;
@@ -190,7 +190,7 @@ fn brief(plan: &Plan, verdict: &Verdict) -> String {
 }
 
 /// Runs the plan of `args` repeatedly without output on stdout; an interrupt ends this.
-pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &Run)) -> Result<Exit> {
+pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &FinishedRun)) -> Result<Exit> {
     let system = system(args)?;
     let launch = Launch { in_machines: args.machines, ..system.launch(args.foreign().as_ref())? };
     let plans = Plans::new(args, &system)?;
@@ -214,7 +214,7 @@ pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &Run)) -> Re
 }
 
 /// A finished run.
-pub struct Run {
+pub struct FinishedRun {
     /// Its files.
     pub folder: RunFolder,
     /// Its verdict.
@@ -232,10 +232,10 @@ async fn run_one(
     program: &Value,
     plan: &Plan,
     (interrupts, is_announced): (&Interrupts, bool),
-) -> Result<Run> {
+) -> Result<FinishedRun> {
     let Subject { system, launch } = subject;
     let foreign = args.foreign();
-    let order = Order {
+    let order = RunSpec {
         system,
         launch,
         program,
@@ -264,7 +264,7 @@ async fn run_one(
         complain(&unlike);
         exit = exit.worst(Exit::Failed);
     }
-    Ok(Run { folder, verdict, exit, notes, cost })
+    Ok(FinishedRun { folder, verdict, exit, notes, cost })
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
@@ -310,7 +310,7 @@ fn is_of_links(kind: &Kind) -> bool {
 }
 
 /// The number of frames between nodes, if known.
-fn frames(ended: &Ended) -> Option<u64> {
+fn frames(ended: &RunEnd) -> Option<u64> {
     let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
     ["frames_in", "frames"].iter().find_map(|name| totals.get(*name)?.as_u64())
 }
@@ -393,8 +393,8 @@ fn announce(args: &RunArgs, system: &System, plan: &Plan) {
 }
 
 /// The verdict, where its files are, and what comes next; of a scene of the lectures its picture.
-fn report(args: &RunArgs, run: &Run) -> Result<()> {
-    let Run { folder, verdict, notes, cost, .. } = run;
+fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
+    let FinishedRun { folder, verdict, notes, cost, .. } = run;
     notes.iter().for_each(|text| note(text));
     if args.judge.json {
         answer_json(&serde_json::to_string(verdict)?)?;
@@ -431,7 +431,7 @@ fn report(args: &RunArgs, run: &Run) -> Result<()> {
 }
 
 /// The next command, if one makes sense.
-fn advise(args: &RunArgs, run: &Run) {
+fn advise(args: &RunArgs, run: &FinishedRun) {
     if let Some(command) = next(args, &run.verdict) {
         note(&format!("next:  {command}"));
     }

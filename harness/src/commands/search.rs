@@ -14,7 +14,7 @@ use super::{answer, note};
 use crate::cli::{Executor, HuntArgs};
 use crate::execution::die_of_panics;
 use crate::exit::Exit;
-use crate::hunt::clock::Clock;
+use crate::hunt::clock::SearchClock;
 use crate::hunt::plan;
 use crate::render::wrap;
 use crate::system::Subject;
@@ -32,7 +32,8 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     let (launch, folder) =
         (system.launch(None)?, tempfile::tempdir().context("failed to make a folder for the nodes")?);
     let trials = trials(args, Subject { system: &system, launch: &launch }, folder.path())?;
-    let (clock, budget) = (Clock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
+    let (clock, budget) =
+        (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
     let (mut runs, mut undecided) = (0, Vec::new());
     while runs == 0 || clock.spent() < budget {
         let seed = args.seed.wrapping_add(runs);

@@ -20,7 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::pids::{self, Shown, State};
+use super::pids::{self, ProcEntry, ProcessState};
 use super::process;
 
 /// The smallest limit of a family, in microseconds.
@@ -74,9 +74,9 @@ impl Family {
         for _ in 0..ROUNDS_MAX {
             let members = self.members();
             // Parents usually come first, so that none reacts to the end of its children.
-            let fresh: Vec<Shown> = members.iter().copied().filter(|member| found.insert(member.pid)).collect();
+            let fresh: Vec<ProcEntry> = members.iter().copied().filter(|member| found.insert(member.pid)).collect();
             if fresh.is_empty() {
-                return members.iter().any(|member| member.state() != State::Dead);
+                return members.iter().any(|member| member.state() != ProcessState::Dead);
             }
             send(&fresh, Signal::SIGKILL);
         }
@@ -88,8 +88,8 @@ impl Family {
     pub fn goes_on(self) -> bool {
         let still =
             |state| self.members().into_iter().filter(move |member| member.state() == state).collect::<Vec<_>>();
-        let stopped = still(State::Stopped);
-        send(&still(State::Held), Signal::SIGCONT);
+        let stopped = still(ProcessState::Stopped);
+        send(&still(ProcessState::Held), Signal::SIGCONT);
         send(&stopped, Signal::SIGCONT);
         stopped.is_empty()
     }
@@ -100,10 +100,10 @@ impl Family {
     }
 
     /// All members by rising pid, including zombies.
-    fn members(self) -> Vec<Shown> {
-        let is_marked = |shown: &Shown| process::real_time_limit(shown.pid) == Some(self.mark);
-        let (mut members, others): (Vec<Shown>, Vec<Shown>) = pids::shown().into_iter().partition(is_marked);
-        let spaces: BTreeSet<u64> = members.iter().filter_map(Shown::space_of_children).collect();
+    fn members(self) -> Vec<ProcEntry> {
+        let is_marked = |shown: &ProcEntry| process::real_time_limit(shown.pid) == Some(self.mark);
+        let (mut members, others): (Vec<ProcEntry>, Vec<ProcEntry>) = pids::shown().into_iter().partition(is_marked);
+        let spaces: BTreeSet<u64> = members.iter().filter_map(ProcEntry::space_of_children).collect();
         if !spaces.is_empty() {
             members.extend(others.iter().filter(|other| other.space().is_some_and(|space| spaces.contains(&space))));
             members.sort_unstable_by_key(|member| member.pid);
@@ -142,9 +142,9 @@ impl Halt {
                 return true;
             }
             let (running, at_rest): (Vec<_>, Vec<_>) = found.into_iter().partition(|member| match member.state() {
-                State::Running => true,
-                State::Held => !self.told.contains(&member.pid),
-                State::Stopped | State::Dead => false,
+                ProcessState::Running => true,
+                ProcessState::Held => !self.told.contains(&member.pid),
+                ProcessState::Stopped | ProcessState::Dead => false,
             });
             self.at_rest.extend(at_rest.iter().map(|member| member.pid));
             self.told.extend(running.iter().map(|member| member.pid));
@@ -157,7 +157,7 @@ impl Halt {
 }
 
 /// Signals these processes.
-fn send(members: &[Shown], signal: Signal) {
+fn send(members: &[ProcEntry], signal: Signal) {
     for member in members {
         // A process that has died since needs no signal.
         let _ = kill(member.pid, signal);

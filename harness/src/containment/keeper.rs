@@ -14,10 +14,10 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getpid};
 
-use super::lifeline::{Heard, KeeperEnd};
+use super::lifeline::{KeeperEnd, LifelineEvent};
 use super::outer::exit_code;
 use super::process::{self, ANY, Wait};
-use super::signals::Held;
+use super::signals::SignalGuard;
 use super::{Controller, FAILED, note};
 
 /// The number of stops after which the controller is ended, because something stops it on purpose.
@@ -25,7 +25,7 @@ const STOPS_MAX: u32 = 100;
 
 /// Runs the controller as a child. Returns its exit code, or that of a SIGKILL if the outer died first. The caller then ends
 /// all remaining processes.
-pub fn keep(mut line: KeeperEnd, held: &Held, controller: Controller<'_>) -> nix::Result<u8> {
+pub fn keep(mut line: KeeperEnd, held: &SignalGuard, controller: Controller<'_>) -> nix::Result<u8> {
     // A keeper ignores signals; the outer sends those for the controller over the line.
     SigSet::all().thread_block()?;
     let ends = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
@@ -46,10 +46,10 @@ pub fn keep(mut line: KeeperEnd, held: &Held, controller: Controller<'_>) -> nix
             return Ok(FAILED);
         }
         match line.hear() {
-            Heard::Nothing => {}
+            LifelineEvent::Nothing => {}
             // It is our child, and we have not waited for it, so the pid can't belong to another process.
-            Heard::Signal(signal) => kill(pid, signal)?,
-            Heard::Silence => return Ok(128 + Signal::SIGKILL as u8),
+            LifelineEvent::Signal(signal) => kill(pid, signal)?,
+            LifelineEvent::Silence => return Ok(128 + Signal::SIGKILL as u8),
         }
     }
 }
@@ -62,7 +62,7 @@ pub fn wake(child: Pid) -> bool {
 }
 
 /// The main function of the controller.
-fn conduct(keeper: Pid, held: &Held, controller: Controller<'_>) -> u8 {
+fn conduct(keeper: Pid, held: &SignalGuard, controller: Controller<'_>) -> u8 {
     // A separate name, so that killing all processes named `temblor` does not interrupt a run twice.
     let named = prctl::set_name(c"temblor-control");
     if named.and_then(|()| process::die_with(keeper)).and_then(|()| held.release()).is_err() {

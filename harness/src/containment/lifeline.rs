@@ -25,7 +25,7 @@ pub struct KeeperEnd(UnixStream);
 
 /// A message to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum LifelineEvent {
     /// Nothing for now.
     Nothing,
     /// A signal for the controller.
@@ -77,12 +77,14 @@ impl KeeperEnd {
     }
 
     /// The next message, without waiting.
-    pub fn hear(&mut self) -> Heard {
+    pub fn hear(&mut self) -> LifelineEvent {
         let mut byte = [0];
         match self.0.read(&mut byte) {
-            Ok(1..) => Signal::try_from(i32::from(byte[0])).map_or(Heard::Nothing, Heard::Signal),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Heard::Nothing,
-            Ok(0) | Err(_) => Heard::Silence,
+            Ok(1..) => Signal::try_from(i32::from(byte[0])).map_or(LifelineEvent::Nothing, LifelineEvent::Signal),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+                LifelineEvent::Nothing
+            }
+            Ok(0) | Err(_) => LifelineEvent::Silence,
         }
     }
 }

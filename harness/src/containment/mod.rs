@@ -54,7 +54,7 @@ mod signals;
 use std::fs;
 
 pub use family::{Family, Halt};
-pub use mode::Mode;
+pub use mode::ContainmentMode;
 pub use pids::outer_pid;
 pub use probe::{Probe, probe};
 pub(crate) use process::{ANY, Wait, fork, heed_broken_pipes, reap};
@@ -75,22 +75,24 @@ type Controller<'a> = &'a mut dyn FnMut() -> u8;
 /// Runs `controller` so that none of its processes can outlive it. Returns its exit code: 128 + n if signal n ended it, 5 if it
 /// panicked or could not be contained.
 ///
-/// With [`Mode::Auto`] the controller always runs, if necessary without containment and with a warning on stderr. Everything
+/// With [`ContainmentMode::Auto`] the controller always runs, if necessary without containment and with a warning on stderr. Everything
 /// that `controller` owns is dropped in its own process; only the exit code comes back.
 ///
 /// # Panics
 /// If other threads exist: they would not exist in the controller, but what they hold locked would stay locked there.
-pub fn contain(mode: Mode, controller: impl FnOnce() -> u8) -> u8 {
+pub fn contain(mode: ContainmentMode, controller: impl FnOnce() -> u8) -> u8 {
     assert_single_threaded();
     // Otherwise each process would print the buffered output.
     flush();
     let mut once = Some(controller);
     let mut run = || process::guarded(once.take().expect("the controller runs once"));
     match mode {
-        Mode::Auto => best(&mut run),
-        Mode::Namespace => outer::run(Shelter::namespace(), &mut run).unwrap_or_else(|reason| failed(&reason)),
-        Mode::Guardian => outer::run(Shelter::Guardian, &mut run).unwrap_or_else(|reason| failed(&reason)),
-        Mode::None => run(),
+        ContainmentMode::Auto => best(&mut run),
+        ContainmentMode::Namespace => {
+            outer::run(Shelter::namespace(), &mut run).unwrap_or_else(|reason| failed(&reason))
+        }
+        ContainmentMode::Guardian => outer::run(Shelter::Guardian, &mut run).unwrap_or_else(|reason| failed(&reason)),
+        ContainmentMode::None => run(),
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::env;
 
-/// The environment variable that overrides [`Mode::Auto`].
+/// The environment variable that overrides [`ContainmentMode::Auto`].
 const VARIABLE: &str = "TEMBLOR_CONTAINMENT";
 
 /// The kind of containment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum ContainmentMode {
     /// A namespace if possible, otherwise a guardian, otherwise none with a warning on stderr.
     Auto,
     /// Only a PID namespace.
@@ -18,7 +18,7 @@ pub enum Mode {
     None,
 }
 
-impl Mode {
+impl ContainmentMode {
     /// The mode from the environment, `Auto` by default.
     ///
     /// # Errors
@@ -43,16 +43,16 @@ impl Mode {
 
 #[cfg(test)]
 mod tests {
-    use super::Mode;
+    use super::ContainmentMode;
 
     #[test]
     fn an_empty_variable_asks_for_nothing() {
-        assert_eq!(Mode::named(""), Ok(Mode::Auto));
+        assert_eq!(ContainmentMode::named(""), Ok(ContainmentMode::Auto));
     }
 
     #[test]
     fn an_unknown_mode_is_refused_with_those_that_exist() {
         let text = "TEMBLOR_CONTAINMENT is 'docker'; it must be auto, namespace, guardian or none";
-        assert_eq!(Mode::named("docker"), Err(text.to_owned()));
+        assert_eq!(ContainmentMode::named("docker"), Err(text.to_owned()));
     }
 }

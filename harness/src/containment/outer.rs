@@ -13,7 +13,7 @@ use super::lifeline::{self, KeeperEnd, OuterEnd};
 use super::namespace::{self, Owner};
 use super::orphans;
 use super::process::{self, Wait};
-use super::signals::Held;
+use super::signals::SignalGuard;
 use super::{Controller, FAILED, note};
 
 /// The two kinds of keeper.
@@ -63,7 +63,7 @@ impl Shelter {
 
 /// Runs the controller under a keeper. Returns its exit code. If this containment is impossible, the controller was not called.
 pub fn run(shelter: Shelter, controller: Controller<'_>) -> Result<u8, Unavailable> {
-    let held = Held::begin().map_err(|error| Unavailable::because("failed to hold back signals", error))?;
+    let held = SignalGuard::begin().map_err(|error| Unavailable::because("failed to hold back signals", error))?;
     let line = lifeline::pair().map_err(|error| Unavailable::because("failed to open a pair of sockets", error))?;
     let (mut ours, theirs) = line;
     let successor = shelter.successor()?;
@@ -94,7 +94,7 @@ pub fn exit_code(status: ExitStatus) -> u8 {
 }
 
 /// The main function of the keeper.
-fn serve(shelter: Shelter, mut line: KeeperEnd, held: &Held, controller: Controller<'_>) -> u8 {
+fn serve(shelter: Shelter, mut line: KeeperEnd, held: &SignalGuard, controller: Controller<'_>) -> u8 {
     if let Err(reason) = shelter.settle() {
         line.refuse(&reason);
         return FAILED;
@@ -112,7 +112,7 @@ fn serve(shelter: Shelter, mut line: KeeperEnd, held: &Held, controller: Control
 }
 
 /// Waits for the keeper's end, and forwards signals.
-fn watch(keeper: Pid, mut line: OuterEnd, held: &Held) -> ExitStatus {
+fn watch(keeper: Pid, mut line: OuterEnd, held: &SignalGuard) -> ExitStatus {
     loop {
         match held.next().expect("waiting for signals that exist cannot fail") {
             Signal::SIGCHLD => {

@@ -28,7 +28,7 @@ pub fn outer_pid(pid: Pid) -> Option<Pid> {
 
 /// A process in /proc.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct ProcEntry {
     /// Its pid here.
     pub pid: Pid,
     /// The name of its folder in /proc, which may belong to an outer namespace.
@@ -37,7 +37,7 @@ pub struct Shown {
 
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum ProcessState {
     /// A thread runs or waits for an event.
     Running,
     /// It is in the kernel, and signals only reach it afterwards: it waits for a disk, or for a child that has not yet started
@@ -50,7 +50,7 @@ pub enum State {
 }
 
 /// All processes with a pid here, by rising pid; none without /proc.
-pub fn shown() -> Vec<Shown> {
+pub fn shown() -> Vec<ProcEntry> {
     static DEPTH: OnceLock<usize> = OnceLock::new();
     // The number of namespaces between that of /proc and ours.
     let depth = *DEPTH.get_or_init(|| namespaced("self").len().saturating_sub(1));
@@ -58,12 +58,12 @@ pub fn shown() -> Vec<Shown> {
     let folders = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let known = |folder: i32| {
         let pid = if depth == 0 { folder } else { *namespaced(&folder.to_string()).get(depth)? };
-        Some(Shown { pid: Pid::from_raw(pid), folder })
+        Some(ProcEntry { pid: Pid::from_raw(pid), folder })
     };
     folders.filter_map(known).collect()
 }
 
-impl Shown {
+impl ProcEntry {
     /// The number of its PID namespace.
     pub fn space(&self) -> Option<u64> {
         namespace(self.folder, "pid")
@@ -75,16 +75,16 @@ impl Shown {
     }
 
     /// Its current state.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> ProcessState {
         let threads = fs::read_dir(format!("/proc/{}/task", self.folder)).into_iter().flatten().flatten();
-        let mut state = State::Dead;
+        let mut state = ProcessState::Dead;
         for thread in threads {
             match fs::read(thread.path().join("stat")).ok().and_then(|stat| letter(&stat)) {
-                Some(b'D') => state = State::Held,
-                Some(b'T' | b't') if state != State::Held => state = State::Stopped,
+                Some(b'D') => state = ProcessState::Held,
+                Some(b'T' | b't') if state != ProcessState::Held => state = ProcessState::Stopped,
                 Some(b'T' | b't') => {}
                 Some(b'Z' | b'X' | b'x') | None => {}
-                Some(_) => return State::Running,
+                Some(_) => return ProcessState::Running,
             }
         }
         state

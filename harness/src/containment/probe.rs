@@ -3,7 +3,7 @@
 use nix::unistd::getpid;
 
 use super::error::Unavailable;
-use super::mode::Mode;
+use super::mode::ContainmentMode;
 use super::namespace::{self, Owner};
 use super::outer::{self, Shelter};
 use super::process;
@@ -24,12 +24,12 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// The containment that [`Mode::Auto`] uses here.
-    pub fn best(&self) -> Mode {
+    /// The containment that [`ContainmentMode::Auto`] uses here.
+    pub fn best(&self) -> ContainmentMode {
         match (&self.namespace, &self.guardian) {
-            (Ok(()), _) => Mode::Namespace,
-            (Err(_), Ok(())) => Mode::Guardian,
-            (Err(_), Err(_)) => Mode::None,
+            (Ok(()), _) => ContainmentMode::Namespace,
+            (Err(_), Ok(())) => ContainmentMode::Guardian,
+            (Err(_), Err(_)) => ContainmentMode::None,
         }
     }
 }

@@ -9,12 +9,12 @@ const REQUESTS: [Signal; 4] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, 
 
 /// Blocks signals as long as this lives.
 #[derive(Debug)]
-pub struct Held {
+pub struct SignalGuard {
     held: SigSet,
     before: SigSet,
 }
 
-impl Held {
+impl SignalGuard {
     /// Begins to block these signals and SIGCHLD.
     pub fn begin() -> nix::Result<Self> {
         process::heed_children()?;
@@ -37,7 +37,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for SignalGuard {
     fn drop(&mut self) {
         // This was the thread's mask before, so the kernel accepts it.
         let _ = self.release();

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Check, ms, read};
+use super::{Diagnosis, ms, read};
 use crate::words::counted;
 
 /// The command that shows which programs use the processor.
@@ -16,21 +16,21 @@ const SLEEP: Duration = Duration::from_millis(1);
 const LATE_MAX: Duration = Duration::from_millis(1);
 
 /// Checks the number of cores, and whether they are free.
-pub fn cores() -> Check {
+pub fn cores() -> Diagnosis {
     let allowed = thread::available_parallelism().map_or(1, usize::from) as u64;
     let present = count(&read("/sys/devices/system/cpu/online")).unwrap_or(allowed);
     let load = read("/proc/loadavg").split(' ').next().map(str::to_owned).unwrap_or_default();
     let found = format!("{}, load {load}", counted(allowed, "core", "cores"));
     let busy = load.split('.').next().and_then(|whole| whole.parse::<u64>().ok()).is_some_and(|load| load >= allowed);
     if busy {
-        Check::limited("cores", format!("{found}: the machine is busy, so faults will be late")).enabled_by(WHO)
+        Diagnosis::limited("cores", format!("{found}: the machine is busy, so faults will be late")).enabled_by(WHO)
     } else if allowed < present {
-        Check::limited("cores", format!("{found}, of {present} in this machine"))
+        Diagnosis::limited("cores", format!("{found}, of {present} in this machine"))
             .enabled_by(format!("taskset -cp 0-{} $$", present - 1))
     } else if allowed == 1 {
-        Check::limited("cores", format!("{found}: nodes and harness must share it"))
+        Diagnosis::limited("cores", format!("{found}: nodes and harness must share it"))
     } else {
-        Check::ok("cores", found)
+        Diagnosis::ok("cores", found)
     }
 }
 
@@ -44,7 +44,7 @@ fn count(list: &str) -> Option<u64> {
 }
 
 /// Measures how late timers are.
-pub fn timers() -> Check {
+pub fn timers() -> Diagnosis {
     let late = || {
         let begun = Instant::now();
         thread::sleep(SLEEP);
@@ -54,7 +54,11 @@ pub fn timers() -> Check {
     lateness.sort_unstable();
     let (middle, worst) = (lateness[TIMERS / 2], lateness[TIMERS - 1]);
     let found = format!("late by {}, at worst by {}", ms(middle), ms(worst));
-    if middle <= LATE_MAX { Check::ok("timers", found) } else { Check::limited("timers", found).enabled_by(WHO) }
+    if middle <= LATE_MAX {
+        Diagnosis::ok("timers", found)
+    } else {
+        Diagnosis::limited("timers", found).enabled_by(WHO)
+    }
 }
 
 #[cfg(test)]

@@ -5,61 +5,65 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::utsname::uname;
 
-use super::{Check, read};
+use super::{Diagnosis, read};
 use crate::containment::{Probe, remedy};
 
 /// The first version with both clone3 and pidfd_open.
 const VERSION_MIN: (u32, u32) = (5, 3);
 
 /// Whether the kernel itself ends all processes of a run.
-pub fn namespaces(probe: &Probe) -> Check {
+pub fn namespaces(probe: &Probe) -> Diagnosis {
     let name = "containment";
     match (&probe.namespace, &probe.guardian) {
-        (Ok(()), _) => Check::ok(name, "a PID namespace: the kernel ends all processes of a run"),
-        (Err(reason), Ok(())) => remedied(Check::limited(name, format!("a guardian process; no namespace: {reason}"))),
-        (Err(reason), Err(_)) => remedied(Check::missing(name, format!("some processes may outlive a run: {reason}"))),
+        (Ok(()), _) => Diagnosis::ok(name, "a PID namespace: the kernel ends all processes of a run"),
+        (Err(reason), Ok(())) => {
+            remedied(Diagnosis::limited(name, format!("a guardian process; no namespace: {reason}")))
+        }
+        (Err(reason), Err(_)) => {
+            remedied(Diagnosis::missing(name, format!("some processes may outlive a run: {reason}")))
+        }
     }
 }
 
 /// Whether a guardian can adopt and end leftover processes.
-pub fn guardian(probe: &Probe) -> Check {
+pub fn guardian(probe: &Probe) -> Diagnosis {
     match &probe.guardian {
-        Ok(()) => Check::ok("subreaper", "a guardian process can end leftover processes"),
-        Err(reason) => Check::missing("subreaper", reason.clone()).enabled_by("sudo mount -t proc proc /proc"),
+        Ok(()) => Diagnosis::ok("subreaper", "a guardian process can end leftover processes"),
+        Err(reason) => Diagnosis::missing("subreaper", reason.clone()).enabled_by("sudo mount -t proc proc /proc"),
     }
 }
 
 /// Whether nodes can have their own networks.
-pub fn network_namespaces(probe: &Probe) -> Check {
+pub fn network_namespaces(probe: &Probe) -> Diagnosis {
     match &probe.network {
-        Ok(()) => Check::ok("network ns", "an ordinary user can have user and network namespaces"),
-        Err(reason) => remedied(Check::limited("network ns", format!("{reason}; temblor works without them"))),
+        Ok(()) => Diagnosis::ok("network ns", "an ordinary user can have user and network namespaces"),
+        Err(reason) => remedied(Diagnosis::limited("network ns", format!("{reason}; temblor works without them"))),
     }
 }
 
 /// Whether a node can harm the harness and other nodes.
-pub fn fence(probe: &Probe) -> Check {
+pub fn fence(probe: &Probe) -> Diagnosis {
     match &probe.fence {
-        Ok(()) => Check::ok("signals", "nodes can't stop or kill the harness or each other"),
-        Err(reason) => Check::limited("signals", format!("nodes can stop or kill each other: {reason}")),
+        Ok(()) => Diagnosis::ok("signals", "nodes can't stop or kill the harness or each other"),
+        Err(reason) => Diagnosis::limited("signals", format!("nodes can stop or kill each other: {reason}")),
     }
 }
 
 /// Whether process descriptors work.
-pub fn pidfd(probe: &Probe) -> Check {
+pub fn pidfd(probe: &Probe) -> Diagnosis {
     match &probe.pidfd {
-        Ok(()) => Check::ok("pidfd", "process descriptors work"),
-        Err(reason) => Check::limited("pidfd", format!("{reason}; temblor uses process numbers instead")),
+        Ok(()) => Diagnosis::ok("pidfd", "process descriptors work"),
+        Err(reason) => Diagnosis::limited("pidfd", format!("{reason}; temblor uses process numbers instead")),
     }
 }
 
 /// The kernel's version.
-pub fn version() -> Check {
+pub fn version() -> Diagnosis {
     let release = uname().map(|names| names.release().to_string_lossy().into_owned()).unwrap_or_default();
     match parsed(&release) {
-        Some(version) if version >= VERSION_MIN => Check::ok("kernel", format!("Linux {release}")),
-        Some(_) => Check::limited("kernel", format!("Linux {release}; PID namespaces need 5.3 or later")),
-        None => Check::limited("kernel", format!("unknown version of Linux: {release:?}")),
+        Some(version) if version >= VERSION_MIN => Diagnosis::ok("kernel", format!("Linux {release}")),
+        Some(_) => Diagnosis::limited("kernel", format!("Linux {release}; PID namespaces need 5.3 or later")),
+        None => Diagnosis::limited("kernel", format!("unknown version of Linux: {release:?}")),
     }
 }
 
@@ -70,15 +74,15 @@ fn parsed(release: &str) -> Option<(u32, u32)> {
 }
 
 /// Whether this process can create control groups.
-pub fn cgroups() -> Check {
+pub fn cgroups() -> Diagnosis {
     let Some(folder) = own_group(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup")) else {
-        return Check::missing("cgroup v2", "not mounted; temblor contains runs without it")
+        return Diagnosis::missing("cgroup v2", "not mounted; temblor contains runs without it")
             .enabled_by("sudo mount -t cgroup2 none /sys/fs/cgroup");
     };
     let group = folder.join(format!("temblor-doctor-{}", std::process::id()));
     match fs::create_dir(&group).and_then(|()| fs::remove_dir(&group)) {
-        Ok(()) => Check::ok("cgroup v2", format!("delegated: temblor can create groups in {}", folder.display())),
-        Err(_) => Check::limited("cgroup v2", "not delegated to this user; temblor contains runs without it")
+        Ok(()) => Diagnosis::ok("cgroup v2", format!("delegated: temblor can create groups in {}", folder.display())),
+        Err(_) => Diagnosis::limited("cgroup v2", "not delegated to this user; temblor contains runs without it")
             .enabled_by("systemd-run --user --scope -p Delegate=yes temblor run fifo"),
     }
 }
@@ -95,7 +99,7 @@ fn own_group(mounts: &str, groups: &str) -> Option<PathBuf> {
 }
 
 /// A check for namespaces, with the command that allows them.
-fn remedied(check: Check) -> Check {
+fn remedied(check: Diagnosis) -> Diagnosis {
     check.enabled_by(remedy().unwrap_or("sudo temblor doctor"))
 }
 

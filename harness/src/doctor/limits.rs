@@ -3,7 +3,7 @@
 use nix::sys::resource::{Resource, getrlimit};
 use serde::Serialize;
 
-use super::{Check, grouped};
+use super::{Diagnosis, grouped};
 use crate::grounds::machine::needed_descriptors;
 
 /// The most nodes in a run.
@@ -30,19 +30,19 @@ pub fn nodes_allowed() -> Vec<NodesAllowed> {
 }
 
 /// Whether the limit of open files allows clusters of every size.
-pub fn open_files() -> Check {
+pub fn open_files() -> Diagnosis {
     of_limit(limit()).as_needed()
 }
 
-fn of_limit(limit: u64) -> Check {
+fn of_limit(limit: u64) -> Diagnosis {
     let most = (1..=NODES_MAX).rev().find(|nodes| fits(*nodes, limit)).unwrap_or(0);
     let needed = needed_descriptors(NODES_MAX);
     let raise = format!("sudo prlimit --pid $$ --nofile={needed}:{needed}");
     let allowed = if limit == u64::MAX { "no limit".to_owned() } else { format!("limit {}", grouped(limit)) };
     match most {
-        NODES_MAX => Check::ok("open files", format!("{allowed}, enough for {NODES_MAX} nodes")),
-        2.. => Check::limited("open files", format!("{allowed}, enough for {most} nodes")).enabled_by(raise),
-        _ => Check::missing("open files", format!("{allowed}, too low for 2 nodes")).enabled_by(raise),
+        NODES_MAX => Diagnosis::ok("open files", format!("{allowed}, enough for {NODES_MAX} nodes")),
+        2.. => Diagnosis::limited("open files", format!("{allowed}, enough for {most} nodes")).enabled_by(raise),
+        _ => Diagnosis::missing("open files", format!("{allowed}, too low for 2 nodes")).enabled_by(raise),
     }
 }
 
@@ -58,15 +58,15 @@ fn fits(nodes: u64, limit: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::of_limit;
-    use crate::doctor::State;
+    use crate::doctor::Health;
 
     #[test]
     fn the_limit_decides_how_many_nodes_there_can_be() {
         for (limit, state, found) in [
-            (u64::MAX, State::Ok, "no limit, enough for 128 nodes"),
-            (20_000, State::Limited, "limit 20,000, enough for 81 nodes"),
-            (1_024, State::Limited, "limit 1,024, enough for 17 nodes"),
-            (64, State::Missing, "limit 64, too low for 2 nodes"),
+            (u64::MAX, Health::Ok, "no limit, enough for 128 nodes"),
+            (20_000, Health::Limited, "limit 20,000, enough for 81 nodes"),
+            (1_024, Health::Limited, "limit 1,024, enough for 17 nodes"),
+            (64, Health::Missing, "limit 64, too low for 2 nodes"),
         ] {
             let check = of_limit(limit);
             assert_eq!((check.state, check.found.as_str()), (state, found));

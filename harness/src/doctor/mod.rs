@@ -1,7 +1,7 @@
 //! The doctor: tries every feature that a run can use on this machine.
 //!
 //! Every check has one line with its result. If something is missing or limited, it names the command that helps, if there is
-//! one. Runs on real processes only need a few of the checks ([`Check::needed`]).
+//! one. Runs on real processes only need a few of the checks ([`Diagnosis::needed`]).
 
 mod cores;
 mod kernel;
@@ -25,7 +25,7 @@ pub use machines::machines;
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum State {
+pub enum Health {
     /// It works.
     Ok,
     /// It works in part.
@@ -36,11 +36,11 @@ pub enum State {
 
 /// One feature that works or doesn't.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Check {
+pub struct Diagnosis {
     /// Its name.
     pub name: &'static str,
     /// The result.
-    pub state: State,
+    pub state: Health,
     /// Whether runs on real processes need it.
     pub needed: bool,
     /// The result in words.
@@ -49,20 +49,20 @@ pub struct Check {
     pub enable: Option<String>,
 }
 
-impl Check {
+impl Diagnosis {
     /// A feature that works.
     pub fn ok(name: &'static str, found: impl Into<String>) -> Self {
-        Self { name, state: State::Ok, needed: false, found: found.into(), enable: None }
+        Self { name, state: Health::Ok, needed: false, found: found.into(), enable: None }
     }
 
     /// A feature that partly works.
     pub fn limited(name: &'static str, found: impl Into<String>) -> Self {
-        Self { state: State::Limited, ..Self::ok(name, found) }
+        Self { state: Health::Limited, ..Self::ok(name, found) }
     }
 
     /// A feature that does not work.
     pub fn missing(name: &'static str, found: impl Into<String>) -> Self {
-        Self { state: State::Missing, ..Self::ok(name, found) }
+        Self { state: Health::Missing, ..Self::ok(name, found) }
     }
 
     /// The same, with the command that would enable it.
@@ -77,12 +77,12 @@ impl Check {
 
     /// Whether it prevents runs on real processes.
     pub fn prevents_runs(&self) -> bool {
-        self.needed && self.state == State::Missing
+        self.needed && self.state == Health::Missing
     }
 }
 
 /// All checks that need no node: those of the system, and those of the results folder.
-pub fn examine(probe: &Probe, results: &Path) -> Vec<Check> {
+pub fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
     let mut checks = vec![network::loopback(), network::sockets(), limits::open_files()];
     checks.extend(storage::results(results));
     checks.extend([kernel::namespaces(probe), kernel::guardian(probe), kernel::network_namespaces(probe)]);
@@ -92,17 +92,19 @@ pub fn examine(probe: &Probe, results: &Path) -> Vec<Check> {
 }
 
 /// The checks from a trial with a real node.
-pub fn of_rehearsal(rehearsal: &Rehearsal) -> Vec<Check> {
+pub fn of_rehearsal(rehearsal: &Rehearsal) -> Vec<Diagnosis> {
     const BUILD: &str = "cargo build --release -p temblor";
     let node = match &rehearsal.answered {
-        Ok(after) => Check::ok("node", format!("started, and answered init after {}", ms(*after))),
-        Err(reason) => Check::missing("node", reason.clone()).enabled_by(BUILD),
+        Ok(after) => Diagnosis::ok("node", format!("started, and answered init after {}", ms(*after))),
+        Err(reason) => Diagnosis::missing("node", reason.clone()).enabled_by(BUILD),
     };
     let stop = match &rehearsal.stopped {
         Ok((stop, go_on)) => {
-            Check::ok("pauses", format!("SIGSTOP works after {}, SIGCONT after {}", ms(*stop), ms(*go_on)))
+            Diagnosis::ok("pauses", format!("SIGSTOP works after {}, SIGCONT after {}", ms(*stop), ms(*go_on)))
         }
-        Err(reason) => Check::missing("pauses", reason.clone()).enabled_by("temblor run fifo --nemesis kill,partition"),
+        Err(reason) => {
+            Diagnosis::missing("pauses", reason.clone()).enabled_by("temblor run fifo --nemesis kill,partition")
+        }
     };
     vec![node.as_needed(), stop]
 }
@@ -135,19 +137,19 @@ fn grouped(number: u64) -> String {
 mod tests {
     use std::time::Duration;
 
-    use super::{Check, State, grouped, ms};
+    use super::{Diagnosis, Health, grouped, ms};
 
     #[test]
     fn only_what_is_needed_and_missing_prevents_runs() {
         for (check, prevents) in [
-            (Check::missing("a", "").as_needed(), true),
-            (Check::missing("a", ""), false),
-            (Check::limited("a", "").as_needed(), false),
-            (Check::ok("a", "").as_needed(), false),
+            (Diagnosis::missing("a", "").as_needed(), true),
+            (Diagnosis::missing("a", ""), false),
+            (Diagnosis::limited("a", "").as_needed(), false),
+            (Diagnosis::ok("a", "").as_needed(), false),
         ] {
             assert_eq!(check.prevents_runs(), prevents, "{check:?}");
         }
-        assert_eq!(Check::missing("a", "").enabled_by("b").state, State::Missing);
+        assert_eq!(Diagnosis::missing("a", "").enabled_by("b").state, Health::Missing);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
 use std::time::Duration;
 
-use super::Check;
+use super::Diagnosis;
 
 /// The address for nodes and proxies ...
 const OWN: Ipv4Addr = Ipv4Addr::LOCALHOST;
@@ -14,12 +14,12 @@ const OTHER: Ipv4Addr = Ipv4Addr::new(127, 77, 1, 2);
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Whether local connections work.
-pub fn loopback() -> Check {
+pub fn loopback() -> Diagnosis {
     let check = match (converse(OWN), converse(OTHER)) {
-        (Ok(()), Ok(())) => Check::ok("loopback", format!("{OWN} and {OTHER} accept connections")),
-        (Ok(()), Err(error)) => Check::limited("loopback", format!("{OWN} works; {OTHER} does not: {error}"))
+        (Ok(()), Ok(())) => Diagnosis::ok("loopback", format!("{OWN} and {OTHER} accept connections")),
+        (Ok(()), Err(error)) => Diagnosis::limited("loopback", format!("{OWN} works; {OTHER} does not: {error}"))
             .enabled_by("sudo ip address replace 127.0.0.1/8 dev lo"),
-        (Err(error), _) => Check::missing("loopback", format!("connections over {OWN} fail: {error}"))
+        (Err(error), _) => Diagnosis::missing("loopback", format!("connections over {OWN} fail: {error}"))
             .enabled_by("sudo ip link set lo up"),
     };
     check.as_needed()
@@ -36,17 +36,17 @@ fn converse(address: Ipv4Addr) -> io::Result<()> {
 }
 
 /// Whether the system shows which process listens where.
-pub fn sockets() -> Check {
+pub fn sockets() -> Diagnosis {
     let listener = TcpListener::bind((OWN, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
     let Ok((SocketAddr::V4(address), _listener)) = listener else {
-        return Check::missing("sockets", "temblor could not open a listener to look for")
+        return Diagnosis::missing("sockets", "temblor could not open a listener to look for")
             .enabled_by("sudo ip link set lo up");
     };
     let table = std::fs::read_to_string("/proc/self/net/tcp");
     match table {
-        Ok(table) if table.contains(&entry(address)) => Check::ok("sockets", "/proc/PID/net shows listeners"),
-        Ok(_) => Check::limited("sockets", "/proc/PID/net does not show this process's listener"),
-        Err(error) => Check::limited("sockets", format!("failed to read /proc/PID/net: {error}"))
+        Ok(table) if table.contains(&entry(address)) => Diagnosis::ok("sockets", "/proc/PID/net shows listeners"),
+        Ok(_) => Diagnosis::limited("sockets", "/proc/PID/net does not show this process's listener"),
+        Err(error) => Diagnosis::limited("sockets", format!("failed to read /proc/PID/net: {error}"))
             .enabled_by("sudo mount -t proc proc /proc"),
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use nix::sys::statvfs::statvfs;
 
-use super::{Check, ms};
+use super::{Diagnosis, ms};
 
 /// With less free space than this, a run may not finish, in bytes ...
 const FREE_MIN: u64 = 64 << 20;
@@ -18,7 +18,7 @@ const FREE_ENOUGH: u64 = 1 << 30;
 const SYNCS: usize = 5;
 
 /// The checks of the results folder.
-pub fn results(folder: &Path) -> Vec<Check> {
+pub fn results(folder: &Path) -> Vec<Diagnosis> {
     let place = existing(folder);
     let shown = folder.display();
     let scratch = match tempfile::Builder::new().prefix(".temblor-doctor-").tempdir_in(&place) {
@@ -26,7 +26,7 @@ pub fn results(folder: &Path) -> Vec<Check> {
         Err(error) => {
             let found = format!("failed to write to {shown}: {error}");
             return vec![
-                Check::missing("results", found).enabled_by(format!("chmod u+rwx {}", place.display())).as_needed(),
+                Diagnosis::missing("results", found).enabled_by(format!("chmod u+rwx {}", place.display())).as_needed(),
             ];
         }
     };
@@ -39,31 +39,33 @@ fn existing(folder: &Path) -> PathBuf {
     all.find(|above| above.exists()).unwrap_or(Path::new(".")).to_owned()
 }
 
-fn space(folder: &Path, place: &Path) -> Check {
+fn space(folder: &Path, place: &Path) -> Diagnosis {
     let shown = folder.display();
     let free = match statvfs(place) {
         Ok(system) => system.blocks_available() * system.fragment_size(),
         Err(error) => {
-            return Check::limited("results", format!("{shown} is writable; its free space is unknown: {error}"));
+            return Diagnosis::limited("results", format!("{shown} is writable; its free space is unknown: {error}"));
         }
     };
     let found = format!("{shown} is writable, {} free", size(free));
     let look = format!("du -sh {shown}/* | sort -h | tail");
     match free {
-        FREE_ENOUGH.. => Check::ok("results", found),
-        FREE_MIN.. => Check::limited("results", found).enabled_by(look),
-        _ => Check::missing("results", found).enabled_by(look),
+        FREE_ENOUGH.. => Diagnosis::ok("results", found),
+        FREE_MIN.. => Diagnosis::limited("results", found).enabled_by(look),
+        _ => Diagnosis::missing("results", found).enabled_by(look),
     }
 }
 
 /// Whether fsync works, and how long it takes.
-fn syncs(folder: &Path) -> Check {
+fn syncs(folder: &Path) -> Diagnosis {
     const ELSEWHERE: &str = "temblor run fifo --out ~/temblor-results";
     let in_memory = statfs(folder).is_ok_and(|system| system.filesystem_type() == TMPFS_MAGIC);
     match time_of_sync(folder) {
-        Ok(_) if in_memory => Check::limited("fsync", "results use memory, not a disk (tmpfs)").enabled_by(ELSEWHERE),
-        Ok(time) => Check::ok("fsync", format!("works and takes {}", ms(time))),
-        Err(error) => Check::limited("fsync", format!("refused: {error}")).enabled_by(ELSEWHERE),
+        Ok(_) if in_memory => {
+            Diagnosis::limited("fsync", "results use memory, not a disk (tmpfs)").enabled_by(ELSEWHERE)
+        }
+        Ok(time) => Diagnosis::ok("fsync", format!("works and takes {}", ms(time))),
+        Err(error) => Diagnosis::limited("fsync", format!("refused: {error}")).enabled_by(ELSEWHERE),
     }
 }
 
@@ -89,7 +91,7 @@ mod tests {
     use std::path::Path;
 
     use super::{existing, results};
-    use crate::doctor::State;
+    use crate::doctor::Health;
 
     #[test]
     fn a_folder_that_is_not_there_yet_is_judged_by_the_one_above() {
@@ -109,7 +111,7 @@ mod tests {
     fn a_file_is_no_place_for_results() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let checks = results(file.path());
-        assert_eq!(checks[0].state, State::Missing);
+        assert_eq!(checks[0].state, Health::Missing);
         assert!(checks[0].prevents_runs());
     }
 }

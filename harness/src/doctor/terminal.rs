@@ -1,34 +1,34 @@
 //! The terminal: whether it can show lines and colours.
 
-use super::Check;
+use super::Diagnosis;
 use crate::diagram::text::{Charset, Colours};
 use crate::terminal::is_watched;
 
 /// How `explain` will draw here.
-pub fn terminal() -> Check {
+pub fn terminal() -> Diagnosis {
     seen(|name| std::env::var(name).ok(), is_watched())
 }
 
-fn seen(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Check {
+fn seen(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Diagnosis {
     if Charset::of_locale(&variable) == Charset::Ascii {
         let found = "the locale is not UTF-8, so diagrams use ASCII";
-        return Check::limited("terminal", found).enabled_by("export LC_ALL=C.UTF-8");
+        return Diagnosis::limited("terminal", found).enabled_by("export LC_ALL=C.UTF-8");
     }
     if !Colours::are_welcome(&variable) {
         let dumb = variable("TERM").as_deref() == Some("dumb");
         let enable = if dumb { "export TERM=xterm-256color" } else { "unset NO_COLOR" };
-        return Check::limited("terminal", "Unicode, without colours").enabled_by(enable);
+        return Diagnosis::limited("terminal", "Unicode, without colours").enabled_by(enable);
     }
     let colours = if is_terminal { "and colours" } else { "; colours where stdout is a terminal" };
-    Check::ok("terminal", format!("Unicode {colours}").replace(" ;", ";"))
+    Diagnosis::ok("terminal", format!("Unicode {colours}").replace(" ;", ";"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::seen;
-    use crate::doctor::Check;
+    use crate::doctor::Diagnosis;
 
-    fn with(variables: &[(&str, &str)], is_terminal: bool) -> Check {
+    fn with(variables: &[(&str, &str)], is_terminal: bool) -> Diagnosis {
         let value = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|(_, v)| (*v).to_owned());
         seen(value, is_terminal)
     }

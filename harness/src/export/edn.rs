@@ -15,7 +15,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use serde_json::{Map, Number, Value};
 
 use crate::words::clipped;
-use simple::Line;
+use simple::SimpleLine;
 
 /// The deepest nesting of a form in a history.
 const DEPTH_MAX: usize = 64;
@@ -141,9 +141,9 @@ impl<R: Read> AsJson<R> {
         let length = left.len();
         while let Some(end) = memchr::memchr(b'\n', left) {
             match simple::convert(&left[..end], &mut self.ready) {
-                Line::Map => self.form += 1,
-                Line::Blank => {}
-                Line::Other => break,
+                SimpleLine::Map => self.form += 1,
+                SimpleLine::Blank => {}
+                SimpleLine::Other => break,
             }
             left = &left[end + 1..];
         }

@@ -10,14 +10,14 @@ use crate::cli::Executor;
 use crate::render::seconds;
 
 /// The duration of a search.
-pub enum Clock {
+pub enum SearchClock {
     /// The processor time of this process or thread; the second field is its value at the beginning.
     Processor(UsageWho, Duration),
     /// The time of day at the beginning.
     Wall(Instant),
 }
 
-impl Clock {
+impl SearchClock {
     /// Begins now.
     pub fn begin(executor: Executor, who: UsageWho) -> Self {
         if executor == Executor::Sim { Self::Processor(who, processor_time(who)) } else { Self::Wall(Instant::now()) }
@@ -32,7 +32,7 @@ impl Clock {
     }
 }
 
-impl fmt::Display for Clock {
+impl fmt::Display for SearchClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = seconds(self.spent().as_micros() as u64 / 10_000 * 10_000);
         let what = if matches!(self, Self::Processor(..)) { " of processor time" } else { "" };

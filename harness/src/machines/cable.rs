@@ -10,7 +10,7 @@ use std::thread;
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-use super::netlink::{End, LOOPBACK, Netlink};
+use super::netlink::{LOOPBACK, Netlink, VethEnd};
 use super::tap::Tap;
 use crate::containment::begin_in_network;
 
@@ -105,8 +105,8 @@ impl Cable {
             let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
             let netlink = Netlink::open()?;
             netlink.switch_on(LOOPBACK)?;
-            let there = End { name: &format!("m{index}"), index };
-            netlink.connect(End { name: "eth0", index: ETH0 }, there, router.0.as_fd())?;
+            let there = VethEnd { name: &format!("m{index}"), index };
+            netlink.connect(VethEnd { name: "eth0", index: ETH0 }, there, router.0.as_fd())?;
             netlink.switch_on(ETH0)?;
             netlink.give_address(ETH0, address(position).into(), PREFIXES.0)?;
             // Where the kernel has no IPv6, machines have none.

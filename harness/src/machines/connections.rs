@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::packet::{Endpoint, HEADERS, Packet, reset};
+use super::packet::{Endpoint, HEADERS, PacketHeaders, reset};
 
 /// The longest lost frame to keep; TCP soon sends longer ones again in pieces.
 const LATE_MAX: usize = HEADERS + 1_500;
@@ -43,11 +43,11 @@ struct Way {
 }
 
 /// A frame from the router to a machine.
-pub type Sent = (usize, Vec<u8>);
+pub type RouterFrame = (usize, Vec<u8>);
 
 /// The ends of a connection that get a reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum ResetTarget {
     /// Both.
     Both,
     /// Only the end that did not open it; data from the other end is lost.
@@ -58,7 +58,7 @@ pub enum Told {
 
 impl Connections {
     /// Records a packet. Returns whether its connection can carry it.
-    pub fn note(&mut self, packet: &Packet, now_ns: u64) -> bool {
+    pub fn note(&mut self, packet: &PacketHeaders, now_ns: u64) -> bool {
         if self.all.len() >= CONNECTIONS_MAX {
             self.forget_older_half();
         }
@@ -77,7 +77,7 @@ impl Connections {
     }
 
     /// Records that a packet passes.
-    pub fn passed(&mut self, packet: &Packet) {
+    pub fn passed(&mut self, packet: &PacketHeaders) {
         let (ends, at) = ends(packet);
         let Some(way) = self.all.get_mut(&ends).map(|connection| &mut connection.ways[at]) else { return };
         way.late = None;
@@ -87,7 +87,7 @@ impl Connections {
     }
 
     /// Records that a fault drops a packet.
-    pub fn lost(&mut self, packet: &Packet, frame: &[u8]) {
+    pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
         let Some(way) = self.all.get_mut(&ends).map(|connection| &mut connection.ways[at]) else { return };
         if packet.segment.is_some() && frame.len() <= LATE_MAX {
@@ -97,7 +97,7 @@ impl Connections {
 
     /// The last frame that each connection has lost on this link, if none has passed since. If they are sent again, TCP
     /// continues at once; otherwise it could wait for as long as the cut lasted.
-    pub fn late(&mut self, from: usize, to: usize) -> Vec<Sent> {
+    pub fn late(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut late = Vec::new();
         for ((_, low, high), connection) in &mut self.all {
             for (way, (sender, receiver)) in connection.ways.iter_mut().zip([(low, high), (high, low)]) {
@@ -110,12 +110,12 @@ impl Connections {
     }
 
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
-    pub fn reset_all(&mut self, from: usize, to: usize, told: Told) -> (Vec<Sent>, u64) {
+    pub fn reset_all(&mut self, from: usize, to: usize, told: ResetTarget) -> (Vec<RouterFrame>, u64) {
         let (mut sent, mut count) = (Vec::new(), 0);
         for (ends, connection) in &mut self.all {
             let accepter = if connection.opener == ends.1 { ends.2 } else { ends.1 };
             let is_meant = (connection.opener.machine, accepter.machine) == (from, to);
-            let is_there = if told == Told::Opener { connection.is_reset } else { connection.is_open() };
+            let is_there = if told == ResetTarget::Opener { connection.is_reset } else { connection.is_open() };
             if is_meant && is_there {
                 sent.extend(connection.reset(ends, told));
                 count += 1;
@@ -125,12 +125,12 @@ impl Connections {
     }
 
     /// Resets the connection of a dropped packet. Returns the frames to send, and whether the connection was open.
-    pub fn reset(&mut self, packet: &Packet) -> (Vec<Sent>, bool) {
+    pub fn reset(&mut self, packet: &PacketHeaders) -> (Vec<RouterFrame>, bool) {
         let Some(segment) = packet.segment.filter(|segment| !segment.resets) else { return (Vec::new(), false) };
         let (ends, _) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return (Vec::new(), false) };
         let was_open = connection.is_open();
-        let mut sent = if was_open { connection.reset(&ends, Told::Both) } else { Vec::new() };
+        let mut sent = if was_open { connection.reset(&ends, ResetTarget::Both) } else { Vec::new() };
         connection.is_reset = true;
         let behind = segment.sequence.wrapping_add(segment.length);
         let answer = reset(packet.to, packet.from, segment.expects.unwrap_or(0), behind);
@@ -171,15 +171,15 @@ impl Connection {
     }
 
     /// Resets it. Returns the frames to send.
-    fn reset(&mut self, (_, low, high): &Ends, told: Told) -> Vec<Sent> {
+    fn reset(&mut self, (_, low, high): &Ends, told: ResetTarget) -> Vec<RouterFrame> {
         self.is_reset = true;
         let [lower, higher] = &self.ways;
         let to_low = (*low, *high, later(lower.expects, higher.next));
         let to_high = (*high, *low, later(higher.expects, lower.next));
         let is_told = |end: Endpoint| match told {
-            Told::Both => true,
-            Told::Accepter => end != self.opener,
-            Told::Opener => end == self.opener,
+            ResetTarget::Both => true,
+            ResetTarget::Accepter => end != self.opener,
+            ResetTarget::Opener => end == self.opener,
         };
         let ends = [to_low, to_high].into_iter().filter(|(to, ..)| is_told(*to));
         ends.map(|(to, from, sequence)| (to.machine, reset(from, to, sequence.unwrap_or(0), 0))).collect()
@@ -187,8 +187,8 @@ impl Connection {
 }
 
 /// The conversation of a packet, and the end that sent it.
-fn ends(packet: &Packet) -> (Ends, usize) {
-    let Packet { from, to, protocol, .. } = *packet;
+fn ends(packet: &PacketHeaders) -> (Ends, usize) {
+    let PacketHeaders { from, to, protocol, .. } = *packet;
     if from <= to { ((protocol, from, to), 0) } else { ((protocol, to, from), 1) }
 }
 
@@ -202,15 +202,15 @@ fn later(one: Option<u32>, other: Option<u32>) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Connections, Told, later};
-    use crate::machines::packet::{Endpoint, Packet, Segment, Version};
+    use super::{Connections, ResetTarget, later};
+    use crate::machines::packet::{Endpoint, IpVersion, PacketHeaders, Segment};
 
-    const CLIENT: Endpoint = Endpoint { machine: 1, version: Version::V4, port: 40_000 };
-    const SERVER: Endpoint = Endpoint { machine: 0, version: Version::V4, port: 80 };
+    const CLIENT: Endpoint = Endpoint { machine: 1, version: IpVersion::V4, port: 40_000 };
+    const SERVER: Endpoint = Endpoint { machine: 0, version: IpVersion::V4, port: 80 };
 
-    fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> Packet {
+    fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> PacketHeaders {
         let segment = Segment { sequence, length, expects, opens: expects.is_none(), resets: false };
-        Packet { from, to, protocol: 6, segment: Some(segment) }
+        PacketHeaders { from, to, protocol: 6, segment: Some(segment) }
     }
 
     /// A connection over which the client has sent ten bytes.
@@ -229,25 +229,27 @@ mod tests {
 
     /// The receivers of resets, with their sequence numbers.
     fn resets(sent: &[(usize, Vec<u8>)]) -> Vec<(usize, u32)> {
-        let number = |frame: &[u8]| Packet::read(frame).and_then(|packet| packet.segment).unwrap();
+        let number = |frame: &[u8]| PacketHeaders::read(frame).and_then(|packet| packet.segment).unwrap();
         sent.iter().map(|(to, frame)| (*to, number(frame).sequence)).collect()
     }
 
     #[test]
     fn each_end_is_reset_by_the_number_that_it_expects() {
-        for (told, expected) in
-            [(Told::Both, vec![(0, 111), (1, 0)]), (Told::Accepter, vec![(0, 111)]), (Told::Opener, vec![])]
-        {
+        for (told, expected) in [
+            (ResetTarget::Both, vec![(0, 111), (1, 0)]),
+            (ResetTarget::Accepter, vec![(0, 111)]),
+            (ResetTarget::Opener, vec![]),
+        ] {
             let (sent, count) = established().reset_all(1, 0, told);
             assert_eq!((resets(&sent), count), (expected.clone(), u64::from(!expected.is_empty())), "{told:?}");
         }
-        assert_eq!(established().reset_all(0, 1, Told::Both).1, 0, "the server has opened none");
+        assert_eq!(established().reset_all(0, 1, ResetTarget::Both).1, 0, "the server has opened none");
     }
 
     #[test]
     fn what_is_said_on_a_connection_that_was_reset_is_answered_by_a_reset_until_it_is_opened_anew() {
         let mut connections = established();
-        connections.reset_all(1, 0, Told::Both);
+        connections.reset_all(1, 0, ResetTarget::Both);
         let more = packet(CLIENT, SERVER, 111, 5, Some(7));
         assert!(!connections.note(&more, 0));
         let (sent, was_open) = connections.reset(&more);
@@ -278,7 +280,7 @@ mod tests {
         let answer = packet(SERVER, CLIENT, 7, 1, Some(51));
         connections.note(&answer, 0);
         connections.passed(&answer);
-        let (sent, _) = connections.reset_all(1, 0, Told::Both);
+        let (sent, _) = connections.reset_all(1, 0, ResetTarget::Both);
         assert_eq!(resets(&sent), [(0, 51), (1, 8)]);
     }
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use super::packet::{Endpoint, Packet};
-use crate::proxy::Framing;
+use super::packet::{Endpoint, PacketHeaders};
+use crate::proxy::FrameFormat;
 use crate::proxy::trace::{Passage, Trace, What, ends};
 
 /// The longest time for one line, in ns.
@@ -13,7 +13,7 @@ const LENGTH_NS: u64 = 1_000_000_000;
 
 /// A journal, open for writing.
 #[derive(Debug)]
-pub struct Journal {
+pub struct PacketJournal {
     trace: Trace,
     /// The part of a line with the link, by sender and receiver.
     links: Vec<Box<[u8]>>,
@@ -24,7 +24,7 @@ pub struct Journal {
 
 /// What became of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outcome {
+pub struct PacketOutcome {
     /// In a word.
     pub what: What,
     /// The fault that did it.
@@ -42,11 +42,11 @@ struct Stretch {
     /// When the first one arrived, in ns.
     in_ns: u64,
     /// Its fate.
-    outcome: Outcome,
+    outcome: PacketOutcome,
     bytes: u64,
 }
 
-impl Journal {
+impl PacketJournal {
     /// A journal in this trace, for machines with these names.
     pub fn new(trace: Trace, names: &[String]) -> Self {
         let links = names.iter().flat_map(|from| names.iter().map(move |to| ends(from, to))).collect();
@@ -54,7 +54,7 @@ impl Journal {
     }
 
     /// Records a packet.
-    pub fn add(&mut self, packet: &Packet, in_ns: u64, bytes: u64, outcome: Outcome) {
+    pub fn add(&mut self, packet: &PacketHeaders, in_ns: u64, bytes: u64, outcome: PacketOutcome) {
         if in_ns.saturating_sub(self.swept_ns) > LENGTH_NS {
             self.sweep(in_ns);
         }
@@ -96,9 +96,9 @@ impl Journal {
     }
 
     fn write(&self, (protocol, from, to): Flow, stretch: &Stretch) {
-        let Outcome { what, fault, out_ns } = stretch.outcome;
+        let PacketOutcome { what, fault, out_ns } = stretch.outcome;
         let ends = &self.links[from.machine * self.machines + to.machine];
-        let passage = Passage { ends, in_ns: stretch.in_ns, out_ns, what, fault, framing: Framing::Lines };
+        let passage = Passage { ends, in_ns: stretch.in_ns, out_ns, what, fault, framing: FrameFormat::Lines };
         let protocol = match protocol {
             1 | 58 => "icmp".to_owned(),
             6 => "tcp".to_owned(),

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use temblor_workloads::link::{ActiveFault, Decision, Frame};
-use temblor_workloads::plan::Mode;
+use temblor_workloads::plan::PartitionMode;
 
 use super::packet::HEADERS;
-use crate::proxy::Counters;
+use crate::proxy::LinkCounters;
 use crate::proxy::policy::{Marks, Policy};
 use crate::proxy::queue::{After, Gate};
 
@@ -15,11 +15,11 @@ const WAITING_MAX: usize = 4 << 20;
 
 /// One ordered pair of machines.
 #[derive(Debug, Default)]
-pub struct Link {
+pub struct MachineLink {
     /// The faults in force.
     pub policy: Policy,
     /// Its counters.
-    pub counters: Counters,
+    pub counters: LinkCounters,
     /// Waiting frames, in their order.
     line: VecDeque<Kept>,
     /// Frames that faults have set aside, so that others overtake them.
@@ -31,7 +31,7 @@ pub struct Link {
 
 /// The fate of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Forwarding {
     /// It passes, this many times.
     Passes(u32),
     /// It waits because this fault delays it or a frame before it; until this time, in ns, if known.
@@ -61,7 +61,7 @@ enum Next {
     Lost(u32),
 }
 
-impl Link {
+impl MachineLink {
     /// A fault begins.
     pub fn apply(&mut self, fault: ActiveFault) {
         self.policy.add(fault);
@@ -78,31 +78,31 @@ impl Link {
     }
 
     /// Decides the fate of a new frame. `on_link` is the frame from the point of view of faults.
-    pub fn admit(&mut self, seed: u64, on_link: Frame<'_>, frame: &[u8]) -> Fate {
+    pub fn admit(&mut self, seed: u64, on_link: Frame<'_>, frame: &[u8]) -> Forwarding {
         self.counters.tally.frames_in += 1;
         self.counters.tally.bytes_in += on_link.bytes;
         self.count += 1;
         if self.policy.is_clear() && !self.is_waiting() {
-            return Fate::Passes(1);
+            return Forwarding::Passes(1);
         }
         let decision = self.policy.decide(seed, on_link);
         self.obey(decision, on_link.at_ns, frame)
     }
 
-    fn obey(&mut self, decision: Decision, in_ns: u64, frame: &[u8]) -> Fate {
+    fn obey(&mut self, decision: Decision, in_ns: u64, frame: &[u8]) -> Forwarding {
         let tally = &mut self.counters.tally;
         let gate = match (decision.blocked, decision.delayed_by) {
-            (Some((id, Mode::Hold)), _) => {
+            (Some((id, PartitionMode::Hold)), _) => {
                 tally.held += 1;
                 Gate::Lift(id)
             }
-            (Some((id, Mode::Drop)), _) => {
+            (Some((id, PartitionMode::Drop)), _) => {
                 tally.dropped += 1;
-                return Fate::Lost(id);
+                return Forwarding::Lost(id);
             }
-            (Some((id, Mode::Reset)), _) => {
+            (Some((id, PartitionMode::Reset)), _) => {
                 tally.reset += 1;
-                return Fate::Reset(id);
+                return Forwarding::Reset(id);
             }
             (None, Some(id)) => {
                 tally.delayed += 1;
@@ -113,17 +113,17 @@ impl Link {
         let copies = 1 + u32::from(decision.blocked.is_none() && decision.doubled_by.is_some());
         self.counters.tally.doubled += u64::from(copies - 1);
         if gate == Gate::Open && self.line.is_empty() {
-            return Fate::Passes(copies);
+            return Forwarding::Passes(copies);
         }
         for _ in 0..copies {
             if let Some(id) = self.keep(frame, in_ns, gate, decision.set_aside_by) {
-                return Fate::Lost(id);
+                return Forwarding::Lost(id);
             }
         }
         match gate {
-            Gate::Open => Fate::Waits(None, None),
-            Gate::Until(id, until_ns) => Fate::Waits(Some(id), Some(until_ns)),
-            Gate::Lift(id) => Fate::Waits(Some(id), None),
+            Gate::Open => Forwarding::Waits(None, None),
+            Gate::Until(id, until_ns) => Forwarding::Waits(Some(id), Some(until_ns)),
+            Gate::Lift(id) => Forwarding::Waits(Some(id), None),
         }
     }
 
@@ -233,35 +233,35 @@ impl Kept {
 #[cfg(test)]
 mod tests {
     use temblor_workloads::link::{ActiveFault, Frame};
-    use temblor_workloads::plan::{Kind, Mode};
+    use temblor_workloads::plan::{Kind, PartitionMode};
 
-    use super::{Fate, HEADERS, Link};
+    use super::{Forwarding, HEADERS, MachineLink};
 
     const CERTAIN: u32 = 1_000_000;
 
-    fn cut(mode: Mode) -> Kind {
+    fn cut(mode: PartitionMode) -> Kind {
         Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }
     }
 
     /// A link with the faults 1, 2, ...
-    fn link(kinds: &[Kind]) -> Link {
-        let mut link = Link::default();
+    fn link(kinds: &[Kind]) -> MachineLink {
+        let mut link = MachineLink::default();
         (1..).zip(kinds).for_each(|(id, kind)| link.apply(ActiveFault::new(id, kind).unwrap()));
         link
     }
 
     /// Sends a frame, identified by its last byte.
-    fn send(link: &mut Link, name: u8, at_ns: u64) -> Fate {
+    fn send(link: &mut MachineLink, name: u8, at_ns: u64) -> Forwarding {
         let frame = [&[0; HEADERS][..], &[name]].concat();
         let fate = link.admit(7, Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns }, &frame);
-        if let Fate::Passes(copies) = fate {
+        if let Forwarding::Passes(copies) = fate {
             (0..copies).for_each(|_| link.passed(frame.len(), 0));
         }
         fate
     }
 
     /// The frames that leave at this time, and when to check again.
-    fn release(link: &mut Link, now_ns: u64) -> (String, Option<u64>) {
+    fn release(link: &mut MachineLink, now_ns: u64) -> (String, Option<u64>) {
         let mut left = String::new();
         let due_ns = link.release(now_ns, |frame| left.push(char::from(frame[HEADERS])));
         (left, due_ns)
@@ -270,23 +270,23 @@ mod tests {
     #[test]
     fn a_cut_takes_or_keeps_and_what_it_kept_goes_on_when_it_is_lifted() {
         for (mode, fate, later) in [
-            (Mode::Drop, Fate::Lost(1), ""),
-            (Mode::Reset, Fate::Reset(1), ""),
-            (Mode::Hold, Fate::Waits(Some(1), None), "ab"),
+            (PartitionMode::Drop, Forwarding::Lost(1), ""),
+            (PartitionMode::Reset, Forwarding::Reset(1), ""),
+            (PartitionMode::Hold, Forwarding::Waits(Some(1), None), "ab"),
         ] {
             let mut link = link(&[cut(mode)]);
             assert_eq!([send(&mut link, b'a', 1), send(&mut link, b'b', 2)], [fate, fate]);
             assert_eq!(release(&mut link, 9), (String::new(), None));
             assert_eq!(link.lift(1).unwrap().frames, 2);
             assert_eq!(release(&mut link, 9), (later.to_owned(), None));
-            assert_eq!(send(&mut link, b'c', 10), Fate::Passes(1));
+            assert_eq!(send(&mut link, b'c', 10), Forwarding::Passes(1));
         }
     }
 
     #[test]
     fn a_delay_keeps_the_order_and_lets_go_when_it_is_lifted() {
         let mut link = link(&[Kind::Delay { delay_us: 1, links: vec![] }]);
-        let until = |ns| Fate::Waits(Some(1), Some(ns));
+        let until = |ns| Forwarding::Waits(Some(1), Some(ns));
         assert_eq!([send(&mut link, b'a', 0), send(&mut link, b'b', 500)], [until(1_000), until(1_500)]);
         assert_eq!(release(&mut link, 999), (String::new(), Some(1_000)));
         assert_eq!(release(&mut link, 1_000), ("a".to_owned(), Some(1_500)));
@@ -313,18 +313,18 @@ mod tests {
 
     #[test]
     fn a_link_that_is_full_loses_what_comes_and_blames_the_fault_that_fills_it() {
-        let mut link = link(&[cut(Mode::Hold)]);
+        let mut link = link(&[cut(PartitionMode::Hold)]);
         let frame = vec![0; 1 << 20];
         let on_link = Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns: 0 };
-        let fates: Vec<Fate> = (0..5).map(|_| link.admit(7, on_link, &frame)).collect();
-        let waits = Fate::Waits(Some(1), None);
-        assert_eq!(fates, [waits, waits, waits, waits, Fate::Lost(1)]);
+        let fates: Vec<Forwarding> = (0..5).map(|_| link.admit(7, on_link, &frame)).collect();
+        let waits = Forwarding::Waits(Some(1), None);
+        assert_eq!(fates, [waits, waits, waits, waits, Forwarding::Lost(1)]);
     }
 
     #[test]
     fn a_doubled_frame_leaves_twice() {
         let mut link = link(&[Kind::Duplicate { chance_ppm: CERTAIN, links: vec![] }]);
-        assert_eq!(send(&mut link, b'a', 0), Fate::Passes(2));
+        assert_eq!(send(&mut link, b'a', 0), Forwarding::Passes(2));
         assert_eq!((link.counters.tally.doubled, link.lift(1).unwrap().frames), (1, 1));
     }
 }

@@ -20,15 +20,15 @@ struct Watch {
     text: Vec<u8>,
     /// The number of frames that must still arrive.
     missing: u64,
-    call: Call,
+    call: PacketCallback,
 }
 
 /// The function to call when it arrives.
-pub type Call = Box<dyn FnOnce() + Send>;
+pub type PacketCallback = Box<dyn FnOnce() + Send>;
 
 impl Lookout {
     /// Calls `call` when the `nth` frame with this key from now on arrives on a link, counted from 1.
-    pub fn watch(&mut self, link: usize, key: &str, nth: u64, call: Call) {
+    pub fn watch(&mut self, link: usize, key: &str, nth: u64, call: PacketCallback) {
         let text = format!("\"key\":{}", serde_json::json!(key)).into_bytes();
         self.watches.push(Watch { link, text, missing: nth, call });
     }

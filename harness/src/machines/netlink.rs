@@ -29,7 +29,7 @@ pub struct Netlink {
 
 /// One end of a pair of connected interfaces.
 #[derive(Clone, Copy, Debug)]
-pub struct End<'a> {
+pub struct VethEnd<'a> {
     /// Its name.
     pub name: &'a str,
     /// Its number.
@@ -45,10 +45,10 @@ impl Netlink {
     }
 
     /// Creates a pair of interfaces, both down: `here`, and `there` in another network namespace.
-    pub fn connect(&self, here: End<'_>, there: End<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
+    pub fn connect(&self, here: VethEnd<'_>, there: VethEnd<'_>, namespace: BorrowedFd<'_>) -> io::Result<()> {
         // Disables ARP, because a cut link must not look like a failure of ARP.
         let flags = libc::IFF_NOARP as u32;
-        let describe = |end: End<'_>| {
+        let describe = |end: VethEnd<'_>| {
             let name = attribute(libc::IFLA_IFNAME, &[end.name.as_bytes(), &[0]].concat());
             [interface(end.index, flags), attribute(libc::IFLA_ADDRESS, &MAC), name].concat()
         };

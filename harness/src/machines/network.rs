@@ -11,11 +11,11 @@ use temblor_workloads::plan::Kind;
 use super::cable::{Cable, Namespace};
 use super::refusal::Refusal;
 use super::router::Router;
-use super::switchboard::{Losses, Settings, Switchboard};
-use crate::proxy::{Awaited, Bites, Counters};
+use super::switchboard::{Losses, Switchboard, SwitchboardSettings};
+use crate::proxy::{Awaited, Bites, LinkCounters};
 
 /// The network between machines. It ends when this is dropped.
-pub struct Network {
+pub struct MachineNetwork {
     router: Router,
     /// The namespace with the router's ends of all cables.
     center: Namespace,
@@ -31,12 +31,12 @@ struct Place {
     is_fresh: bool,
 }
 
-impl Network {
+impl MachineNetwork {
     /// A network with all machines connected, but without processes. This takes some milliseconds per machine.
     ///
     /// # Errors
     /// The system refuses network namespaces.
-    pub fn open(settings: Settings) -> Result<Self, Refusal> {
+    pub fn open(settings: SwitchboardSettings) -> Result<Self, Refusal> {
         let refused = |error| Refusal::of("create a network namespace", error);
         let center = Namespace::create().map_err(refused)?;
         let (clock, machines) = (settings.clock, settings.names.len());
@@ -109,13 +109,13 @@ impl Network {
     }
 
     /// What went over each link, by positions from and to.
-    pub fn counters(&self) -> Vec<(usize, usize, Counters)> {
+    pub fn counters(&self) -> Vec<(usize, usize, LinkCounters)> {
         self.router.with(|board| board.counters().map(|(from, to, counters)| (from, to, counters.clone())).collect())
     }
 
     /// What went over the network, for `run.json`.
     pub fn facts(&self) -> Value {
-        let (mut sum, counters) = (Counters::default(), self.counters());
+        let (mut sum, counters) = (LinkCounters::default(), self.counters());
         counters.iter().for_each(|(_, _, counters)| sum.merge(counters));
         let mut facts = json!(sum.facts(counters.len()));
         facts["lost_by_harness"] = json!(self.losses());

@@ -19,7 +19,7 @@ const ACK: u8 = 16;
 
 /// The version of the Internet protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Version {
+pub enum IpVersion {
     /// IPv4.
     V4,
     /// IPv6.
@@ -32,14 +32,14 @@ pub struct Endpoint {
     /// The machine's position.
     pub machine: usize,
     /// By which of its two addresses it speaks.
-    pub version: Version,
+    pub version: IpVersion,
     /// The port; 0 where the protocol has none.
     pub port: u16,
 }
 
 /// The headers of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Packet {
+pub struct PacketHeaders {
     /// Who sent it.
     pub from: Endpoint,
     /// Its receiver.
@@ -67,7 +67,7 @@ pub struct Segment {
 
 /// What the header of the Internet protocol says.
 struct Header {
-    version: Version,
+    version: IpVersion,
     /// The sender's and the receiver's position.
     ends: (usize, usize),
     protocol: u8,
@@ -77,7 +77,7 @@ struct Header {
     end: usize,
 }
 
-impl Packet {
+impl PacketHeaders {
     /// Reads a frame with its headers; `None` if it is no packet between machines.
     pub fn read(frame: &[u8]) -> Option<Self> {
         let ip = frame.get(HEADERS..)?;
@@ -104,7 +104,7 @@ impl Header {
         // If a packet is fragmented, only the first fragment has ports.
         let is_first = u16::from_be_bytes([fixed[6], fixed[7]]) & 0x1FFF == 0;
         Some(Self {
-            version: Version::V4,
+            version: IpVersion::V4,
             ends: (machine(12)?, machine(16)?),
             protocol: fixed[9],
             begin: is_first.then_some(usize::from(fixed[0] & 15) * 4),
@@ -123,7 +123,7 @@ impl Header {
             }
             (protocol, _) => (protocol, Some(40)),
         };
-        Some(Self { version: Version::V6, ends, protocol, begin, end })
+        Some(Self { version: IpVersion::V6, ends, protocol, begin, end })
     }
 }
 
@@ -151,7 +151,7 @@ pub fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> 
     // The length of the header, flags, no window, the checksum, nothing urgent.
     let mut tcp = [&ports.concat()[..], &numbers.concat(), &[5 << 4, RST | ACK, 0, 0, 0, 0, 0, 0]].concat();
     let (kind, ip, addresses) = match from.version {
-        Version::V4 => {
+        IpVersion::V4 => {
             let addresses = [from, to].map(|end| address(end.machine).octets()).concat();
             // Version and length of the header, its service, the length of all, its number, never in pieces, hops,
             // protocol, checksum.
@@ -160,7 +160,7 @@ pub fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> 
             ip[10..12].copy_from_slice(&sum.to_be_bytes());
             ([0x08, 0x00], ip, addresses)
         }
-        Version::V6 => {
+        IpVersion::V6 => {
             let addresses = [from, to].map(|end| address6(end.machine).octets()).concat();
             // Version and flow, the length of what follows, protocol, hops.
             ([0x86, 0xDD], [&[0x60, 0, 0, 0, 0, 20, TCP, 64][..], &addresses].concat(), addresses)
@@ -181,25 +181,28 @@ fn checksum(bytes: &[u8]) -> u16 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Endpoint, HEADERS, PIECE, Packet, Segment, Version, checksum, reset};
+    use super::{Endpoint, HEADERS, IpVersion, PIECE, PacketHeaders, Segment, checksum, reset};
 
     /// Two ends that speak this version, and how long its header is.
-    fn ends(version: Version) -> (Endpoint, Endpoint, usize) {
+    fn ends(version: IpVersion) -> (Endpoint, Endpoint, usize) {
         let from = Endpoint { machine: 0, version, port: 41_000 };
         let to = Endpoint { machine: 299, version, port: 2_379 };
-        (from, to, if version == Version::V4 { 20 } else { 40 })
+        (from, to, if version == IpVersion::V4 { 20 } else { 40 })
     }
 
     #[test]
     fn a_reset_is_read_as_what_it_is() {
-        for version in [Version::V4, Version::V6] {
+        for version in [IpVersion::V4, IpVersion::V6] {
             let (from, to, header) = ends(version);
             let frame = reset(from, to, 7, 9);
             let segment = Segment { sequence: 7, length: 0, expects: Some(9), opens: false, resets: true };
-            assert_eq!(Packet::read(&frame), Some(Packet { from, to, protocol: 6, segment: Some(segment) }));
+            assert_eq!(
+                PacketHeaders::read(&frame),
+                Some(PacketHeaders { from, to, protocol: 6, segment: Some(segment) })
+            );
             let ip = &frame[HEADERS..HEADERS + header];
-            assert!(version == Version::V6 || checksum(ip) == 0);
-            let addresses = if version == Version::V4 { &ip[12..20] } else { &ip[8..40] };
+            assert!(version == IpVersion::V6 || checksum(ip) == 0);
+            let addresses = if version == IpVersion::V4 { &ip[12..20] } else { &ip[8..40] };
             let pseudo = [addresses, &[0, 6, 0, 20], &frame[HEADERS + header..]].concat();
             assert_eq!(checksum(&pseudo), 0);
         }
@@ -207,31 +210,31 @@ mod tests {
 
     #[test]
     fn what_is_cut_short_or_no_packet_between_machines_is_nothing() {
-        for version in [Version::V4, Version::V6] {
+        for version in [IpVersion::V4, IpVersion::V6] {
             let (from, to, header) = ends(version);
             let frame = reset(from, to, 7, 9);
             for length in 0..HEADERS + header {
-                assert_eq!(Packet::read(&frame[..length]), None, "{length}");
+                assert_eq!(PacketHeaders::read(&frame[..length]), None, "{length}");
             }
             for length in HEADERS + header..frame.len() {
-                assert_eq!(Packet::read(&frame[..length]).unwrap().segment, None, "{length}");
+                assert_eq!(PacketHeaders::read(&frame[..length]).unwrap().segment, None, "{length}");
             }
             let (mut arp, mut stranger) = (frame.clone(), frame);
             arp[HEADERS - 1] = 6;
             stranger[HEADERS + header - 4] ^= 8;
-            assert_eq!([Packet::read(&arp), Packet::read(&stranger)], [None, None]);
+            assert_eq!([PacketHeaders::read(&arp), PacketHeaders::read(&stranger)], [None, None]);
         }
     }
 
     #[test]
     fn of_an_ipv6_packet_in_pieces_only_the_first_has_ports() {
-        let (from, to, _) = ends(Version::V6);
+        let (from, to, _) = ends(IpVersion::V6);
         let whole = reset(from, to, 7, 9);
         let piece = |offset: u8| {
             let mut frame = [&whole[..HEADERS + 40], &[6, 0, 0, offset, 0, 0, 0, 1], &whole[HEADERS + 40..]].concat();
             frame[HEADERS + 6] = PIECE;
             frame[HEADERS + 5] = 28;
-            Packet::read(&frame).unwrap()
+            PacketHeaders::read(&frame).unwrap()
         };
         assert_eq!((piece(1).from, piece(1).segment.map(|segment| segment.sequence)), (from, Some(7)));
         assert_eq!((piece(8).from.port, piece(8).segment), (0, None));

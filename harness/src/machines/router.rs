@@ -14,7 +14,7 @@ use nix::sys::time::TimeSpec;
 use super::packet::FRAME_MAX;
 use super::switchboard::Switchboard;
 use super::tap::Tap;
-use crate::clock::Clock;
+use crate::clock::RunClock;
 
 /// The most consecutive frames from one machine, so that others don't wait.
 const ROUND: usize = 64;
@@ -30,12 +30,12 @@ struct Shared {
     /// Wakes the thread after a change.
     bell: EventFd,
     is_over: AtomicBool,
-    clock: Clock,
+    clock: RunClock,
 }
 
 impl Router {
     /// Starts it.
-    pub fn start(board: Switchboard, clock: Clock) -> io::Result<Self> {
+    pub fn start(board: Switchboard, clock: RunClock) -> io::Result<Self> {
         let bell = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         let shared = Arc::new(Shared { board: Mutex::new(board), bell, is_over: AtomicBool::new(false), clock });
         let its = Arc::clone(&shared);

@@ -5,28 +5,28 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::Arc;
 
-use temblor_workloads::link::{ActiveFault, Effect, Frame};
-use temblor_workloads::plan::{Kind, Mode};
+use temblor_workloads::link::{ActiveFault, FaultEffect, Frame};
+use temblor_workloads::plan::{Kind, PartitionMode};
 
-use super::connections::{Connections, Sent, Told};
-use super::journal::{Journal, Outcome};
-use super::link::{Fate, Link};
+use super::connections::{Connections, ResetTarget, RouterFrame};
+use super::journal::{PacketJournal, PacketOutcome};
+use super::link::{Forwarding, MachineLink};
 use super::lookout::Lookout;
-use super::packet::{HEADERS, Packet};
+use super::packet::{HEADERS, PacketHeaders};
 use super::tap::Tap;
-use crate::clock::Clock;
+use crate::clock::RunClock;
 use crate::proxy::policy::Marks;
 use crate::proxy::trace::{Trace, What};
-use crate::proxy::{Bite, Bites, Counters};
+use crate::proxy::{Bites, FaultImpact, LinkCounters};
 
 /// The settings of a network between machines.
-pub struct Settings {
+pub struct SwitchboardSettings {
     /// The machines' names, in the plan's order.
     pub names: Vec<String>,
     /// What chances are a function of.
     pub seed: u64,
     /// The run's clock.
-    pub clock: Clock,
+    pub clock: RunClock,
     /// The file for the journal, empty and open for writing.
     pub trace: File,
 }
@@ -35,15 +35,15 @@ pub struct Settings {
 pub struct Switchboard {
     names: Vec<String>,
     seed: u64,
-    clock: Clock,
+    clock: RunClock,
     /// The connected machines.
     taps: Vec<Option<Arc<Tap>>>,
     /// By sender, then by receiver.
-    links: Vec<Link>,
+    links: Vec<MachineLink>,
     /// The links with waiting frames.
     waiting: BTreeSet<usize>,
     connections: Connections,
-    journal: Journal,
+    journal: PacketJournal,
     /// The watched frames.
     pub lookout: Lookout,
     /// Packets that temblor itself lost.
@@ -63,18 +63,18 @@ pub struct Losses {
 
 impl Switchboard {
     /// A network without machines.
-    pub fn new(settings: Settings) -> Self {
-        let Settings { names, seed, clock, trace } = settings;
+    pub fn new(settings: SwitchboardSettings) -> Self {
+        let SwitchboardSettings { names, seed, clock, trace } = settings;
         let count = names.len();
         Self {
             seed,
             clock,
             taps: (0..count).map(|_| None).collect(),
-            links: (0..count * count).map(|_| Link::default()).collect(),
+            links: (0..count * count).map(|_| MachineLink::default()).collect(),
             waiting: BTreeSet::new(),
             connections: Connections::default(),
             lookout: Lookout::default(),
-            journal: Journal::new(Trace::new(trace), &names),
+            journal: PacketJournal::new(Trace::new(trace), &names),
             losses: Losses::default(),
             names,
         }
@@ -101,7 +101,7 @@ impl Switchboard {
     /// Handles a frame from a machine.
     pub fn carry(&mut self, machine: usize, frame: &[u8]) {
         let in_ns = self.clock.now_ns();
-        let packet = Packet::read(frame).filter(|packet| packet.from.machine == machine);
+        let packet = PacketHeaders::read(frame).filter(|packet| packet.from.machine == machine);
         let Some(packet) = packet.filter(|packet| packet.to.machine < self.taps.len()) else {
             self.losses.strangers += 1;
             return;
@@ -114,11 +114,11 @@ impl Switchboard {
         let on_link = Frame { from: machine, to, key: b"", bytes, at_ns: in_ns };
         let fate = self.links[at].admit(self.seed, on_link, frame);
         let (what, fault, out_ns) = match fate {
-            Fate::Lost(id) => {
+            Forwarding::Lost(id) => {
                 self.connections.lost(&packet, frame);
                 (What::Dropped, Some(id), None)
             }
-            Fate::Reset(id) => {
+            Forwarding::Reset(id) => {
                 self.reset(&packet, Some((id, at)));
                 (What::Reset, Some(id), None)
             }
@@ -126,18 +126,18 @@ impl Switchboard {
                 self.reset(&packet, None);
                 (What::Reset, None, None)
             }
-            Fate::Waits(fault, until_ns) => {
+            Forwarding::Waits(fault, until_ns) => {
                 self.connections.passed(&packet);
                 self.waiting.insert(at);
                 (if until_ns.is_some() { What::Delayed } else { What::Held }, fault, until_ns)
             }
-            Fate::Passes(copies) => (What::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies))),
+            Forwarding::Passes(copies) => (What::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies))),
         };
-        self.journal.add(&packet, in_ns, bytes, Outcome { what, fault, out_ns });
+        self.journal.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
     }
 
     /// Forwards a frame immediately. Returns when it left, in ns.
-    fn pass(&mut self, packet: &Packet, at: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
+    fn pass(&mut self, packet: &PacketHeaders, at: usize, in_ns: u64, frame: &[u8], copies: u32) -> u64 {
         self.connections.passed(packet);
         (0..copies).for_each(|_| self.send(packet.to.machine, frame));
         let out_ns = self.clock.now_ns();
@@ -169,8 +169,8 @@ impl Switchboard {
             let (effect, at) = (fault.effect, self.place(*from, *to));
             self.links[at].apply(fault);
             let told = match effect {
-                Effect::Cut(Mode::Reset) => Told::Both,
-                Effect::HalfOpen => Told::Accepter,
+                FaultEffect::Cut(PartitionMode::Reset) => ResetTarget::Both,
+                FaultEffect::HalfOpen => ResetTarget::Accepter,
                 _ => continue,
             };
             let closed = self.break_connections((*from, *to), told);
@@ -186,9 +186,9 @@ impl Switchboard {
             let was_half_open = self.links[at].policy.half_open() == Some(id);
             let Some(marks) = self.links[at].lift(id) else { continue };
             let (from, to) = (at / count, at % count);
-            bites.push(Bite::new((from, to), &marks));
+            bites.push(FaultImpact::new((from, to), &marks));
             if was_half_open {
-                self.break_connections((from, to), Told::Opener);
+                self.break_connections((from, to), ResetTarget::Opener);
             }
         }
         self.release();
@@ -204,14 +204,14 @@ impl Switchboard {
     /// Resets all connections on these links once. Returns the effects on each.
     pub fn reset_connections(&mut self, links: &[(usize, usize)]) -> Bites {
         let reset = |link: &(usize, usize)| {
-            let connections = self.break_connections(*link, Told::Both);
-            Bite::new(*link, &Marks { connections, ..Marks::default() })
+            let connections = self.break_connections(*link, ResetTarget::Both);
+            FaultImpact::new(*link, &Marks { connections, ..Marks::default() })
         };
         links.iter().map(reset).collect()
     }
 
     /// What went over each link, by positions from and to.
-    pub fn counters(&self) -> impl Iterator<Item = (usize, usize, &Counters)> {
+    pub fn counters(&self) -> impl Iterator<Item = (usize, usize, &LinkCounters)> {
         let count = self.taps.len();
         let each = self.links.iter().enumerate().map(move |(at, link)| (at / count, at % count, &link.counters));
         each.filter(|(from, to, _)| from != to)
@@ -235,7 +235,7 @@ impl Switchboard {
     }
 
     /// Resets the connection of a packet, because of a fault on this link or an earlier reset.
-    fn reset(&mut self, packet: &Packet, by: Option<(u32, usize)>) {
+    fn reset(&mut self, packet: &PacketHeaders, by: Option<(u32, usize)>) {
         let (sent, was_open) = self.connections.reset(packet);
         if let (Some((id, at)), true) = (by, was_open) {
             self.links[at].policy.close(id, 1);
@@ -243,13 +243,13 @@ impl Switchboard {
         self.send_all(sent);
     }
 
-    fn break_connections(&mut self, (from, to): (usize, usize), told: Told) -> u64 {
+    fn break_connections(&mut self, (from, to): (usize, usize), told: ResetTarget) -> u64 {
         let (sent, count) = self.connections.reset_all(from, to, told);
         self.send_all(sent);
         count
     }
 
-    fn send_all(&mut self, sent: Vec<Sent>) {
+    fn send_all(&mut self, sent: Vec<RouterFrame>) {
         sent.into_iter().for_each(|(to, frame)| self.send(to, &frame));
     }
 

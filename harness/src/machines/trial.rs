@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use super::cable::{Cable, Namespace};
 use super::refusal::Refusal;
-use crate::containment::{Mode, contain};
+use crate::containment::{ContainmentMode, contain};
 
 /// Sets up a machine that does nothing. This takes some ten milliseconds. This program must be temblor.
 ///
@@ -34,7 +34,7 @@ pub fn examine() -> Result<(), Refusal> {
 /// If other threads exist, as [`contain`] does.
 pub fn examine_contained() -> Result<(), Refusal> {
     let (mut here, mut there) = UnixStream::pair().map_err(|error| Refusal::of("open a pair of sockets", error))?;
-    let code = contain(Mode::Auto, move || match examine() {
+    let code = contain(ContainmentMode::Auto, move || match examine() {
         Ok(()) => 0,
         Err(refusal) => {
             // Whoever asked is waiting.

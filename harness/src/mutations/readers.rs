@@ -18,7 +18,7 @@ use crate::campaign::summary::Summary;
 use crate::campaign::{journal, junit, regressions, report, services};
 use crate::cli::{Executor, JudgeArgs, SystemArgs};
 use crate::diagram::text::{Charset, Colours, Style};
-use crate::execution::{INIT_TIMEOUT_US, Order, block_on, execute, open};
+use crate::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
 use crate::grounds::machine::Interrupts;
 use crate::judging::{History, options, unzipped};
 use crate::logs::last_lines;
@@ -33,7 +33,7 @@ use crate::trial::Trials;
 use crate::violations;
 
 /// A file that is read.
-pub struct Reader {
+pub struct FileReader {
     /// Where it is below the folder of samples.
     pub file: &'static str,
     /// How it is changed.
@@ -44,7 +44,7 @@ pub struct Reader {
     places: &'static [&'static str],
 }
 
-impl Reader {
+impl FileReader {
     /// Whether an error says where the mistake is.
     pub fn names_the_place(&self, error: &str) -> bool {
         self.places.iter().any(|place| error.contains(place))
@@ -52,54 +52,59 @@ impl Reader {
 }
 
 /// Every file that temblor reads.
-pub const READERS: &[Reader] = &[
-    Reader { file: "run/history.jsonl", change: text, read: |root| shown(&root.join("run")), places: &["line "] },
-    Reader {
+pub const READERS: &[FileReader] = &[
+    FileReader { file: "run/history.jsonl", change: text, read: |root| shown(&root.join("run")), places: &["line "] },
+    FileReader {
         file: "history.edn",
         change: text,
         read: |root| judged(&root.join("history.edn")),
         places: &["form ", "line "],
     },
-    Reader {
+    FileReader {
         file: "packed.jsonl.zst",
         change: zstd,
         read: |root| judged(&root.join("packed.jsonl.zst")),
         places: &["packed"],
     },
-    Reader { file: "run.zip", change: zip, read: archived, places: &["run.zip", ".json"] },
-    Reader {
+    FileReader { file: "run.zip", change: zip, read: archived, places: &["run.zip", ".json"] },
+    FileReader {
         file: "run/messages.jsonl",
         change: text,
         read: |root| replayed(&root.join("run")),
         places: &["messages.jsonl"],
     },
-    Reader {
+    FileReader {
         file: "run/plan.json",
         change: text,
         read: |root| carried_out(&root.join("run")),
         places: &["plan.json", "can't be run again"],
     },
-    Reader {
+    FileReader {
         file: "run/run.json",
         change: text,
         read: |root| replayed(&root.join("run")),
         places: &["run.json", "can't be run again"],
     },
-    Reader { file: "run/verdict.json", change: text, read: listed, places: &[] },
-    Reader { file: "run/nodes/n1.stderr", change: bytes, read: logged, places: &[] },
-    Reader { file: "night.toml", change: text, read: defined, places: &["line ", "night.toml"] },
-    Reader { file: "campaign/campaign.toml", change: text, read: summarised, places: &["campaign.toml"] },
-    Reader {
+    FileReader { file: "run/verdict.json", change: text, read: listed, places: &[] },
+    FileReader { file: "run/nodes/n1.stderr", change: bytes, read: logged, places: &[] },
+    FileReader { file: "night.toml", change: text, read: defined, places: &["line ", "night.toml"] },
+    FileReader { file: "campaign/campaign.toml", change: text, read: summarised, places: &["campaign.toml"] },
+    FileReader {
         file: "campaign/invocation.json",
         change: text,
         read: summarised,
         places: &["invocation.json", "campaign.toml"],
     },
-    Reader { file: "campaign/runs.jsonl", change: text, read: summarised, places: &["runs.jsonl, line "] },
-    Reader { file: "before/campaign.json", change: text, read: summarised, places: &[] },
-    Reader { file: "regressions/one.json", change: text, read: kept, places: &["one.json", "there is no "] },
-    Reader { file: "stable.log", change: bytes, read: |root| recovered(root, "stable.log"), places: &["stable.log"] },
-    Reader {
+    FileReader { file: "campaign/runs.jsonl", change: text, read: summarised, places: &["runs.jsonl, line "] },
+    FileReader { file: "before/campaign.json", change: text, read: summarised, places: &[] },
+    FileReader { file: "regressions/one.json", change: text, read: kept, places: &["one.json", "there is no "] },
+    FileReader {
+        file: "stable.log",
+        change: bytes,
+        read: |root| recovered(root, "stable.log"),
+        places: &["stable.log"],
+    },
+    FileReader {
         file: "stable.2.log",
         change: bytes,
         read: |root| recovered(root, "stable.2.log"),
@@ -153,7 +158,7 @@ fn ran(root: &Path) -> Result<std::path::PathBuf> {
     let system = System::find(&args, Some("skips-gap"))?;
     let (_, plan) = DEMONSTRATIONS.iter().find(|(bug, _)| *bug == "skips-gap").context("it has a demonstration")?;
     let (launch, plan) = (system.launch(None)?, Plan::parse(plan)?);
-    let order = Order {
+    let order = RunSpec {
         system: &system,
         launch: &launch,
         program: &json!({ "path": "temblor", "bytes": 1, "hash": "00" }),

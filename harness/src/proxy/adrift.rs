@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::bell::Cause;
+use super::bell::BreakCause;
 use super::connection::Place;
 use super::inlet::Inlet;
 
@@ -12,7 +12,7 @@ use super::inlet::Inlet;
 const TURN_READS: usize = 16;
 
 /// Discards what the sender writes, until the connection breaks (returns the cause) or the sender closes it (`None`).
-pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<Cause> {
+pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<BreakCause> {
     poll_fn(|cx| {
         place.bell.listen(cx);
         let polled = turn(place, inlet, cx);
@@ -22,7 +22,7 @@ pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<Cause> {
     .await
 }
 
-fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<Cause>> {
+fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
     let link = &*place.link;
     for _ in 0..TURN_READS {
         if let Some(cause) = place.bell.doom_cause() {
@@ -33,7 +33,7 @@ fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<C
         if inlet.has_ended() {
             return Poll::Ready(None);
         }
-        let Some(fault) = place.bell.adrift() else { return Poll::Ready(Some(Cause::Down)) };
+        let Some(fault) = place.bell.adrift() else { return Poll::Ready(Some(BreakCause::Down)) };
         if let Err(cause) = inlet.feed(link, &scratch[..count], |run| link.forget(run, fault)) {
             return Poll::Ready(Some(cause));
         }

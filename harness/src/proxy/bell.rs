@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 
 /// Why a connection breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
+pub enum BreakCause {
     /// This fault resets connections.
     Fault(u32),
     /// This fault has closed the connection to the receiver, but the sender must not notice.
@@ -26,7 +26,7 @@ pub enum Cause {
 pub struct Bell {
     waker: RefCell<Option<Waker>>,
     rung: Cell<bool>,
-    doom: Cell<Option<Cause>>,
+    doom: Cell<Option<BreakCause>>,
     adrift: Cell<Option<u32>>,
     /// The bell of the other direction, if one connection carries both. If one breaks, so does the other.
     other: RefCell<Weak<Bell>>,
@@ -42,12 +42,12 @@ impl Bell {
     }
 
     /// Breaks the connection; the first cause counts.
-    pub fn doom(&self, cause: Cause) {
+    pub fn doom(&self, cause: BreakCause) {
         self.doom.set(self.doom.get().or(Some(cause)));
         self.ring();
         let other = std::mem::take(&mut *self.other.borrow_mut());
         if let Some(other) = other.upgrade() {
-            other.doom(Cause::Down);
+            other.doom(BreakCause::Down);
         }
     }
 
@@ -60,7 +60,7 @@ impl Bell {
     /// The other direction of the connection breaks.
     pub fn doom_other(&self) {
         let other = self.other.borrow().upgrade();
-        other.into_iter().for_each(|other| other.doom(Cause::Down));
+        other.into_iter().for_each(|other| other.doom(BreakCause::Down));
     }
 
     /// Leaves the connection half open because of this fault; the first one counts.
@@ -88,17 +88,17 @@ impl Bell {
     }
 
     /// Why the connection must break, if it must.
-    pub fn doom_cause(&self) -> Option<Cause> {
+    pub fn doom_cause(&self) -> Option<BreakCause> {
         self.doom.get()
     }
 
     /// Why the connection to the receiver has ended, if it has.
-    pub fn cause(&self) -> Option<Cause> {
-        self.doom.get().or(self.adrift.get().map(Cause::HalfOpen))
+    pub fn cause(&self) -> Option<BreakCause> {
+        self.doom.get().or(self.adrift.get().map(BreakCause::HalfOpen))
     }
 
     /// Waits until the connection to the receiver ends.
-    pub async fn doomed(&self) -> Cause {
+    pub async fn doomed(&self) -> BreakCause {
         poll_fn(|cx| {
             self.listen(cx);
             self.cause().map_or(Poll::Pending, Poll::Ready)

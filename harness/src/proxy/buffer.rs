@@ -27,7 +27,7 @@ pub struct Buffer {
 
 /// When a frame that is set aside continues, and the responsible fault.
 #[derive(Clone, Copy, Debug)]
-pub struct Due {
+pub struct Release {
     /// The fault.
     pub by: u32,
     /// The moment, ns.
@@ -59,7 +59,7 @@ impl Buffer {
     }
 
     /// Sets a frame aside until it is due.
-    pub fn set_aside(&mut self, Due { by, due_ns }: Due, label: Label, frame: &[u8]) {
+    pub fn set_aside(&mut self, Release { by, due_ns }: Release, label: Label, frame: &[u8]) {
         let aside = Aside { label, frame: frame.into() };
         self.aside_bytes += frame.len();
         self.places += 1;
@@ -131,7 +131,7 @@ impl Buffer {
 
 #[cfg(test)]
 mod tests {
-    use super::{Buffer, Due};
+    use super::{Buffer, Release};
     use crate::proxy::queue::{After, Gate, Label};
     use crate::proxy::trace::What;
 
@@ -143,8 +143,8 @@ mod tests {
         Label { gate: Gate::Until(fault, due_ns), what: What::Delayed, fault: Some(fault), kept: true, ..passing(0) }
     }
 
-    fn by_seven(due_ns: u64) -> Due {
-        Due { by: 7, due_ns }
+    fn by_seven(due_ns: u64) -> Release {
+        Release { by: 7, due_ns }
     }
 
     /// Writes everything that is due at this time, `most` bytes at a time. Returns the bytes, and the faults of overtaken

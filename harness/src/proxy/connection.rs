@@ -19,9 +19,9 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, Sleep};
 
 use super::adrift::drift;
-use super::bell::{Bell, Cause};
+use super::bell::{Bell, BreakCause};
 use super::inlet::Inlet;
-use super::link::Link;
+use super::link::ProxyLink;
 use super::outlet::Outlet;
 
 /// The number of reads before other connections get their turn.
@@ -30,7 +30,7 @@ const TURN_READS: usize = 16;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Accepts the connections of a link until the run ends. Ending this task ends them.
-pub async fn accept(link: Rc<Link>, listener: TcpListener) {
+pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
     let mut connections = JoinSet::new();
     loop {
         let (network, has_room) = (&link.network, link.network.room.has_more(connections.len()));
@@ -59,14 +59,14 @@ pub async fn accept(link: Rc<Link>, listener: TcpListener) {
 }
 
 /// Carries frames from one accepted connection until it ends.
-async fn carry(link: Rc<Link>, stream: TcpStream) {
+async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
     link.count(|tally| tally.connections += 1);
     let place = Place { bell: link.enter(), link };
     let dialled = tokio::select! {
         biased;
         cause = place.bell.doomed() => Err(cause),
         // A refused connection is mirrored as a reset.
-        dialled = place.link.target.dial() => dialled.map_err(|_| Cause::Down),
+        dialled = place.link.target.dial() => dialled.map_err(|_| BreakCause::Down),
     };
     let framing = place.link.network.framing;
     match (dialled, place.link.back.get().and_then(Weak::upgrade)) {
@@ -83,7 +83,7 @@ async fn carry(link: Rc<Link>, stream: TcpStream) {
                 tokio::join!(forth.run(), back.run());
             }
             // Out of descriptors.
-            _ => end(place, Inlet::new(stream, framing), Cause::Down).await,
+            _ => end(place, Inlet::new(stream, framing), BreakCause::Down).await,
         },
     }
 }
@@ -95,9 +95,9 @@ fn twin(stream: &TcpStream) -> std::io::Result<TcpStream> {
 }
 
 /// Handles a sender's connection without a connection to the receiver.
-async fn end(place: Place, mut inlet: Inlet, cause: Cause) {
+async fn end(place: Place, mut inlet: Inlet, cause: BreakCause) {
     let cause = match cause {
-        Cause::HalfOpen(_) => drift(&place, &mut inlet).await,
+        BreakCause::HalfOpen(_) => drift(&place, &mut inlet).await,
         cause => Some(cause),
     };
     if let Some(cause) = cause {
@@ -108,7 +108,7 @@ async fn end(place: Place, mut inlet: Inlet, cause: Cause) {
 
 /// A connection's place on its link, released when it ends for any reason.
 pub(super) struct Place {
-    pub link: Rc<Link>,
+    pub link: Rc<ProxyLink>,
     pub bell: Rc<Bell>,
 }
 
@@ -147,7 +147,7 @@ impl Connection {
     }
 
     /// Does everything that is possible now.
-    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Cause>> {
+    fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
         self.place.bell.listen(cx);
         self.heed()?;
         self.outlet.flush(cx, &self.place.link)?;
@@ -166,7 +166,7 @@ impl Connection {
     }
 
     /// Applies changes from control.
-    fn heed(&mut self) -> Result<(), Cause> {
+    fn heed(&mut self) -> Result<(), BreakCause> {
         if !self.place.bell.has_rung() {
             return Ok(());
         }
@@ -187,7 +187,7 @@ impl Connection {
     }
 
     /// Reads once; pending if there is no data.
-    fn read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Cause>> {
+    fn read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
         let (link, outlet) = (&*self.place.link, &mut self.outlet);
         let mut scratch = link.network.scratch.borrow_mut();
         let count = ready!(self.inlet.poll_read(cx, link, &mut scratch));
@@ -199,7 +199,7 @@ impl Connection {
     }
 
     /// Forwards the end of each side to the other.
-    fn poll_ends(&mut self, cx: &mut Context<'_>) -> Result<(), Cause> {
+    fn poll_ends(&mut self, cx: &mut Context<'_>) -> Result<(), BreakCause> {
         if self.inlet.has_ended() {
             self.outlet.shut_when_empty(cx);
         }
@@ -222,7 +222,7 @@ struct Timer {
 
 impl Timer {
     /// Wakes the task at this time, in ns; `None` for never.
-    fn set(&mut self, cx: &mut Context<'_>, link: &Link, due_ns: Option<u64>) {
+    fn set(&mut self, cx: &mut Context<'_>, link: &ProxyLink, due_ns: Option<u64>) {
         let Some(due_ns) = due_ns else { return };
         let at: Instant = link.network.clock.at_ns(due_ns);
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(at)));

@@ -4,13 +4,13 @@
 
 use serde::Serialize;
 
-use super::residence::{Residence, Summary};
+use super::residence::{Residence, ResidenceSummary};
 
 /// The counters of one link.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
+pub struct LinkCounters {
     /// In numbers.
-    pub tally: Tally,
+    pub tally: LinkTotals,
     /// The delay of frames that neither a fault nor the receiver delayed: the proxy's own slowness.
     pub own: Residence,
     /// The delay of frames that a fault delayed, and of those behind them.
@@ -19,7 +19,7 @@ pub struct Counters {
 
 /// Numbers of one link. Bytes count LFs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Tally {
+pub struct LinkTotals {
     /// Connections that the sender opened.
     pub connections: u64,
     /// Connections that were reset: by a fault, because the receiver was down, or because a frame was too long.
@@ -62,18 +62,18 @@ pub struct Tally {
 
 /// A summary of all links.
 #[derive(Clone, Debug, Serialize)]
-pub struct Facts {
+pub struct NetworkTotals {
     /// How many links there are.
     pub links: usize,
     /// The sum of their numbers.
-    pub totals: Tally,
+    pub totals: LinkTotals,
     /// The delay of frames that neither a fault nor a receiver delayed.
-    pub residence: Summary,
+    pub residence: ResidenceSummary,
     /// The delay of frames that a fault delayed.
-    pub residence_kept: Summary,
+    pub residence_kept: ResidenceSummary,
 }
 
-impl Counters {
+impl LinkCounters {
     /// Sums up.
     pub fn merge(&mut self, other: &Self) {
         self.tally.merge(&other.tally);
@@ -82,13 +82,13 @@ impl Counters {
     }
 
     /// The summary for `links` links.
-    pub fn facts(&self, links: usize) -> Facts {
+    pub fn facts(&self, links: usize) -> NetworkTotals {
         let (residence, residence_kept) = (self.own.summary(), self.kept.summary());
-        Facts { links, totals: self.tally, residence, residence_kept }
+        NetworkTotals { links, totals: self.tally, residence, residence_kept }
     }
 }
 
-impl Tally {
+impl LinkTotals {
     fn merge(&mut self, other: &Self) {
         let mine = [
             (&mut self.connections, other.connections),

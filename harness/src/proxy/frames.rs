@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use memchr::{memchr, memchr_iter, memmem, memrchr};
 use temblor_workloads::chance::of_bytes;
 
-use super::framing::{Framing, Malformed, http_message};
+use super::framing::{FrameFormat, Malformed, http_message};
 
 /// The longest frame, in bytes including the LF; a longer one is a node's mistake.
 pub const LINE_MAX: usize = 16 << 20;
@@ -19,7 +19,7 @@ const PARTIAL_KEPT: usize = 64 << 10;
 /// Splits one stream into frames, and keeps the beginning of an incomplete one.
 #[derive(Debug, Default)]
 pub struct Splitter {
-    framing: Framing,
+    framing: FrameFormat,
     partial: Vec<u8>,
 }
 
@@ -29,14 +29,14 @@ pub struct Oversized;
 
 impl Splitter {
     /// A splitter for a new stream.
-    pub fn new(framing: Framing) -> Self {
+    pub fn new(framing: FrameFormat) -> Self {
         Self { framing, partial: Vec::new() }
     }
 
     /// Takes the next bytes of the stream and calls `each` with every run of complete frames: at most one for a frame that
     /// began earlier, and one for the rest.
     pub fn feed(&mut self, mut bytes: &[u8], mut each: impl FnMut(&[u8])) -> Result<(), Oversized> {
-        if self.framing == Framing::Http {
+        if self.framing == FrameFormat::Http {
             return self.feed_http(bytes, each);
         }
         if !self.partial.is_empty() {
@@ -92,15 +92,18 @@ impl Splitter {
 }
 
 /// The frames in a run, each with its LF if it is a line.
-pub fn each(framing: Framing, run: &[u8]) -> impl Iterator<Item = &[u8]> {
-    assert!(framing == Framing::Http || run.last().is_none_or(|last| *last == b'\n'), "a run ends with a whole frame");
+pub fn each(framing: FrameFormat, run: &[u8]) -> impl Iterator<Item = &[u8]> {
+    assert!(
+        framing == FrameFormat::Http || run.last().is_none_or(|last| *last == b'\n'),
+        "a run ends with a whole frame"
+    );
     let (mut begin, mut ends) = (0, memchr_iter(b'\n', run));
     std::iter::from_fn(move || {
         let rest = &run[begin..];
         let length = match framing {
-            Framing::Lines => ends.next()? + 1 - begin,
-            Framing::Http if rest.is_empty() => return None,
-            Framing::Http => http_message(rest).ok().flatten().expect("a run ends with a whole message"),
+            FrameFormat::Lines => ends.next()? + 1 - begin,
+            FrameFormat::Http if rest.is_empty() => return None,
+            FrameFormat::Http => http_message(rest).ok().flatten().expect("a run ends with a whole message"),
         };
         begin += length;
         Some(&rest[..length])
@@ -108,10 +111,10 @@ pub fn each(framing: Framing, run: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The number of frames in a run.
-pub fn count(framing: Framing, run: &[u8]) -> u64 {
+pub fn count(framing: FrameFormat, run: &[u8]) -> u64 {
     match framing {
-        Framing::Lines => memchr_iter(b'\n', run).count() as u64,
-        Framing::Http => each(framing, run).count() as u64,
+        FrameFormat::Lines => memchr_iter(b'\n', run).count() as u64,
+        FrameFormat::Http => each(framing, run).count() as u64,
     }
 }
 
@@ -158,7 +161,7 @@ fn write_hex(number: u64, hex: &mut [u8; 16]) {
 mod tests {
     use proptest::prelude::*;
 
-    use super::super::framing::Framing::{Http, Lines};
+    use super::super::framing::FrameFormat::{Http, Lines};
     use super::{LINE_MAX, Oversized, Splitter, count, each, key};
 
     fn key_of(frame: &str) -> String {

@@ -10,7 +10,7 @@ const FIELDS_MAX: usize = 64;
 
 /// The format of a frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Framing {
+pub enum FrameFormat {
     /// A line with its LF; a connection has one direction.
     #[default]
     Lines,

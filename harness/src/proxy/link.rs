@@ -7,28 +7,28 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
-use temblor_workloads::link::{ActiveFault, Decision, Effect, Frame};
-use temblor_workloads::plan::Mode;
+use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame};
+use temblor_workloads::plan::PartitionMode;
 
-use super::bell::{Bell, Cause};
-use super::buffer::{Buffer, Due};
-use super::counters::{Counters, Tally};
+use super::bell::{Bell, BreakCause};
+use super::buffer::{Buffer, Release};
+use super::counters::{LinkCounters, LinkTotals};
 use super::frames;
-use super::framing::Framing;
+use super::framing::FrameFormat;
 use super::policy::{Marks, Policy};
 use super::queue::{After, Gate, Label};
 use super::room::Room;
 use super::target::Target;
 use super::trace::{Passage, Trace, What, ends};
-use crate::clock::Clock;
+use crate::clock::RunClock;
 
 /// The state that all links of a network share.
 #[derive(Debug)]
-pub struct Network {
+pub struct SharedState {
     /// The seed of all random decisions.
     pub seed: u64,
     /// The run's clock.
-    pub clock: Clock,
+    pub clock: RunClock,
     /// The trace.
     pub trace: Trace,
     /// The buffer for every read; its content is processed before anything else runs.
@@ -38,12 +38,12 @@ pub struct Network {
     /// Whether a task of the network has panicked.
     pub panicked: Cell<bool>,
     /// The format of a frame.
-    pub framing: Framing,
+    pub framing: FrameFormat,
     /// The number of connections on all links.
     pub room: Room,
 }
 
-impl Network {
+impl SharedState {
     fn count(&self, run: &[u8]) -> u64 {
         frames::count(self.framing, run)
     }
@@ -51,7 +51,7 @@ impl Network {
 
 /// Complete frames from a single read.
 #[derive(Clone, Copy, Debug)]
-pub struct Run<'r> {
+pub struct FrameBatch<'r> {
     /// The frames, one after the other.
     pub frames: &'r [u8],
     /// When they were read, in ns.
@@ -69,7 +69,7 @@ pub struct Departure {
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug)]
-pub struct End<'n> {
+pub struct LinkEnd<'n> {
     /// The node's position.
     pub at: usize,
     /// Its name.
@@ -77,7 +77,7 @@ pub struct End<'n> {
 }
 
 /// One ordered pair of nodes.
-pub struct Link {
+pub struct ProxyLink {
     /// The sender's position among the nodes.
     pub from: usize,
     /// The receiver's position.
@@ -85,23 +85,23 @@ pub struct Link {
     /// Where the receiver listens.
     pub target: Rc<Target>,
     /// What all links share.
-    pub network: Rc<Network>,
+    pub network: Rc<SharedState>,
     /// The opposite link, if a connection carries frames in both directions.
-    pub back: OnceCell<Weak<Link>>,
+    pub back: OnceCell<Weak<ProxyLink>>,
     ends: Box<[u8]>,
     state: RefCell<State>,
     bells: RefCell<Vec<Rc<Bell>>>,
-    seen: RefCell<Vec<Call>>,
+    seen: RefCell<Vec<FrameCallback>>,
 }
 
 /// The function to call when a watched frame arrives.
-pub type Call = Box<dyn FnOnce()>;
+pub type FrameCallback = Box<dyn FnOnce()>;
 
 #[derive(Default)]
 struct State {
     policy: Policy,
     watches: Vec<Watch>,
-    counters: Counters,
+    counters: LinkCounters,
 }
 
 /// A frame anchor.
@@ -109,12 +109,12 @@ struct Watch {
     key: Box<[u8]>,
     /// The number of frames with this key that must still arrive.
     missing: u64,
-    call: Call,
+    call: FrameCallback,
 }
 
-impl Link {
+impl ProxyLink {
     /// A link without faults; `target` is the receiver's address.
-    pub fn new(from: End<'_>, to: End<'_>, network: Rc<Network>, target: Rc<Target>) -> Self {
+    pub fn new(from: LinkEnd<'_>, to: LinkEnd<'_>, network: Rc<SharedState>, target: Rc<Target>) -> Self {
         let ends = ends(from.name, to.name);
         let (state, bells, seen) = (RefCell::default(), RefCell::default(), RefCell::default());
         Self { from: from.at, to: to.at, target, network, back: OnceCell::new(), ends, state, bells, seen }
@@ -125,11 +125,11 @@ impl Link {
         let (id, effect) = (fault.id, fault.effect);
         self.state.borrow_mut().policy.add(fault);
         match effect {
-            Effect::Cut(Mode::Reset) => {
-                let broken = self.break_connections(Cause::Fault(id));
+            FaultEffect::Cut(PartitionMode::Reset) => {
+                let broken = self.break_connections(BreakCause::Fault(id));
                 self.state.borrow_mut().policy.close(id, broken);
             }
-            Effect::HalfOpen => {
+            FaultEffect::HalfOpen => {
                 let bells = self.bells.borrow();
                 let open = bells.iter().filter(|bell| bell.cause().is_none());
                 let closed = open.map(|bell| bell.set_adrift(id)).count() as u64;
@@ -144,7 +144,7 @@ impl Link {
     pub fn lift(&self, id: u32) -> Option<Marks> {
         let marks = self.state.borrow_mut().policy.remove(id)?;
         for bell in &*self.bells.borrow() {
-            if bell.adrift() == Some(id) { bell.doom(Cause::Fault(id)) } else { bell.ring() }
+            if bell.adrift() == Some(id) { bell.doom(BreakCause::Fault(id)) } else { bell.ring() }
         }
         Some(marks)
     }
@@ -155,25 +155,25 @@ impl Link {
     }
 
     /// Calls `call` when the `nth` frame with this key from now on has been read, counted from 1.
-    pub fn watch(&self, key: &str, nth: u64, call: Call) {
+    pub fn watch(&self, key: &str, nth: u64, call: FrameCallback) {
         assert!(nth > 0, "occurrences are counted from 1");
         self.state.borrow_mut().watches.push(Watch { key: key.as_bytes().into(), missing: nth, call });
     }
 
     /// Breaks every open connection. Returns their number.
-    pub fn break_connections(&self, cause: Cause) -> u64 {
+    pub fn break_connections(&self, cause: BreakCause) -> u64 {
         let bells = self.bells.borrow();
         bells.iter().for_each(|bell| bell.doom(cause));
         bells.len() as u64
     }
 
     /// The link's counters.
-    pub fn counters(&self) -> Counters {
+    pub fn counters(&self) -> LinkCounters {
         self.state.borrow().counters.clone()
     }
 
     /// Changes the counters.
-    pub fn count(&self, count: impl FnOnce(&mut Tally)) {
+    pub fn count(&self, count: impl FnOnce(&mut LinkTotals)) {
         count(&mut self.state.borrow_mut().counters.tally);
     }
 
@@ -221,11 +221,11 @@ impl Link {
 
     /// Decides the fate of complete frames, and queues those that continue or wait. Returns why the connection must break, if
     /// it must.
-    pub fn admit(&self, run: Run<'_>, buffer: &mut Buffer) -> Result<(), Cause> {
+    pub fn admit(&self, run: FrameBatch<'_>, buffer: &mut Buffer) -> Result<(), BreakCause> {
         let mut outcome = Ok(());
         self.decide(run, |frame, decision| {
-            if let Some((id, Mode::Reset)) = decision.blocked {
-                outcome = outcome.and(Err(Cause::Fault(id)));
+            if let Some((id, PartitionMode::Reset)) = decision.blocked {
+                outcome = outcome.and(Err(BreakCause::Fault(id)));
             }
             self.obey(decision, frame, buffer);
         });
@@ -233,13 +233,13 @@ impl Link {
     }
 
     /// Handles frames on a connection that this fault left half open: they are lost, but the current faults see them.
-    pub fn forget(&self, run: Run<'_>, fault: u32) {
+    pub fn forget(&self, run: FrameBatch<'_>, fault: u32) {
         self.decide(run, |_, _| {});
-        self.write_off(run, fault, Mode::Drop);
+        self.write_off(run, fault, PartitionMode::Drop);
     }
 
     /// Decides the effect of the current faults on each frame.
-    fn decide(&self, run: Run<'_>, mut each: impl FnMut(Run<'_>, Decision)) {
+    fn decide(&self, run: FrameBatch<'_>, mut each: impl FnMut(FrameBatch<'_>, Decision)) {
         let mut hex = [0; 16];
         let keyed = self.state.borrow().policy.needs_key();
         for frame in frames::each(self.network.framing, run.frames) {
@@ -247,7 +247,7 @@ impl Link {
             let bytes = frame.len() as u64;
             let frame_on_link = Frame { from: self.from, to: self.to, key, bytes, at_ns: run.in_ns };
             let decision = self.state.borrow_mut().policy.decide(self.network.seed, frame_on_link);
-            each(Run { frames: frame, ..run }, decision);
+            each(FrameBatch { frames: frame, ..run }, decision);
         }
     }
 
@@ -278,13 +278,13 @@ impl Link {
     }
 
     /// Records frames that were lost with their connection.
-    pub fn lose(&self, Run { frames: run, in_ns }: Run<'_>, cause: Cause) {
+    pub fn lose(&self, FrameBatch { frames: run, in_ns }: FrameBatch<'_>, cause: BreakCause) {
         let frames = self.network.count(run);
         let (what, fault) = match cause {
-            Cause::Down => (What::Down, None),
-            Cause::Oversized => (What::Reset, None),
-            Cause::Fault(id) => (What::Reset, Some(id)),
-            Cause::HalfOpen(id) => (What::Dropped, Some(id)),
+            BreakCause::Down => (What::Down, None),
+            BreakCause::Oversized => (What::Reset, None),
+            BreakCause::Fault(id) => (What::Reset, Some(id)),
+            BreakCause::HalfOpen(id) => (What::Dropped, Some(id)),
         };
         {
             let State { policy, counters, .. } = &mut *self.state.borrow_mut();
@@ -308,7 +308,7 @@ impl Link {
             };
             match (after, cut) {
                 (After::Held(id), _) => self.state.borrow_mut().policy.bite(id, self.network.count(run)),
-                (After::Lost, Some((id, mode))) => self.take(Run { frames: run, in_ns: label.in_ns }, id, mode),
+                (After::Lost, Some((id, mode))) => self.take(FrameBatch { frames: run, in_ns: label.in_ns }, id, mode),
                 _ => {}
             }
             after
@@ -316,10 +316,10 @@ impl Link {
     }
 
     /// Applies the decision for one frame.
-    fn obey(&self, decision: Decision, frame: Run<'_>, buffer: &mut Buffer) {
+    fn obey(&self, decision: Decision, frame: FrameBatch<'_>, buffer: &mut Buffer) {
         let in_ns = frame.in_ns;
         let label = match (decision.blocked, decision.delayed_by) {
-            (Some((id, Mode::Hold)), _) => {
+            (Some((id, PartitionMode::Hold)), _) => {
                 self.count(|tally| tally.held += 1);
                 Label { in_ns, gate: Gate::Lift(id), what: What::Held, fault: Some(id), kept: true }
             }
@@ -332,7 +332,7 @@ impl Link {
             (None, None) => Label::passing(in_ns),
         };
         let mut wait = |label: Label| match (label.gate, decision.set_aside_by) {
-            (Gate::Until(_, due_ns), Some(by)) => buffer.set_aside(Due { by, due_ns }, label, frame.frames),
+            (Gate::Until(_, due_ns), Some(by)) => buffer.set_aside(Release { by, due_ns }, label, frame.frames),
             _ => buffer.push(label, frame.frames),
         };
         wait(label);
@@ -343,15 +343,15 @@ impl Link {
     }
 
     /// Records that another fault drops frames that were held.
-    fn take(&self, run: Run<'_>, id: u32, mode: Mode) {
+    fn take(&self, run: FrameBatch<'_>, id: u32, mode: PartitionMode) {
         self.state.borrow_mut().policy.bite(id, self.network.count(run.frames));
         self.write_off(run, id, mode);
     }
 
     /// Counts frames that a fault has dropped, without the evidence.
-    fn write_off(&self, Run { frames: run, in_ns }: Run<'_>, id: u32, mode: Mode) {
+    fn write_off(&self, FrameBatch { frames: run, in_ns }: FrameBatch<'_>, id: u32, mode: PartitionMode) {
         let frames = self.network.count(run);
-        let resets = mode == Mode::Reset;
+        let resets = mode == PartitionMode::Reset;
         self.count(|tally| *if resets { &mut tally.reset } else { &mut tally.dropped } += frames);
         let what = if resets { What::Reset } else { What::Dropped };
         self.write_down(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, run);
@@ -370,7 +370,7 @@ impl Link {
 }
 
 /// Counts watched frames. Returns the calls that are due, in the order of the frames, and removes them.
-fn look_out(watches: &mut Vec<Watch>, framing: Framing, run: &[u8]) -> Vec<Call> {
+fn look_out(watches: &mut Vec<Watch>, framing: FrameFormat, run: &[u8]) -> Vec<FrameCallback> {
     let (mut calls, mut hex) = (Vec::new(), [0; 16]);
     for frame in frames::each(framing, run) {
         let key = frames::key(frame, &mut hex);

@@ -48,16 +48,16 @@ use temblor_workloads::plan::Kind;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::AbortHandle;
 
-pub use counters::{Counters, Facts, Tally};
-pub use framing::Framing;
-pub use residence::{Residence, Summary};
+pub use counters::{LinkCounters, LinkTotals, NetworkTotals};
+pub use framing::FrameFormat;
+pub use residence::{Residence, ResidenceSummary};
 
-use crate::clock::Clock;
-use bell::Cause;
-use link::{End, Link, Network};
+use crate::clock::RunClock;
+use bell::BreakCause;
+use link::{LinkEnd, ProxyLink, SharedState};
 use policy::Marks;
 use room::Room;
-use target::{Place, Target};
+use target::{AddressState, Target};
 use trace::Trace;
 
 /// The backlog of each listener. All nodes start at once, and connections beyond this limit would be lost silently.
@@ -68,7 +68,7 @@ const QUEUES_MAX: usize = 512 << 20;
 const QUEUE_MAX: (usize, usize) = (256 << 10, 16 << 20);
 
 /// The settings of a network.
-pub struct Settings {
+pub struct ProxySettings {
     /// The nodes' names, in the plan's order.
     pub nodes: Vec<String>,
     /// The seed of all random decisions.
@@ -76,9 +76,9 @@ pub struct Settings {
     /// The file for the trace, empty and open for writing.
     pub trace: File,
     /// The run's clock.
-    pub clock: Clock,
+    pub clock: RunClock,
     /// The nodes' framing.
-    pub framing: Framing,
+    pub framing: FrameFormat,
 }
 
 /// A frame that triggers something.
@@ -95,11 +95,11 @@ pub struct Awaited<'k> {
 }
 
 /// The effects of a fault on each of its links.
-pub type Bites = Vec<Bite>;
+pub type Bites = Vec<FaultImpact>;
 
 /// The effects of a fault on one link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bite {
+pub struct FaultImpact {
     /// The sender's position among the nodes.
     pub from: usize,
     /// The receiver's position.
@@ -109,10 +109,10 @@ pub struct Bite {
     /// The number of connections that it closed.
     pub connections: u64,
     /// How long it delayed frames.
-    pub residence: Summary,
+    pub residence: ResidenceSummary,
 }
 
-impl Bite {
+impl FaultImpact {
     /// The effects on a link, from these counts.
     pub(crate) fn new((from, to): (usize, usize), marks: &Marks) -> Self {
         let Marks { frames, connections, residence } = marks;
@@ -128,36 +128,36 @@ pub struct Proxy {
 
 struct Inner {
     names: Vec<String>,
-    network: Rc<Network>,
+    network: Rc<SharedState>,
     targets: Vec<Rc<Target>>,
     /// By sender, then by receiver, without the sender itself.
-    links: Vec<(Rc<Link>, SocketAddr)>,
+    links: Vec<(Rc<ProxyLink>, SocketAddr)>,
     tasks: Vec<AbortHandle>,
 }
 
 impl Proxy {
     /// Opens a listener for every ordered pair, on ports chosen by the system, before any node runs. Call it on a tokio
     /// runtime, in a `LocalSet`.
-    pub fn bind(settings: Settings) -> io::Result<Self> {
-        let Settings { nodes, seed, trace, clock, framing } = settings;
+    pub fn bind(settings: ProxySettings) -> io::Result<Self> {
+        let ProxySettings { nodes, seed, trace, clock, framing } = settings;
         let (panicked, pairs) = (Cell::new(false), nodes.len() * nodes.len().saturating_sub(1));
         let queue_max = (QUEUES_MAX / pairs.max(1)).clamp(QUEUE_MAX.0, QUEUE_MAX.1);
         let scratch = RefCell::new(vec![0; inlet::READ_MAX]);
         let trace = Trace::new(trace);
         let room = Room::new(nodes.len(), framing);
-        let network = Rc::new(Network { seed, clock, trace, scratch, queue_max, panicked, framing, room });
+        let network = Rc::new(SharedState { seed, clock, trace, scratch, queue_max, panicked, framing, room });
         let targets: Vec<Rc<Target>> = nodes.iter().map(|_| Rc::default()).collect();
         let (mut links, mut tasks) = (Vec::with_capacity(pairs), Vec::with_capacity(pairs + 1));
         for (from, to) in ordered_pairs(nodes.len()) {
             let listener = listen()?;
             let address = listener.local_addr()?;
-            let [sender, receiver] = [from, to].map(|at| End { at, name: &nodes[at] });
-            let link = Rc::new(Link::new(sender, receiver, Rc::clone(&network), Rc::clone(&targets[to])));
+            let [sender, receiver] = [from, to].map(|at| LinkEnd { at, name: &nodes[at] });
+            let link = Rc::new(ProxyLink::new(sender, receiver, Rc::clone(&network), Rc::clone(&targets[to])));
             let accept = connection::accept(Rc::clone(&link), listener);
             tasks.push(tokio::task::spawn_local(accept).abort_handle());
             links.push((link, address));
         }
-        if framing == Framing::Http {
+        if framing == FrameFormat::Http {
             pair(&links);
         }
         let flushed = Rc::clone(&network);
@@ -173,16 +173,16 @@ impl Proxy {
 
     /// Sets the address of `node`, and connects everything that waited for it.
     pub fn target(&self, node: usize, listen: SocketAddr) {
-        self.inner.targets[node].set(Place::At(listen));
+        self.inner.targets[node].set(AddressState::At(listen));
     }
 
     /// Records that `node` has crashed. Old and new connections to it are reset, and frames on their way to it are lost. Frames
     /// that it had sent still arrive.
     pub fn down(&self, node: usize) {
-        self.inner.targets[node].set(Place::Down);
+        self.inner.targets[node].set(AddressState::Down);
         let to_node = self.inner.links.iter().filter(|(link, _)| link.to == node);
         to_node.for_each(|(link, _)| {
-            link.break_connections(Cause::Down);
+            link.break_connections(BreakCause::Down);
         });
     }
 
@@ -198,15 +198,15 @@ impl Proxy {
 
     /// Ends the fault `id`. Its delayed frames continue in their order. Returns its effects on each link.
     pub fn lift(&self, id: u32) -> Bites {
-        let lifted = |link: &Link| link.lift(id).map(|marks| Bite::new((link.from, link.to), &marks));
+        let lifted = |link: &ProxyLink| link.lift(id).map(|marks| FaultImpact::new((link.from, link.to), &marks));
         self.inner.links.iter().filter_map(|(link, _)| lifted(link)).collect()
     }
 
     /// Resets every open connection on these links for the fault `id`. Returns its effects on each link.
     pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> Bites {
         let reset = |(from, to): &(usize, usize)| {
-            let connections = self.inner.entry(*from, *to).0.break_connections(Cause::Fault(id));
-            Bite::new((*from, *to), &Marks { connections, ..Marks::default() })
+            let connections = self.inner.entry(*from, *to).0.break_connections(BreakCause::Fault(id));
+            FaultImpact::new((*from, *to), &Marks { connections, ..Marks::default() })
         };
         links.iter().map(reset).collect()
     }
@@ -225,13 +225,13 @@ impl Proxy {
     }
 
     /// The counters of each link, by sender and receiver.
-    pub fn counters(&self) -> Vec<(usize, usize, Counters)> {
+    pub fn counters(&self) -> Vec<(usize, usize, LinkCounters)> {
         self.inner.links.iter().map(|(link, _)| (link.from, link.to, link.counters())).collect()
     }
 
     /// The counters of the network, for `run.json`.
     pub fn facts(&self) -> Value {
-        let mut sum = Counters::default();
+        let mut sum = LinkCounters::default();
         self.inner.links.iter().for_each(|(link, _)| sum.merge(&link.counters()));
         json!(sum.facts(self.inner.links.len()))
     }
@@ -254,7 +254,7 @@ impl Proxy {
 }
 
 impl Inner {
-    fn entry(&self, from: usize, to: usize) -> &(Rc<Link>, SocketAddr) {
+    fn entry(&self, from: usize, to: usize) -> &(Rc<ProxyLink>, SocketAddr) {
         let nodes = self.names.len();
         assert!(from != to && from < nodes && to < nodes, "there is no link {from} to {to}");
         &self.links[from * (nodes - 1) + to - usize::from(to > from)]
@@ -273,7 +273,7 @@ impl Drop for Inner {
 }
 
 /// Connects each link with its opposite one.
-fn pair(links: &[(Rc<Link>, SocketAddr)]) {
+fn pair(links: &[(Rc<ProxyLink>, SocketAddr)]) {
     for (link, _) in links {
         let back = links.iter().find(|(other, _)| (other.from, other.to) == (link.to, link.from));
         let back = Rc::downgrade(&back.expect("every link has one that leads back").0);

@@ -6,9 +6,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::bell::Cause;
+use super::bell::BreakCause;
 use super::buffer::Buffer;
-use super::link::{Departure, Link, Run};
+use super::link::{Departure, FrameBatch, ProxyLink};
 use super::queue::Label;
 
 /// The most bytes that may wait for a receiver that does not read. This is less than a fault may delay, because a slow receiver
@@ -29,7 +29,7 @@ pub struct Outlet {
 /// The result of a series of writes.
 struct Written {
     bytes: usize,
-    end: Poll<Result<(), Cause>>,
+    end: Poll<Result<(), BreakCause>>,
 }
 
 impl Outlet {
@@ -44,7 +44,7 @@ impl Outlet {
     }
 
     /// Takes complete frames from the sender, which continue or wait.
-    pub fn take(&mut self, cx: &mut Context<'_>, link: &Link, run: Run<'_>) -> Result<(), Cause> {
+    pub fn take(&mut self, cx: &mut Context<'_>, link: &ProxyLink, run: FrameBatch<'_>) -> Result<(), BreakCause> {
         if self.buffer.is_empty() && link.is_clear() {
             self.send_at_once(cx, link, run)
         } else {
@@ -53,7 +53,7 @@ impl Outlet {
     }
 
     /// Writes the frames that are due, as far as the receiver reads.
-    pub fn flush(&mut self, cx: &mut Context<'_>, link: &Link) -> Result<(), Cause> {
+    pub fn flush(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Result<(), BreakCause> {
         while !self.buffer.is_empty() {
             let due = self.buffer.due(link.network.clock.now_ns());
             if due.is_empty() {
@@ -79,7 +79,7 @@ impl Outlet {
     }
 
     /// Whether there is room for more frames.
-    pub fn has_room(&self, link: &Link) -> bool {
+    pub fn has_room(&self, link: &ProxyLink) -> bool {
         let max = if self.is_stalled { STALLED_MAX } else { link.network.queue_max };
         self.buffer.cost() < max
     }
@@ -90,7 +90,7 @@ impl Outlet {
     }
 
     /// Releases the frames of faults that have ended.
-    pub fn reconsider(&mut self, link: &Link) {
+    pub fn reconsider(&mut self, link: &ProxyLink) {
         link.reconsider(&mut self.buffer);
     }
 
@@ -104,13 +104,13 @@ impl Outlet {
     }
 
     /// Waits until the receiver closes its side; discards its data.
-    pub fn poll_end(&mut self, cx: &mut Context<'_>, link: &Link) -> Poll<Result<(), Cause>> {
+    pub fn poll_end(&mut self, cx: &mut Context<'_>, link: &ProxyLink) -> Poll<Result<(), BreakCause>> {
         let mut thrown_away = [0; 512];
         loop {
             let mut buffer = ReadBuf::new(&mut thrown_away);
             match Pin::new(&mut self.stream).poll_read(cx, &mut buffer) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Err(_)) => return Poll::Ready(Err(Cause::Down)),
+                Poll::Ready(Err(_)) => return Poll::Ready(Err(BreakCause::Down)),
                 Poll::Ready(Ok(())) if buffer.filled().is_empty() => {
                     self.has_ended = true;
                     return Poll::Ready(Ok(()));
@@ -132,11 +132,11 @@ impl Outlet {
 
     /// The connection breaks: waiting frames are lost, and the receiver sees a reset, or a normal end if the sender must not
     /// notice.
-    pub fn reset(mut self, link: &Link, cause: Cause) {
+    pub fn reset(mut self, link: &ProxyLink, cause: BreakCause) {
         let when = Departure { out_ns: link.network.clock.now_ns(), stalled: self.is_stalled };
         let left = |label: &Label, run: &[u8]| link.left(label, run, when);
-        self.buffer.abandon(left, |label, run| link.lose(Run { frames: run, in_ns: label.in_ns }, cause));
-        if !matches!(cause, Cause::HalfOpen(_)) {
+        self.buffer.abandon(left, |label, run| link.lose(FrameBatch { frames: run, in_ns: label.in_ns }, cause));
+        if !matches!(cause, BreakCause::HalfOpen(_)) {
             // An error means that the connection is already closed.
             let _ = self.stream.set_zero_linger();
         }
@@ -144,8 +144,8 @@ impl Outlet {
 
     /// Frames without delay are written directly from the read buffer; only the part that the receiver does not accept is
     /// copied.
-    fn send_at_once(&mut self, cx: &mut Context<'_>, link: &Link, run: Run<'_>) -> Result<(), Cause> {
-        let Run { frames: run, in_ns } = run;
+    fn send_at_once(&mut self, cx: &mut Context<'_>, link: &ProxyLink, run: FrameBatch<'_>) -> Result<(), BreakCause> {
+        let FrameBatch { frames: run, in_ns } = run;
         let written = write(&mut self.stream, cx, run);
         if written.bytes == run.len() {
             let when = Departure { out_ns: link.network.clock.now_ns(), stalled: false };
@@ -168,7 +168,7 @@ fn write(stream: &mut TcpStream, cx: &mut Context<'_>, bytes: &[u8]) -> Written 
     while written < bytes.len() {
         match Pin::new(&mut *stream).poll_write(cx, &bytes[written..]) {
             Poll::Pending => return Written { bytes: written, end: Poll::Pending },
-            Poll::Ready(Ok(0) | Err(_)) => return Written { bytes: written, end: Poll::Ready(Err(Cause::Down)) },
+            Poll::Ready(Ok(0) | Err(_)) => return Written { bytes: written, end: Poll::Ready(Err(BreakCause::Down)) },
             Poll::Ready(Ok(count)) => written += count,
         }
     }

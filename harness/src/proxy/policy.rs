@@ -3,8 +3,8 @@
 //! [`temblor_workloads::link::decide`] decides the fate of a frame, as in all executors. This module adds what only a network
 //! in real time needs: evidence, and the fate of delayed frames after a fault has ended.
 
-use temblor_workloads::link::{ActiveFault, Decision, Effect, Frame, decide};
-use temblor_workloads::plan::Mode;
+use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame, decide};
+use temblor_workloads::plan::PartitionMode;
 
 use super::queue::{After, Gate};
 use super::residence::Residence;
@@ -60,14 +60,14 @@ impl Policy {
 
     /// Whether every frame is lost; then reading takes no memory.
     pub fn loses_all(&self) -> bool {
-        self.cut().is_some_and(|(_, mode)| mode != Mode::Hold)
+        self.cut().is_some_and(|(_, mode)| mode != PartitionMode::Hold)
     }
 
     /// Decides the fate of a frame, and counts the effect. A frame that is set aside only counts once it is overtaken.
     pub fn decide(&mut self, seed: u64, frame: Frame<'_>) -> Decision {
         let decision = decide(seed, &mut self.active, frame);
         for (fault, marks) in self.active.iter().zip(&mut self.marks) {
-            let waits = matches!(fault.effect, Effect::Reorder(..));
+            let waits = matches!(fault.effect, FaultEffect::Reorder(..));
             marks.frames += u64::from(fault.struck && !waits);
         }
         decision
@@ -96,7 +96,7 @@ impl Policy {
 
     /// The current fault that leaves connections half open, if any.
     pub fn half_open(&self) -> Option<u32> {
-        self.active.iter().find(|fault| fault.effect == Effect::HalfOpen).map(|fault| fault.id)
+        self.active.iter().find(|fault| fault.effect == FaultEffect::HalfOpen).map(|fault| fault.id)
     }
 
     /// The fate of frames behind this gate after a change of faults. When a delay ends, its frames continue. When a partition
@@ -107,17 +107,17 @@ impl Policy {
             Gate::Open | Gate::Until(..) => After::Go,
             Gate::Lift(_) => match self.cut() {
                 None => After::Go,
-                Some((id, Mode::Hold)) => After::Held(id),
-                Some((_, Mode::Drop | Mode::Reset)) => After::Lost,
+                Some((id, PartitionMode::Hold)) => After::Held(id),
+                Some((_, PartitionMode::Drop | PartitionMode::Reset)) => After::Lost,
             },
         }
     }
 
     /// The first cut, if the link is cut.
-    pub fn cut(&self) -> Option<(u32, Mode)> {
+    pub fn cut(&self) -> Option<(u32, PartitionMode)> {
         self.active.iter().find_map(|fault| match fault.effect {
-            Effect::Cut(mode) => Some((fault.id, mode)),
-            Effect::HalfOpen => Some((fault.id, Mode::Drop)),
+            FaultEffect::Cut(mode) => Some((fault.id, mode)),
+            FaultEffect::HalfOpen => Some((fault.id, PartitionMode::Drop)),
             _ => None,
         })
     }
@@ -134,12 +134,12 @@ impl Policy {
 #[cfg(test)]
 mod tests {
     use temblor_workloads::link::{ActiveFault, Frame};
-    use temblor_workloads::plan::{Kind, Mode};
+    use temblor_workloads::plan::{Kind, PartitionMode};
 
     use super::Policy;
     use crate::proxy::queue::{After, Gate};
 
-    fn cut(mode: Mode) -> Kind {
+    fn cut(mode: PartitionMode) -> Kind {
         Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }
     }
 
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn of_several_cuts_the_first_bites_and_of_several_delays_each() {
-        let mut cuts = policy(&[delay(5), cut(Mode::Drop), cut(Mode::Hold)]);
+        let mut cuts = policy(&[delay(5), cut(PartitionMode::Drop), cut(PartitionMode::Hold)]);
         cuts.decide(7, Frame { from: 0, to: 1, key: b"a", bytes: 64, at_ns: 0 });
         assert_eq!([1, 2, 3].map(|id| frames(&mut cuts, id)), [Some(0), Some(1), Some(0)]);
         let mut delays = policy(&[delay(5), delay(6)]);
@@ -176,10 +176,10 @@ mod tests {
         for (rest, expected) in [
             (vec![], After::Go),
             (vec![all_lost], After::Go),
-            (vec![cut(Mode::Hold)], After::Held(2)),
-            (vec![cut(Mode::Drop)], After::Lost),
+            (vec![cut(PartitionMode::Hold)], After::Held(2)),
+            (vec![cut(PartitionMode::Drop)], After::Lost),
         ] {
-            let mut policy = policy(&[vec![cut(Mode::Hold)], rest].concat());
+            let mut policy = policy(&[vec![cut(PartitionMode::Hold)], rest].concat());
             assert_eq!(policy.after(Gate::Lift(1)), After::Stay);
             policy.remove(1);
             assert_eq!(policy.after(Gate::Lift(1)), expected);

@@ -15,7 +15,7 @@ pub struct Residence {
 
 /// The summary of a histogram; all 0 if it is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Summary {
+pub struct ResidenceSummary {
     /// How many frames.
     pub frames: u64,
     /// The median, in ns, exact to a factor of two.
@@ -46,10 +46,10 @@ impl Residence {
     }
 
     /// The summary.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> ResidenceSummary {
         let frames: u64 = self.buckets.iter().sum();
         let quantile = |percent: u64| self.at_rank((frames * percent).div_ceil(100));
-        Summary { frames, p50_ns: quantile(50), p99_ns: quantile(99), max_ns: self.max_ns }
+        ResidenceSummary { frames, p50_ns: quantile(50), p99_ns: quantile(99), max_ns: self.max_ns }
     }
 
     /// An upper bound of the stay with this rank, counted from 1.
@@ -67,7 +67,7 @@ impl Residence {
 
 #[cfg(test)]
 mod tests {
-    use super::{Residence, Summary};
+    use super::{Residence, ResidenceSummary};
 
     #[test]
     fn quantiles_are_upper_bounds_within_a_factor_of_two() {
@@ -75,13 +75,13 @@ mod tests {
         residence.add(1_000, 98);
         residence.add(5_000, 1);
         residence.add(70_000, 1);
-        let summary = Summary { frames: 100, p50_ns: 1_023, p99_ns: 8_191, max_ns: 70_000 };
+        let summary = ResidenceSummary { frames: 100, p50_ns: 1_023, p99_ns: 8_191, max_ns: 70_000 };
         assert_eq!(residence.summary(), summary);
     }
 
     #[test]
     fn an_empty_histogram_and_the_longest_stay_are_no_special_cases() {
-        assert_eq!(Residence::default().summary(), Summary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 });
+        assert_eq!(Residence::default().summary(), ResidenceSummary { frames: 0, p50_ns: 0, p99_ns: 0, max_ns: 0 });
         let mut residence = Residence::default();
         residence.add(u64::MAX, 1);
         residence.merge(&Residence::default());

@@ -7,7 +7,7 @@ use std::cell::Cell;
 
 use nix::sys::resource::{Resource, getrlimit};
 
-use super::framing::Framing;
+use super::framing::FrameFormat;
 
 /// The descriptors for a node's pipes and similar.
 const PER_NODE: u64 = 4;
@@ -24,16 +24,16 @@ pub struct Room {
 
 impl Room {
     /// The room for a network of this size, within this process's limit.
-    pub fn new(nodes: usize, framing: Framing) -> Self {
+    pub fn new(nodes: usize, framing: FrameFormat) -> Self {
         let allowed = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
         Self::under(allowed, nodes as u64, framing)
     }
 
-    fn under(allowed: u64, nodes: u64, framing: Framing) -> Self {
+    fn under(allowed: u64, nodes: u64, framing: FrameFormat) -> Self {
         let links = (nodes * nodes.saturating_sub(1)).max(1);
         let left = allowed.saturating_sub(links + PER_NODE * nodes + BESIDE);
         // Both ends; if replies use the same connection, each end has a second handle.
-        let each = if framing == Framing::Http { 4 } else { 2 };
+        let each = if framing == FrameFormat::Http { 4 } else { 2 };
         Self { open: Cell::new(0), most: left / each, links }
     }
 
@@ -55,11 +55,11 @@ impl Room {
 
 #[cfg(test)]
 mod tests {
-    use super::{Framing, Room};
+    use super::{FrameFormat, Room};
 
     #[test]
     fn a_link_that_takes_all_it_can_leaves_the_others_their_share() {
-        let room = Room::under(1_024, 3, Framing::Lines);
+        let room = Room::under(1_024, 3, FrameFormat::Lines);
         let greedy = (0..).take_while(|on_link| room.has_more(*on_link)).inspect(|_| room.take()).count();
         let modest = (0..).take_while(|on_link| room.has_more(*on_link)).inspect(|_| room.take()).count();
         assert_eq!((greedy, modest), (243, 40));
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn where_there_is_hardly_any_room_each_link_has_one_connection() {
-        let room = Room::under(10, 5, Framing::Http);
+        let room = Room::under(10, 5, FrameFormat::Http);
         assert!(room.has_more(0) && !room.has_more(1));
     }
 }

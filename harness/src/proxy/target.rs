@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 /// The address of a node.
 #[derive(Debug, Default)]
 pub struct Target {
-    place: Cell<Place>,
+    place: Cell<AddressState>,
     changed: Notify,
 }
 
 /// The known state of an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Place {
+pub enum AddressState {
     /// Not known yet.
     #[default]
     Unknown,
@@ -28,7 +28,7 @@ pub enum Place {
 
 impl Target {
     /// Updates the address.
-    pub fn set(&self, place: Place) {
+    pub fn set(&self, place: AddressState) {
         self.place.set(place);
         self.changed.notify_waiters();
     }
@@ -39,9 +39,9 @@ impl Target {
             // From here on, no change is missed.
             let changed = self.changed.notified();
             match self.place.get() {
-                Place::Unknown => changed.await,
-                Place::At(listen) => return connect(listen).await,
-                Place::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
+                AddressState::Unknown => changed.await,
+                AddressState::At(listen) => return connect(listen).await,
+                AddressState::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
             }
         }
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::frames;
-use super::framing::Framing;
+use super::framing::FrameFormat;
 use crate::words::write_number;
 
 /// Lines are written once there are this many bytes ...
@@ -58,7 +58,7 @@ pub struct Passage<'a> {
     /// The responsible fault.
     pub fault: Option<u32>,
     /// The format of a frame.
-    pub framing: Framing,
+    pub framing: FrameFormat,
 }
 
 /// A trace, open for writing.
@@ -206,7 +206,7 @@ mod tests {
 
     use expect_test::expect;
 
-    use super::{Framing, Passage, Trace, What, ends};
+    use super::{FrameFormat, Passage, Trace, What, ends};
 
     const RUN: &[u8] = b"{\"src\":\"n1\",\"dest\":\"n2\",\"key\":\"relay/17\",\"body\":1}\n{\"body\":2}\n";
 
@@ -221,7 +221,7 @@ mod tests {
             out_ns: Some(u64::MAX),
             what: What::Passed,
             fault: None,
-            framing: Framing::Lines,
+            framing: FrameFormat::Lines,
         };
         trace.add(&passed, RUN);
         trace.add(&Passage { out_ns: None, what: What::Dropped, fault: Some(3), ..passed }, RUN);
@@ -243,7 +243,7 @@ mod tests {
         trace.flush();
         assert!(trace.failure().unwrap().contains("No space left"));
         let ends = ends("n1", "n2");
-        let framing = Framing::Lines;
+        let framing = FrameFormat::Lines;
         trace.add(&Passage { ends: &ends, in_ns: 0, out_ns: None, what: What::Down, fault: None, framing }, RUN);
         trace.flush();
         assert!(trace.failure().is_some());

@@ -23,7 +23,7 @@ pub mod trace;
 
 pub use explorer::{no_script, policy};
 pub use facts::Facts;
-pub use page::{Page, Violation, property_words, word};
+pub use page::{DrawnViolation, Page, property_words, word};
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 

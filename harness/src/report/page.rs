@@ -5,7 +5,7 @@ use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
 
 use super::facts::Facts;
-use super::pulse::Pulse;
+use super::pulse::LatencySeries;
 use super::trace::Packed;
 use super::{bars, drawing, explorer, panels, told};
 use crate::diagram::Diagram;
@@ -17,7 +17,7 @@ const STYLE: &str = include_str!("style.css");
 
 /// One violation with its drawing.
 #[derive(Clone, Copy, Debug)]
-pub struct Violation<'a> {
+pub struct DrawnViolation<'a> {
     /// The property.
     pub property: &'a str,
     /// Its proof.
@@ -32,7 +32,7 @@ pub struct Page<'a> {
     /// The verdict.
     pub verdict: &'a Verdict,
     /// The violations to show in full, in their order.
-    pub violations: &'a [Violation<'a>],
+    pub violations: &'a [DrawnViolation<'a>],
     /// The number of further violations.
     pub more: u64,
     /// What the nodes logged before the first violation.
@@ -40,7 +40,7 @@ pub struct Page<'a> {
     /// Where the run took place, and how to repeat it.
     pub facts: &'a Facts,
     /// Latency and throughput.
-    pub pulse: &'a Pulse,
+    pub pulse: &'a LatencySeries,
     /// The whole trace.
     pub trace: &'a Packed,
 }
@@ -176,10 +176,10 @@ pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
     }
 }
 
-impl Violation<'_> {
+impl DrawnViolation<'_> {
     /// Its part of the page; only the first violation is unfolded.
     pub fn section(&self, at: usize) -> Markup {
-        let Violation { property, witness, .. } = self;
+        let DrawnViolation { property, witness, .. } = self;
         html! {
             section class="violation" {
                 @if at == 0 {
@@ -203,7 +203,7 @@ impl Violation<'_> {
 
     /// Its drawing with all panels; `at` distinguishes it from others on the page.
     pub fn drawn(&self, at: usize) -> Markup {
-        let Violation { witness, diagram, .. } = self;
+        let DrawnViolation { witness, diagram, .. } = self;
         html! {
             @if let Some(earlier) = &witness.consequence_of {
                 p class="faint" { "A consequence of an earlier violation: " (told(earlier)) "." }

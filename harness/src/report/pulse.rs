@@ -27,7 +27,7 @@ const LEFT: f64 = 70.0;
 
 /// A reply or a fault.
 #[derive(Debug, Default)]
-pub struct Pulse {
+pub struct LatencySeries {
     /// The end of the run, ns.
     length: u64,
     /// The time and latency of each reply, in ns.
@@ -42,9 +42,9 @@ pub struct Pulse {
 ///
 /// # Errors
 /// A line is no op.
-pub fn read(input: impl Read) -> Result<Pulse, HistoryError> {
+pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
-    let mut pulse = Pulse { every: 1, ..Pulse::default() };
+    let mut pulse = LatencySeries { every: 1, ..LatencySeries::default() };
     let (mut asked, mut open) = (HashMap::<u64, u64>::new(), HashMap::<u64, (String, u64)>::new());
     let mut count = 0_u64;
     while let Some(op) = reader.next()? {
@@ -80,7 +80,7 @@ pub fn read(input: impl Read) -> Result<Pulse, HistoryError> {
     Ok(pulse)
 }
 
-impl Pulse {
+impl LatencySeries {
     /// Records a reply; if there are too many, drops every other one.
     fn note(&mut self, time: u64, latency: u64) {
         self.answers.push((time, latency));
@@ -218,7 +218,8 @@ mod tests {
         assert_eq!(pulse.answers, [(4_000_000, 3_000_000)]);
         assert_eq!(pulse.faults, [("kill #4".to_owned(), 2_000_000, 4_000_000)]);
         assert!(pulse.charts().into_string().is_empty(), "one answer is no line");
-        let charts = Pulse { answers: vec![(4_000_000, 3_000_000); WORTH_A_CHART], ..pulse }.charts().into_string();
+        let charts =
+            LatencySeries { answers: vec![(4_000_000, 3_000_000); WORTH_A_CHART], ..pulse }.charts().into_string();
         assert!(charts.contains("kill #4, 2 to 4 ms"), "{charts}");
     }
 

@@ -8,8 +8,8 @@ use anyhow::{Context, Result};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
 
-use super::trace::{About, Packed, Shown, pack};
-use super::{Facts, Page, Violation, pulse};
+use super::trace::{Packed, TraceInfo, ViewerViolation, pack};
+use super::{DrawnViolation, Facts, Page, pulse};
 use crate::diagram::Diagram;
 use crate::files::replace;
 use crate::judging::{History, unpacked};
@@ -51,8 +51,8 @@ fn html(history: &History, verdict: &Verdict, folder: &Path) -> Result<String> {
     let diagrams = shown.iter().map(|violation| diagram(history, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
     let drawn = shown.iter().zip(&diagrams);
-    let drawn: Vec<Violation<'_>> = drawn
-        .map(|((property, witness), diagram)| Violation { property: &property.property, witness, diagram })
+    let drawn: Vec<DrawnViolation<'_>> = drawn
+        .map(|((property, witness), diagram)| DrawnViolation { property: &property.property, witness, diagram })
         .collect();
     let broken = verdict.properties.iter().filter(|property| is_broken(property));
     let count: u64 = broken.map(|property| property.violations).sum();
@@ -72,12 +72,12 @@ fn html(history: &History, verdict: &Verdict, folder: &Path) -> Result<String> {
 
 /// The lines of the run's files, as the page holds them.
 fn packed(history: &History, violations: &[violations::Violation<'_>]) -> Result<Packed> {
-    let shown = violations.iter().map(|(property, witness)| Shown {
+    let shown = violations.iter().map(|(property, witness)| ViewerViolation {
         property: property.property.clone(),
         sentence: witness.sentence.clone(),
         steps: witness.steps.iter().map(|step| (step.index + 1, step.time)).collect(),
     });
-    let about = About { nodes: history.nodes()?, violations: shown.collect(), ..About::default() };
+    let about = TraceInfo { nodes: history.nodes()?, violations: shown.collect(), ..TraceInfo::default() };
     let messages = history.trace().map(File::open).transpose().with_context(|| history.failed())?;
     let again = || messages.as_ref().map(unpacked).transpose();
     let history_again = || history.bytes().map(Some).map_err(io::Error::other);

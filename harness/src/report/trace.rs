@@ -39,11 +39,11 @@ const TRIES: u32 = 4;
 
 /// The page's information about the whole trace.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct About {
+pub struct TraceInfo {
     /// The names of the nodes, in the order of the history.
     pub nodes: Vec<String>,
     /// The violations on the page.
-    pub violations: Vec<Shown>,
+    pub violations: Vec<ViewerViolation>,
     /// The number of lines in the history and in the messages.
     pub lines: (u64, u64),
     /// The distance between two sampled lines.
@@ -52,7 +52,7 @@ pub struct About {
 
 /// A violation, for the viewer.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Shown {
+pub struct ViewerViolation {
     /// The property.
     pub property: String,
     /// The sentence.
@@ -67,7 +67,7 @@ pub struct Packed {
     /// gzip, in base64.
     pub text: String,
     /// The page's information about the trace.
-    pub about: About,
+    pub about: TraceInfo,
 }
 
 /// A source that can be read repeatedly from its beginning, on any thread.
@@ -83,7 +83,7 @@ const PACKS_SAMPLE: u32 = 3;
 ///
 /// # Errors
 /// One of them can't be read.
-pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: About) -> io::Result<Packed> {
+pub fn pack(history: Again<'_>, messages: Again<'_>, bytes: u64, mut about: TraceInfo) -> io::Result<Packed> {
     about.every = if bytes > RAW_MAX { bytes.div_ceil(RAW_MAX_SAMPLED) } else { 1 };
     for attempt in 0.. {
         let choice = Choice::of(&about, attempt < TRIES);
@@ -179,7 +179,7 @@ struct Choice {
 }
 
 impl Choice {
-    fn of(about: &About, faults: bool) -> Self {
+    fn of(about: &TraceInfo, faults: bool) -> Self {
         let steps = about.violations.first().map_or(&[][..], |first| first.steps.as_slice());
         let times = || steps.iter().map(|(_, time)| *time);
         let time = (
@@ -240,7 +240,7 @@ mod tests {
         text
     }
 
-    fn pack_text(history: &str, messages: Option<&str>, about: About) -> Packed {
+    fn pack_text(history: &str, messages: Option<&str>, about: TraceInfo) -> Packed {
         let reader =
             |text: Option<&str>| Ok(text.map(|text| Box::new(io::Cursor::new(text.to_owned())) as Box<dyn Read>));
         let bytes = history.len() + messages.map_or(0, str::len);
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn a_small_trace_is_there_as_it_is() {
-        let text = unpacked(&pack_text("{\"a\":1}\n{\"a\":2}\n", Some("{\"in\":3}\n"), About::default()));
+        let text = unpacked(&pack_text("{\"a\":1}\n{\"a\":2}\n", Some("{\"in\":3}\n"), TraceInfo::default()));
         let about = r#"{"nodes":[],"violations":[],"lines":[2,1],"every":1}"#;
         assert_eq!(text, format!("{{\"a\":1}}\n{{\"a\":2}}\n=\n{{\"in\":3}}\n=\n{about}"));
     }
@@ -258,7 +258,7 @@ mod tests {
     fn garbage_and_torn_lines_are_left_out_and_numbers_stay_right() {
         let long = "x".repeat(3 * LINE_MAX);
         let text = format!("{{\"a\":1}}\n{{\"{long}\n\u{7}?\n{{\"a\":4}}\n{{\"a\":5");
-        let text = unpacked(&pack_text(&text, None, About::default()));
+        let text = unpacked(&pack_text(&text, None, TraceInfo::default()));
         assert!(text.starts_with("{\"a\":1}\n@4\n{\"a\":4}\n=\n=\n"), "{text}");
     }
 
@@ -274,8 +274,8 @@ mod tests {
             _ => format!("{{\"n\":{n},\"x\":\"{random:x}{:x}\"}}\n", random.rotate_left(17)),
         };
         let history: String = (1..=400_000).map(|n| line(n, random())).collect();
-        let shown = Shown { steps: vec![(300_001, 5)], ..Shown::default() };
-        let packed = pack_text(&history, None, About { violations: vec![shown], ..About::default() });
+        let shown = ViewerViolation { steps: vec![(300_001, 5)], ..ViewerViolation::default() };
+        let packed = pack_text(&history, None, TraceInfo { violations: vec![shown], ..TraceInfo::default() });
         assert!(packed.about.every > 1 && packed.text.len() < PACKED_MAX * 4 / 3 + 4, "{:?}", packed.about);
         let text = unpacked(&packed);
         for n in 299_700..300_300 {

@@ -13,13 +13,13 @@ use temblor_workloads::workloads;
 
 use super::clients::Clients;
 use super::nemesis::Active;
-use super::node::{Node, Stage};
-use super::objects::Objects;
+use super::node::{ClusterNode, Stage};
+use super::objects::ClientKnowledge;
 use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
 use super::phases::{PATIENCE, Phase};
 use super::recorder::{Recorder, Type};
-use super::schedule::{Due, Schedule, position};
+use super::schedule::{Schedule, ScheduleEntry, position};
 use crate::asked::Asked;
 
 /// The settings of a run.
@@ -42,10 +42,10 @@ pub struct Conductor<'a> {
     pub(super) task: Task<'a>,
     pub(super) now_ns: u64,
     pub(super) recorder: Recorder,
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<ClusterNode>,
     pub(super) clients: Clients,
     /// The clients' knowledge of registers, logs and locks.
-    pub(super) objects: Objects,
+    pub(super) objects: ClientKnowledge,
     /// The most important kind of request.
     pub(super) principal: Ask,
     pub(super) schedule: Schedule,
@@ -92,9 +92,9 @@ impl<'a> Conductor<'a> {
             task,
             now_ns: 0,
             recorder,
-            nodes: std::iter::repeat_with(Node::default).take(nodes).collect(),
+            nodes: std::iter::repeat_with(ClusterNode::default).take(nodes).collect(),
             clients: Clients::default(),
-            objects: Objects::new(nodes, principal(task.plan)),
+            objects: ClientKnowledge::new(nodes, principal(task.plan)),
             principal: principal(task.plan),
             schedule: Schedule::default(),
             waiting: VecDeque::new(),
@@ -200,16 +200,16 @@ impl<'a> Conductor<'a> {
     }
 
     /// The events within the `count`-th input of a node: after how many outputs, how much later, in ns, and which.
-    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, Due)> {
+    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
         let leads = self.leader.is_some_and(|(_, leader)| leader == node);
         self.schedule.within_input(now_ns, node, count, leads)
     }
 
     /// Does this after a delay, in ns.
-    pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: Due) {
+    pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
         self.set_time(now_ns);
         match due {
-            Due::Fault(at) if delay_ns == 0 => self.begin_fault(at),
+            ScheduleEntry::Fault(at) if delay_ns == 0 => self.begin_fault(at),
             due => self.schedule.push(now_ns + delay_ns, due),
         }
     }
@@ -234,22 +234,22 @@ impl<'a> Conductor<'a> {
         &self.task.plan.nodes[node]
     }
 
-    fn act(&mut self, due: Due) {
+    fn act(&mut self, due: ScheduleEntry) {
         let plan = self.task.plan;
         match due {
-            Due::Operation(at) => self.waiting.push_back(at),
-            Due::Rule(at) => {
+            ScheduleEntry::Operation(at) => self.waiting.push_back(at),
+            ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
                 self.ask(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));
             }
-            Due::Probe(node) => self.probe(node),
-            Due::Read(node, asked) => self.read(node, asked),
-            Due::Release(client) => self.release(client),
-            Due::Rested => self.clients.wake(),
-            Due::Fault(at) => self.begin_fault(at),
-            Due::Lift(id) => self.lift_fault(id),
-            Due::Turn(id) => self.turn(id),
-            Due::Timeout(client, msg_id) => self.timed_out(client, msg_id),
+            ScheduleEntry::Probe(node) => self.probe(node),
+            ScheduleEntry::Read(node, asked) => self.read(node, asked),
+            ScheduleEntry::Release(client) => self.release(client),
+            ScheduleEntry::Rested => self.clients.wake(),
+            ScheduleEntry::Fault(at) => self.begin_fault(at),
+            ScheduleEntry::Lift(id) => self.lift_fault(id),
+            ScheduleEntry::Turn(id) => self.turn(id),
+            ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
         }
     }
 

@@ -4,7 +4,7 @@
 //! their messages or replies.
 
 use serde_json::{Value, json};
-use temblor_workloads::plan::{Kind, Mode, Plan};
+use temblor_workloads::plan::{Kind, PartitionMode, Plan};
 
 use super::conductor::Conductor;
 
@@ -48,5 +48,5 @@ fn cut_off(plan: &Plan) -> (u32, Kind) {
     let pairs = plan.nodes.iter().flat_map(|from| plan.nodes.iter().map(move |to| (from, to)));
     let cut = pairs.filter(|(from, to)| from != to && (plan.faulty.contains(from) || plan.faulty.contains(to)));
     let cut = cut.map(|(from, to)| (from.clone(), to.clone())).collect();
-    (id, Kind::Partition { shape: "for-good".to_owned(), mode: Mode::Drop, cut, around_leader: None })
+    (id, Kind::Partition { shape: "for-good".to_owned(), mode: PartitionMode::Drop, cut, around_leader: None })
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One node of the cluster.
 #[derive(Debug, Default)]
-pub struct Node {
+pub struct ClusterNode {
     /// The number of its life, from 1; 0 before the first.
     pub incarnation: u32,
     /// The state of this life.
@@ -47,7 +47,7 @@ pub enum Stage {
     Ready,
 }
 
-impl Node {
+impl ClusterNode {
     /// Begins a life, which is not blamed for the open requests of an earlier one.
     pub fn begin(&mut self, now_ns: u64) {
         self.incarnation += 1;

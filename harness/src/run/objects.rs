@@ -6,7 +6,7 @@ use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Ask;
 
-use crate::asked::{Asked, Known, LEASE_MS};
+use crate::asked::{Asked, LEASE_MS, RequestContext};
 
 /// The longest time for holding a lock, in us: every other one only for a twentieth of it, and one in [`FORGETFUL`] for longer
 /// than its lease.
@@ -15,7 +15,7 @@ const FORGETFUL: u64 = 16;
 
 /// What clients know.
 #[derive(Debug, Default)]
-pub struct Objects {
+pub struct ClientKnowledge {
     nodes: usize,
     principal: Ask,
     /// The last value that each client wrote to a register or read from it.
@@ -25,14 +25,14 @@ pub struct Objects {
     /// The next offset of each client in each log.
     offsets: BTreeMap<(u32, u64), u64>,
     /// The lock that a client holds, with its token.
-    held: BTreeMap<u32, Held>,
+    held: BTreeMap<u32, HeldLock>,
     /// Clients that read a log to its end, with the node and the log.
     finals: BTreeMap<u32, (usize, u64)>,
 }
 
 /// A lock that is held.
 #[derive(Clone, Copy, Debug)]
-pub struct Held {
+pub struct HeldLock {
     /// The node that granted it.
     pub node: usize,
     /// The lock.
@@ -41,7 +41,7 @@ pub struct Held {
     pub token: u64,
 }
 
-impl Objects {
+impl ClientKnowledge {
     /// Clients without knowledge, for this number of nodes; `principal` is their most important kind of request.
     pub fn new(nodes: usize, principal: Ask) -> Self {
         Self { nodes, principal, ..Self::default() }
@@ -49,7 +49,7 @@ impl Objects {
 
     /// The request of `client`, from the plan's request with this number and key.
     pub fn ask(&self, client: u32, node: usize, ask: Ask, number: u64, key: u64) -> Asked {
-        let known = Known {
+        let known = RequestContext {
             value: self.registers.get(&(client, key)).copied(),
             offset: self.offsets.get(&(client, key)).copied().unwrap_or(0),
             delta: ask.delta(number, node, self.nodes),
@@ -69,7 +69,7 @@ impl Objects {
                 }
             }
             Asked::Acquire(key) => {
-                self.held.insert(client, Held { node, key, token: value.as_u64().unwrap_or_default() });
+                self.held.insert(client, HeldLock { node, key, token: value.as_u64().unwrap_or_default() });
             }
             _ => {}
         }
@@ -100,7 +100,7 @@ impl Objects {
     }
 
     /// `client` releases what it holds.
-    pub fn release(&mut self, client: u32) -> Option<Held> {
+    pub fn release(&mut self, client: u32) -> Option<HeldLock> {
         self.held.remove(&client)
     }
 
@@ -147,16 +147,16 @@ mod tests {
     use serde_json::json;
     use temblor_workloads::plan::Ask;
 
-    use super::Objects;
+    use super::ClientKnowledge;
     use crate::asked::Asked;
 
-    fn asked(objects: &Objects, client: u32, ask: Ask) -> Asked {
+    fn asked(objects: &ClientKnowledge, client: u32, ask: Ask) -> Asked {
         objects.ask(client, 0, ask, 17, 4)
     }
 
     #[test]
     fn a_cas_expects_what_its_own_client_saw_last() {
-        let mut objects = Objects::default();
+        let mut objects = ClientKnowledge::default();
         objects.learn(1, 0, Asked::Read(4), &json!(9));
         objects.learn(2, 0, Asked::Write { key: 4, value: 10 }, &json!(null));
         let cas = Asked::Cas { key: 4, from: 9, to: 17 };
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_client_polls_on_from_where_it_is() {
-        let mut objects = Objects::default();
+        let mut objects = ClientKnowledge::default();
         let messages = json!({ "4": [[7, 70], [9, 90]], "5": [[30, 1]] });
         objects.learn(1, 0, Asked::Poll { key: 4, from: 0 }, &messages);
         assert_eq!(asked(&objects, 1, Ask::Poll), Asked::Poll { key: 4, from: 10 });
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn a_client_commits_what_it_has_read() {
-        let mut objects = Objects::default();
+        let mut objects = ClientKnowledge::default();
         assert_eq!(asked(&objects, 1, Ask::Commit), Asked::Poll { key: 4, from: 0 });
         objects.learn(1, 0, Asked::Poll { key: 4, from: 0 }, &json!({ "4": [[7, 70]] }));
         assert_eq!(asked(&objects, 1, Ask::Commit), Asked::Commit { key: 4, offset: 7 });
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_log_is_read_to_its_end() {
-        let mut objects = Objects::default();
+        let mut objects = ClientKnowledge::default();
         objects.begin_final(1, 2, 4);
         assert_eq!(objects.next_final(1, &json!({ "4": [[7, 70]] })), Some((2, Asked::Poll { key: 4, from: 8 })));
         assert_eq!(objects.next_final(1, &json!({ "4": [] })), None);

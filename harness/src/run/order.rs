@@ -12,7 +12,7 @@ use temblor_workloads::reboot::Write;
 use super::said::Said;
 use super::schedule::FrameAnchor;
 use crate::asked::Asked;
-use crate::proxy::Bite;
+use crate::proxy::FaultImpact;
 
 /// Links by the positions of their nodes, from and to.
 pub type Places = Vec<(usize, usize)>;
@@ -32,7 +32,7 @@ pub enum Order {
         /// The node.
         node: usize,
         /// The request.
-        request: Request,
+        request: OutgoingRequest,
     },
     /// Cut a node off: its processes are about to end as in a power failure.
     CutPower(usize),
@@ -130,7 +130,7 @@ pub struct Life {
 
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Request {
+pub struct OutgoingRequest {
     /// The client.
     pub client: u32,
     /// The request's number.
@@ -222,7 +222,7 @@ pub enum Event {
         /// The fault.
         fault: u32,
         /// The effects on each link.
-        bites: Vec<Bite>,
+        bites: Vec<FaultImpact>,
     },
     /// The damage to a node's files.
     Damaged {

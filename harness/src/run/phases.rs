@@ -11,10 +11,10 @@ use super::clients::Pending;
 use super::conductor::Conductor;
 use super::node::Stage;
 use super::order::{Lateness, Order};
-use super::reads::Reads;
+use super::reads::ReadSchedule;
 use super::recorder::Type;
 use super::requests::TIMEOUT_NS;
-use super::schedule::{Due, Schedule};
+use super::schedule::{Schedule, ScheduleEntry};
 use crate::asked::Asked;
 use crate::render::seconds;
 use crate::words::counted;
@@ -68,14 +68,14 @@ pub(super) struct Drain {
     again: bool,
     /// The time since which nothing is owed, if so.
     met_since: Option<u64>,
-    reads: Reads,
+    reads: ReadSchedule,
     /// The time of the next check.
     look_ns: u64,
 }
 
 impl Drain {
     fn begin(now_ns: u64, again: bool) -> Self {
-        Self { begun_ns: now_ns, again, met_since: None, reads: Reads::begin(now_ns), look_ns: now_ns }
+        Self { begun_ns: now_ns, again, met_since: None, reads: ReadSchedule::begin(now_ns), look_ns: now_ns }
     }
 }
 
@@ -297,7 +297,7 @@ impl Conductor<'_> {
     fn heal(&mut self) {
         self.leave_faulty();
         for id in self.faults.keys() {
-            self.schedule.push(self.now_ns, Due::Lift(*id));
+            self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
         }
         self.phase = Phase::Healing(self.now_ns + HEAL_TIMEOUT_NS);
     }
@@ -313,7 +313,10 @@ impl Conductor<'_> {
         if self.task.header.ok == Acknowledges::Delivered {
             let unprobed = &self.task.plan.unprobed;
             let probed = (0..self.nodes.len()).filter(|node| !unprobed.iter().any(|name| *name == *self.name(*node)));
-            probed.collect::<Vec<_>>().into_iter().for_each(|node| self.schedule.push(self.now_ns, Due::Probe(node)));
+            probed
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|node| self.schedule.push(self.now_ns, ScheduleEntry::Probe(node)));
         }
         self.phase = Phase::Draining(Drain::begin(self.now_ns, false));
     }
@@ -352,7 +355,7 @@ impl Conductor<'_> {
     /// Reads the payment service on the first node, if there is one, and each node whose content is judged.
     fn read_in_the_end(&mut self) {
         if self.task.plan.operations.iter().any(|operation| operation.ask == Ask::Charge) {
-            self.schedule.push(self.now_ns, Due::Read(0, Asked::Ledger));
+            self.schedule.push(self.now_ns, ScheduleEntry::Read(0, Asked::Ledger));
         }
         self.read_contents();
         if self.principal == Ask::Write {
@@ -373,7 +376,7 @@ impl Conductor<'_> {
 
     fn read_all(&mut self) {
         let asked = Asked::look(self.principal);
-        (0..self.nodes.len()).for_each(|node| self.schedule.push(self.now_ns, Due::Read(node, asked)));
+        (0..self.nodes.len()).for_each(|node| self.schedule.push(self.now_ns, ScheduleEntry::Read(node, asked)));
     }
 
     /// Reads each register once more, the latest ones on every node, because a fault may have destroyed earlier writes.
@@ -381,7 +384,7 @@ impl Conductor<'_> {
         for (nth, key) in self.keys().into_iter().rev().enumerate() {
             let all = 0..self.nodes.len();
             let nodes = if nth < READ_EVERYWHERE { all } else { nth % all.end..nth % all.end + 1 };
-            nodes.for_each(|node| self.schedule.push(self.now_ns, Due::Read(node, Asked::Read(key))));
+            nodes.for_each(|node| self.schedule.push(self.now_ns, ScheduleEntry::Read(node, Asked::Read(key))));
         }
     }
 

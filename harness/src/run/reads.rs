@@ -5,12 +5,12 @@ const FIRST_NS: u64 = 100_000_000;
 
 /// The schedule of these reads.
 #[derive(Debug)]
-pub struct Reads {
+pub struct ReadSchedule {
     next_ns: u64,
     gap_ns: u64,
 }
 
-impl Reads {
+impl ReadSchedule {
     /// The drain begins.
     pub fn begin(now_ns: u64) -> Self {
         Self { next_ns: now_ns + FIRST_NS, gap_ns: FIRST_NS }

@@ -6,11 +6,11 @@ use temblor_workloads::plan::{Ask, Operation};
 use super::clients::Pending;
 use super::conductor::Conductor;
 use super::envelope::is_definite;
-use super::objects::{Held, Objects, messages};
-use super::order::{Order, Request};
+use super::objects::{ClientKnowledge, HeldLock, messages};
+use super::order::{Order, OutgoingRequest};
 use super::recorder::{self, Type};
 use super::said::{Answer, Reply, is_shallow};
-use super::schedule::{Due, position};
+use super::schedule::{ScheduleEntry, position};
 use crate::asked::Asked;
 
 /// The time-out of a request, in ns; then it ends as `info`.
@@ -63,8 +63,8 @@ impl Conductor<'_> {
             return self.unsent(client, "the node is down");
         }
         let msg_id = pending.msg_id;
-        self.schedule.push(self.now_ns + TIMEOUT_NS, Due::Timeout(client, msg_id));
-        self.orders.push(Order::Ask { node, request: Request { client, msg_id, asked } });
+        self.schedule.push(self.now_ns + TIMEOUT_NS, ScheduleEntry::Timeout(client, msg_id));
+        self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
     /// Handles a reply to a client. Only the fact that a late reply came matters, and a duplicate does not matter at all.
@@ -113,7 +113,7 @@ impl Conductor<'_> {
             self.clients.settle(client);
             if self.task.plan.clients_max.is_some() {
                 self.clients.rest();
-                self.schedule.push(self.now_ns + REST_NS, Due::Rested);
+                self.schedule.push(self.now_ns + REST_NS, ScheduleEntry::Rested);
             }
         }
     }
@@ -171,8 +171,8 @@ impl Conductor<'_> {
             }
             Asked::Acquire(_) => {
                 self.clients.keep(client);
-                let held_us = Objects::held_us(client, value.as_u64().unwrap_or_default());
-                return self.schedule.push(self.now_ns + held_us * 1_000, Due::Release(client));
+                let held_us = ClientKnowledge::held_us(client, value.as_u64().unwrap_or_default());
+                return self.schedule.push(self.now_ns + held_us * 1_000, ScheduleEntry::Release(client));
             }
             Asked::Poll { key, .. } => {
                 if self.task.plan.settle_us.is_some() {
@@ -199,7 +199,7 @@ impl Conductor<'_> {
 
     /// Releases a client's lock.
     pub(super) fn release(&mut self, client: u32) {
-        if let Some(Held { node, key, token }) = self.objects.release(client) {
+        if let Some(HeldLock { node, key, token }) = self.objects.release(client) {
             self.ask_as(client, node, Asked::Release { key, token });
         }
     }

@@ -13,7 +13,7 @@ use crate::words::counted;
 
 /// An entry of the schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Due {
+pub enum ScheduleEntry {
     /// The operation at this position in the plan.
     Operation(usize),
     /// The beginning of the fault at this position in the plan.
@@ -52,20 +52,20 @@ pub struct FrameAnchor {
 /// A node with a number of deliveries, or with a message, for which an entry waits.
 type NodeNumber = (usize, u64);
 /// The entries, with their delays in ns.
-type Waiting = Vec<(u64, Due)>;
+type Waiting = Vec<(u64, ScheduleEntry)>;
 
 /// The schedule of one run.
 #[derive(Debug, Default)]
 pub struct Schedule {
-    queue: BinaryHeap<Reverse<(u64, u64, Due)>>,
+    queue: BinaryHeap<Reverse<(u64, u64, ScheduleEntry)>>,
     pushed: u64,
     deliveries: BTreeMap<NodeNumber, Waiting>,
     deliver: BTreeMap<NodeNumber, Waiting>,
-    leaders: Vec<(u64, u64, Due)>,
+    leaders: Vec<(u64, u64, ScheduleEntry)>,
     faults: BTreeMap<u32, Waiting>,
-    frames: Vec<(FrameAnchor, u64, Due)>,
+    frames: Vec<(FrameAnchor, u64, ScheduleEntry)>,
     /// By node and number of the input; with the cut.
-    inputs: BTreeMap<NodeNumber, Vec<(u32, u64, Due)>>,
+    inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
     later_inputs: Vec<LaterInput>,
 }
@@ -80,7 +80,7 @@ struct LaterInput {
     left: u64,
     cut: u32,
     delay_ns: u64,
-    due: Due,
+    due: ScheduleEntry,
 }
 
 impl Schedule {
@@ -88,20 +88,20 @@ impl Schedule {
     pub fn new(plan: &Plan, start_ns: u64) -> Self {
         let mut schedule = Self::default();
         for (at, operation) in plan.operations.iter().enumerate() {
-            schedule.enter(plan, &operation.when, start_ns, Due::Operation(at));
+            schedule.enter(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
         }
         for (at, fault) in plan.faults.iter().enumerate() {
-            schedule.enter(plan, &fault.when, start_ns, Due::Fault(at));
+            schedule.enter(plan, &fault.when, start_ns, ScheduleEntry::Fault(at));
         }
         for (at, rule) in plan.rules.iter().enumerate() {
             let node = position(plan, &rule.node);
-            schedule.deliver.entry((node, rule.on_deliver)).or_default().push((0, Due::Rule(at)));
+            schedule.deliver.entry((node, rule.on_deliver)).or_default().push((0, ScheduleEntry::Rule(at)));
         }
         schedule
     }
 
     /// Adds an entry at `at_ns`. Entries with the same time keep their order.
-    pub fn push(&mut self, at_ns: u64, due: Due) {
+    pub fn push(&mut self, at_ns: u64, due: ScheduleEntry) {
         self.pushed += 1;
         self.queue.push(Reverse((at_ns, self.pushed, due)));
     }
@@ -112,7 +112,7 @@ impl Schedule {
     }
 
     /// The next entry that is due by `now_ns`.
-    pub fn pop(&mut self, now_ns: u64) -> Option<Due> {
+    pub fn pop(&mut self, now_ns: u64) -> Option<ScheduleEntry> {
         if self.next_ns()? > now_ns {
             return None;
         }
@@ -122,14 +122,14 @@ impl Schedule {
     /// Removes all remaining entries of the plan, but keeps time-outs of requests. Returns notes about these entries.
     pub fn drop_plan(&mut self) -> Vec<String> {
         let waiting = self.deliveries.values().chain(self.deliver.values()).chain(self.faults.values());
-        let rules = |due: &Due| !matches!(due, Due::Rule(_));
+        let rules = |due: &ScheduleEntry| !matches!(due, ScheduleEntry::Rule(_));
         let mut unseen = waiting.flatten().filter(|(_, due)| rules(due)).count();
         unseen += self.leaders.len() + self.unseen_frames() + self.inputs.values().map(Vec::len).sum::<usize>();
         unseen += self.later_inputs.len();
         // Ends of faults and changes of their states don't count, because the heal ends them.
-        let entry = |due: &Due| matches!(due, Due::Operation(_) | Due::Fault(_));
+        let entry = |due: &ScheduleEntry| matches!(due, ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_));
         let late = self.queue.iter().filter(|Reverse((_, _, due))| entry(due)).count();
-        self.queue.retain(|Reverse((_, _, due))| matches!(due, Due::Timeout(..) | Due::Release(_)));
+        self.queue.retain(|Reverse((_, _, due))| matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_)));
         *self = Self { queue: std::mem::take(&mut self.queue), pushed: self.pushed, ..Self::default() };
         let note = |count: usize, why: &str| {
             (count > 0).then(|| format!("{} of the plan {why}", counted(count, "entry", "entries")))
@@ -160,7 +160,7 @@ impl Schedule {
     pub fn led(&mut self, now_ns: u64, term: u64) {
         let (fired, waiting) = std::mem::take(&mut self.leaders).into_iter().partition(|(least, _, _)| *least <= term);
         self.leaders = waiting;
-        let fired: Vec<(u64, u64, Due)> = fired;
+        let fired: Vec<(u64, u64, ScheduleEntry)> = fired;
         fired.into_iter().for_each(|(_, delay, due)| self.push(now_ns + delay, due));
     }
 
@@ -187,7 +187,13 @@ impl Schedule {
 
     /// The entries for a moment within the `count`-th input of a node, which may be the leader: after how many outputs, the
     /// delay, and the entry.
-    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64, leads: bool) -> Vec<(u32, u64, Due)> {
+    pub fn within_input(
+        &mut self,
+        now_ns: u64,
+        node: usize,
+        count: u64,
+        leads: bool,
+    ) -> Vec<(u32, u64, ScheduleEntry)> {
         let mut points =
             if self.inputs.is_empty() { Vec::new() } else { self.inputs.remove(&(node, count)).unwrap_or_default() };
         self.later_inputs.retain_mut(|later| {
@@ -207,14 +213,14 @@ impl Schedule {
         }
     }
 
-    fn enter(&mut self, plan: &Plan, when: &When, start_ns: u64, due: Due) {
+    fn enter(&mut self, plan: &Plan, when: &When, start_ns: u64, due: ScheduleEntry) {
         match when {
             When::AtUs(at_us) => self.push(start_ns + at_us * 1_000, due),
             When::After(anchor) => self.wait(plan, anchor, start_ns, due),
         }
     }
 
-    fn wait(&mut self, plan: &Plan, anchor: &Anchor, start_ns: u64, due: Due) {
+    fn wait(&mut self, plan: &Plan, anchor: &Anchor, start_ns: u64, due: ScheduleEntry) {
         let delay = anchor.delay_us * 1_000;
         match &anchor.seen {
             Seen::Deliveries { node, count } => {

@@ -5,7 +5,7 @@ use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
 use super::conductor::{Conductor, Task};
-use super::order::{Event, Lateness, Order, Request};
+use super::order::{Event, Lateness, Order, OutgoingRequest};
 use super::phases::PATIENCE;
 use super::recorder::Recorder;
 use super::said::{Answer, Indication, Reply, Said};
@@ -211,7 +211,7 @@ fn a_request_that_nodes_never_support_is_named_with_their_error() {
                 Order::Ask { request, .. } => Some(request),
                 _ => None,
             });
-            let Request { client, msg_id, .. } = sent.unwrap();
+            let OutgoingRequest { client, msg_id, .. } = sent.unwrap();
             let reply = Reply::Refused(code, "not here".to_owned());
             conductor.answered(0, Answer { client, in_reply_to: msg_id, reply });
         }

@@ -14,7 +14,7 @@ use crate::diagram::Diagram;
 use crate::difference::Difference;
 use crate::judging::History;
 use crate::render::is_worth_a_line;
-use crate::report::{Facts, Violation, document, property_words, told};
+use crate::report::{DrawnViolation, Facts, document, property_words, told};
 use crate::violations::{diagram, violations};
 
 /// The most bytes of a history to compare.
@@ -73,7 +73,7 @@ impl Side {
                 @match (&self.first, first.first()) {
                     (Some((property, diagram)), Some((_, witness))) => {
                         p { strong { (told(&witness.sentence)) } }
-                        (Violation { property, witness, diagram }.drawn(at))
+                        (DrawnViolation { property, witness, diagram }.drawn(at))
                     }
                     _ => p { "No promise was broken." },
                 }

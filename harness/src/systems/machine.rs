@@ -14,7 +14,7 @@ const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 
 /// A node among the others.
 #[derive(Clone, Copy, Debug)]
-pub struct Cluster<'a> {
+pub struct Membership<'a> {
     /// All nodes.
     pub names: &'a [String],
     /// Its position.
@@ -28,8 +28,8 @@ impl Real {
     ///
     /// # Errors
     /// They can't be written.
-    pub fn blueprint(&self, cluster: Cluster<'_>, data: PathBuf, logs: PathBuf) -> io::Result<Blueprint> {
-        let (description, Cluster { names, node, is_new }) = (&self.description, cluster);
+    pub fn blueprint(&self, cluster: Membership<'_>, data: PathBuf, logs: PathBuf) -> io::Result<Blueprint> {
+        let (description, Membership { names, node, is_new }) = (&self.description, cluster);
         let here = self.unpack(&logs)?;
         let words = self.words(cluster, &data, &here);
         if is_new {
@@ -61,7 +61,7 @@ impl Real {
         })
     }
 
-    fn words(&self, Cluster { names, node, .. }: Cluster<'_>, data: &Path, here: &Path) -> Words {
+    fn words(&self, Membership { names, node, .. }: Membership<'_>, data: &Path, here: &Path) -> Words {
         let of_node = |at: usize| {
             Words::default()
                 .with("name", &names[at])

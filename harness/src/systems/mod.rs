@@ -13,4 +13,4 @@ mod words;
 pub use catalogue::{Real, bundled};
 pub use description::{Description, Model};
 pub use leads::Claims;
-pub use machine::Cluster;
+pub use machine::Membership;

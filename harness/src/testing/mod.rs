@@ -37,7 +37,7 @@ pub use crate::cli::Executor;
 use crate::cli::SystemArgs;
 use crate::diagram::text::{Charset, Colours, Style};
 use crate::drawing::draw_for;
-use crate::execution::{Execution, INIT_TIMEOUT_US, Order, block_on, execute, open};
+use crate::execution::{Execution, INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
 use crate::foreign::NodeCommand;
 use crate::grounds::machine::{Interrupts, Launch};
 use crate::machine;
@@ -305,7 +305,7 @@ impl Check {
         let Subject { system, launch } = subject;
         let (results, program) = (self.folder(), machine::program(&launch.program)?);
         let options = Options::default();
-        let order = Order {
+        let order = RunSpec {
             system,
             launch,
             program: &program,

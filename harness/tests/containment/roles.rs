@@ -12,7 +12,7 @@ use nix::sys::prctl;
 use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::unistd::{Gid, Pid, Uid, getegid, geteuid, getpid, pause, setgid, setgroups, setsid, setuid};
-use temblor::containment::{Mode, contain, end_with_parent, outer_pid, probe};
+use temblor::containment::{ContainmentMode, contain, end_with_parent, outer_pid, probe};
 
 /// The user and group `nobody`.
 const NOBODY: u32 = 65_534;
@@ -40,7 +40,7 @@ fn outer(token: &str, words: &[String]) -> u8 {
     world.iter().for_each(|word| change_world(word));
     // Some controllers crash, which is to leave nothing either.
     setrlimit(Resource::RLIMIT_CORE, 0, 0).unwrap();
-    match Mode::from_environment() {
+    match ContainmentMode::from_environment() {
         Ok(mode) => contain(mode, || conduct(token, action)),
         Err(text) => {
             let _ = writeln!(io::stderr(), "{text}");

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use temblor::proxy::Bites;
-use temblor_workloads::plan::{Kind, Mode};
+use temblor_workloads::plan::{Kind, PartitionMode};
 
 use super::Case;
 use super::stage::{Stage, carry, cut};
@@ -41,7 +41,7 @@ fn goes_on_at_once() {
     let stage = Stage::set(2);
     let (mut opened, mut accepted) = stage.connect();
     carry(&opened, &accepted);
-    stage.network.apply(1, &cut(Mode::Drop), &BOTH);
+    stage.network.apply(1, &cut(PartitionMode::Drop), &BOTH);
     opened.write_all(b"?").unwrap();
     // TCP sends again after 0.2, 0.6, 1.4 and 3 s.
     sleep(Duration::from_millis(1_600));
@@ -64,7 +64,7 @@ fn over_ipv6() {
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(50));
     stage.network.lift(1);
-    stage.network.apply(2, &cut(Mode::Drop), &BOTH);
+    stage.network.apply(2, &cut(PartitionMode::Drop), &BOTH);
     opened.write_all(b"?").unwrap();
     sleep(Duration::from_millis(50));
     assert!(frames(&stage.network.lift(2))[0] >= 1);
@@ -76,7 +76,7 @@ fn over_ipv6() {
 fn cut_in_one_direction() {
     let stage = Stage::set(2);
     let (from, to) = stage.packets();
-    stage.network.apply(1, &cut(Mode::Drop), &[(1, 0)]);
+    stage.network.apply(1, &cut(PartitionMode::Drop), &[(1, 0)]);
     from.send(b"?").unwrap();
     assert_eq!(to.recv(&mut [0]).unwrap(), 1);
     assert_eq!(frames(&stage.network.lift(1)), [0]);
@@ -90,7 +90,7 @@ fn end(mut connection: &TcpStream) -> ErrorKind {
 fn partition_resets() {
     let stage = Stage::set(2);
     let (opened, accepted) = stage.connect();
-    stage.network.apply(1, &cut(Mode::Reset), &BOTH);
+    stage.network.apply(1, &cut(PartitionMode::Reset), &BOTH);
     assert_eq!([end(&opened), end(&accepted)], [ErrorKind::ConnectionReset; 2]);
     let refused = stage.network.within(0, || TcpStream::connect((temblor::machines::address(1), 81)));
     assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused);

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use libtest_mimic::Trial;
-use temblor::containment::{Mode, contain};
+use temblor::containment::{ContainmentMode, contain};
 use temblor::machines::{self, examine};
 
 use crate::unless;
@@ -30,7 +30,7 @@ pub fn play() -> Option<ExitCode> {
         return Some(machines::run(arguments.get(2).map(Path::new)).into());
     }
     let name = role.strip_prefix("in-machines:")?;
-    let mode = Mode::from_environment().expect("the environment is ours");
+    let mode = ContainmentMode::from_environment().expect("the environment is ours");
     if name == "nothing" {
         return Some(contain(mode, || examine().map_or_else(|refusal| panic!("{refusal}"), |()| 0)).into());
     }

@@ -5,9 +5,9 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
-use temblor::clock::Clock;
-use temblor::machines::{Network, Settings, address};
-use temblor_workloads::plan::{Kind, Mode};
+use temblor::clock::RunClock;
+use temblor::machines::{MachineNetwork, SwitchboardSettings, address};
+use temblor_workloads::plan::{Kind, PartitionMode};
 use tempfile::TempDir;
 
 /// Whatever comes at all comes within this time.
@@ -17,7 +17,7 @@ const PORT: u16 = 80;
 
 /// Two machines or more, without processes.
 pub struct Stage {
-    pub network: Network,
+    pub network: MachineNetwork,
     folder: TempDir,
 }
 
@@ -26,7 +26,8 @@ impl Stage {
         let folder = tempfile::tempdir().unwrap();
         let trace = std::fs::File::create(folder.path().join("messages.jsonl")).unwrap();
         let names = (1..=machines).map(|number| format!("n{number}")).collect();
-        let network = Network::open(Settings { names, seed: 7, clock: Clock::start(), trace }).unwrap();
+        let network =
+            MachineNetwork::open(SwitchboardSettings { names, seed: 7, clock: RunClock::start(), trace }).unwrap();
         Self { network, folder }
     }
 
@@ -64,7 +65,7 @@ impl Stage {
 }
 
 /// A cut of links.
-pub fn cut(mode: Mode) -> Kind {
+pub fn cut(mode: PartitionMode) -> Kind {
     Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use libtest_mimic::{Failed, Trial};
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::faults::{FAULTS, class_of, is_within, name_of};
-use temblor_workloads::plan::{self, Anchor, Fault, Kind, Link, Mode, Operation, Plan, Rule, Seen, When};
+use temblor_workloads::plan::{self, Anchor, Fault, Kind, Link, Operation, PartitionMode, Plan, Rule, Seen, When};
 
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
@@ -196,7 +196,11 @@ fn processes() -> Vec<Kind> {
 
 fn partitions() -> Vec<Kind> {
     let cut = |(mode, cut)| Kind::Partition { shape: String::new(), mode, cut, around_leader: None };
-    vec![cut((Mode::Drop, one(0, 1))), cut((Mode::Reset, one(1, 0))), cut((Mode::Hold, one(2, 0)))]
+    vec![
+        cut((PartitionMode::Drop, one(0, 1))),
+        cut((PartitionMode::Reset, one(1, 0))),
+        cut((PartitionMode::Hold, one(2, 0))),
+    ]
 }
 
 fn disturbances() -> Vec<Kind> {

@@ -125,7 +125,7 @@ fn breaks(story: &Story, row: &Row) -> Result<(), Failed> {
     for property in broken {
         assert!(run.violates(property), "{property} held");
         // Beyond the model what is not delivered is put down to the faults.
-        if within || table::CHECKERS.iter().any(|c| c.name == property && c.kind == table::Kind::Safety) {
+        if within || table::CHECKERS.iter().any(|c| c.name == property && c.kind == table::PropertyKind::Safety) {
             assert_eq!(run.judged_by(property)?, Some(1), "{property}");
         }
     }

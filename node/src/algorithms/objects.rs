@@ -2,18 +2,18 @@
 
 use super::{Algorithm, CONSENSUS, DURABLE, FAIR_LOSS};
 use crate::consensus::multi_paxos::MultiPaxos;
-use crate::consensus::raft::{Elections, Raft};
+use crate::consensus::raft::{Raft, RaftVariant};
 use crate::consensus::viewstamped::Viewstamped;
 use crate::consensus::zab::Zab;
-use crate::crdts::{Counter, GCounter, GSet, Mergeable, Replica};
+use crate::crdts::{Counter, CrdtReplica, GCounter, GSet, Mergeable};
 use crate::layer::Layer;
 use crate::layers::eager::Eager;
 use crate::layers::gossip::Gossip;
 use crate::layers::reliable_links::ReliableLinks;
 use crate::model::{Crashes, Faulty, Model};
 use crate::promises::{BY_OFFSETS, BY_READS, COUNTER_SUMS, FENCING, LINEARIZABLE, MUTUAL_EXCLUSION, SURVIVES};
-use crate::registers::{Mode, Registers};
-use crate::replication::{Kind, Service};
+use crate::registers::{RegisterMode, Registers};
+use crate::replication::{MachineKind, ReplicatedService};
 
 const MACHINES: &str = "Schneider 1990; Kleppmann, lectures, Replication";
 const CRDTS: &str = "Shapiro, Preguica, Baquero and Zawirski 2011";
@@ -31,18 +31,18 @@ pub const OBJECTS: &[Algorithm] = &[
         over: Some("raft-reads"),
         what: "the same, but the leader answers reads as soon as a majority confirms its lead",
         source: "Ongaro 2014, thesis, 6.4",
-        build: |_| vec![Box::new(Service::new(Kind::Kv)), Box::new(Raft::with_reads_by_leader())],
+        build: |_| vec![Box::new(ReplicatedService::new(MachineKind::Kv)), Box::new(Raft::with_reads_by_leader())],
         ..KV
     },
-    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(Kind::Kv), ..KV },
-    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(Kind::Kv), ..KV },
-    Algorithm { over: Some("zab"), build: |_| over_zab(Kind::Kv), ..KV },
+    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(MachineKind::Kv), ..KV },
+    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(MachineKind::Kv), ..KV },
+    Algorithm { over: Some("zab"), build: |_| over_zab(MachineKind::Kv), ..KV },
     REGISTERS,
     Algorithm {
         over: Some("quorums-without-write-back"),
         what: "the same, with reads that write nothing back: what one has seen the next may not see",
         promises: &[SURVIVES],
-        build: |_| registers(Mode::WithoutWriteBack),
+        build: |_| registers(RegisterMode::WithoutWriteBack),
         ..REGISTERS
     },
     Algorithm {
@@ -51,17 +51,17 @@ pub const OBJECTS: &[Algorithm] = &[
         source: "Thomas 1979; Kleppmann, lectures, Eventual consistency",
         model: FAIR_LOSS,
         promises: &[SURVIVES],
-        build: |_| registers(Mode::AtOnce),
+        build: |_| registers(RegisterMode::AtOnce),
         ..REGISTERS
     },
     KAFKA,
-    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(Kind::Kafka), ..KAFKA },
-    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(Kind::Kafka), ..KAFKA },
-    Algorithm { over: Some("zab"), build: |_| over_zab(Kind::Kafka), ..KAFKA },
+    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(MachineKind::Kafka), ..KAFKA },
+    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(MachineKind::Kafka), ..KAFKA },
+    Algorithm { over: Some("zab"), build: |_| over_zab(MachineKind::Kafka), ..KAFKA },
     LOCK,
-    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(Kind::Lock), ..LOCK },
-    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(Kind::Lock), ..LOCK },
-    Algorithm { over: Some("zab"), build: |_| over_zab(Kind::Lock), ..LOCK },
+    Algorithm { over: Some("multi-paxos"), build: |_| over_multi_paxos(MachineKind::Lock), ..LOCK },
+    Algorithm { over: Some("viewstamped"), model: AFRESH, build: |_| over_viewstamped(MachineKind::Lock), ..LOCK },
+    Algorithm { over: Some("zab"), build: |_| over_zab(MachineKind::Lock), ..LOCK },
     G_SET,
     Algorithm { over: Some("gossip"), model: ROUNDS, build: |settings| over_gossip::<GSet>(settings.fanout), ..G_SET },
     Algorithm { over: Some("durable-eager"), model: DURABLE, build: |_| over_durable_eager::<GSet>(), ..G_SET },
@@ -91,7 +91,7 @@ const KV: Algorithm = Algorithm {
     model: CONSENSUS,
     promises: &[LINEARIZABLE, SURVIVES],
     leader: true,
-    build: |_| over_raft(Kind::Kv),
+    build: |_| over_raft(MachineKind::Kv),
 };
 
 /// No leader, and no compare-and-set.
@@ -101,7 +101,7 @@ const REGISTERS: Algorithm = Algorithm {
     source: "Attiya, Bar-Noy and Dolev 1995",
     model: Model { faulty: Faulty::Minority, ..FAIR_LOSS },
     leader: false,
-    build: |_| registers(Mode::WithWriteBack),
+    build: |_| registers(RegisterMode::WithWriteBack),
     ..KV
 };
 
@@ -109,7 +109,7 @@ const KAFKA: Algorithm = Algorithm {
     name: "kafka",
     what: "logs with offsets, for many writers and readers",
     promises: BY_OFFSETS,
-    build: |_| over_raft(Kind::Kafka),
+    build: |_| over_raft(MachineKind::Kafka),
     ..KV
 };
 
@@ -118,7 +118,7 @@ const LOCK: Algorithm = Algorithm {
     what: "locks with leases, and a token that identifies the newest holder",
     source: "Gray and Cheriton 1989; Burrows 2006, 2.4",
     promises: &[MUTUAL_EXCLUSION, FENCING, SURVIVES],
-    build: |_| over_raft(Kind::Lock),
+    build: |_| over_raft(MachineKind::Lock),
     ..KV
 };
 
@@ -148,35 +148,35 @@ const PN_COUNTER: Algorithm = Algorithm {
     ..G_COUNTER
 };
 
-fn registers(mode: Mode) -> Vec<Box<dyn Layer>> {
+fn registers(mode: RegisterMode) -> Vec<Box<dyn Layer>> {
     vec![Box::new(Registers::new(mode)), Box::new(ReliableLinks::default())]
 }
 
-fn over_raft(kind: Kind) -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Service::new(kind)), Box::new(Raft::new(Elections::AtOnce))]
+fn over_raft(kind: MachineKind) -> Vec<Box<dyn Layer>> {
+    vec![Box::new(ReplicatedService::new(kind)), Box::new(Raft::new(RaftVariant::AtOnce))]
 }
 
-fn over_multi_paxos(kind: Kind) -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Service::new(kind)), Box::new(MultiPaxos::default())]
+fn over_multi_paxos(kind: MachineKind) -> Vec<Box<dyn Layer>> {
+    vec![Box::new(ReplicatedService::new(kind)), Box::new(MultiPaxos::default())]
 }
 
-fn over_viewstamped(kind: Kind) -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Service::new(kind)), Box::new(Viewstamped::default())]
+fn over_viewstamped(kind: MachineKind) -> Vec<Box<dyn Layer>> {
+    vec![Box::new(ReplicatedService::new(kind)), Box::new(Viewstamped::default())]
 }
 
-fn over_zab(kind: Kind) -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Service::new(kind)), Box::new(Zab::default())]
+fn over_zab(kind: MachineKind) -> Vec<Box<dyn Layer>> {
+    vec![Box::new(ReplicatedService::new(kind)), Box::new(Zab::default())]
 }
 
 fn over_eager<S: Mergeable + 'static>() -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Replica::<S>::default()), Box::new(Eager::default()), Box::new(ReliableLinks::default())]
+    vec![Box::new(CrdtReplica::<S>::default()), Box::new(Eager::default()), Box::new(ReliableLinks::default())]
 }
 
 fn over_durable_eager<S: Mergeable + 'static>() -> Vec<Box<dyn Layer>> {
-    vec![Box::new(Replica::<S>::default()), Box::new(Eager::logged()), Box::new(ReliableLinks::durable())]
+    vec![Box::new(CrdtReplica::<S>::default()), Box::new(Eager::logged()), Box::new(ReliableLinks::durable())]
 }
 
 fn over_gossip<S: Mergeable + 'static>(fanout: u32) -> Vec<Box<dyn Layer>> {
     let gossip = Gossip::new(fanout as usize);
-    vec![Box::new(Replica::<S>::with_exchange()), Box::new(gossip), Box::new(ReliableLinks::default())]
+    vec![Box::new(CrdtReplica::<S>::with_exchange()), Box::new(gossip), Box::new(ReliableLinks::default())]
 }

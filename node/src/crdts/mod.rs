@@ -51,13 +51,13 @@ pub trait Mergeable: std::fmt::Debug + Default + Serialize + DeserializeOwned {
 
 /// One node's copy.
 #[derive(Debug, Default)]
-pub struct Replica<S> {
+pub struct CrdtReplica<S> {
     state: S,
     /// Whether the whole state is exchanged again and again.
     exchanges: bool,
 }
 
-impl<S: Mergeable> Replica<S> {
+impl<S: Mergeable> CrdtReplica<S> {
     /// For a broadcast layer that may miss nodes.
     pub fn with_exchange() -> Self {
         Self { exchanges: true, ..Self::default() }
@@ -75,7 +75,7 @@ impl<S: Mergeable> Replica<S> {
     }
 }
 
-impl<S: Mergeable> Layer for Replica<S> {
+impl<S: Mergeable> Layer for CrdtReplica<S> {
     fn start(&mut self, cx: &mut Context<'_>) {
         if self.exchanges {
             cx.timer(EXCHANGE, EXCHANGE_NS);

@@ -9,7 +9,7 @@
 //!     answer shelf
 //! ```
 
-use crate::bugs::{Bug, Planted};
+use crate::bugs::{Bug, PlantedBugs};
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, To};
 use crate::packet::{Packet, Payload};
@@ -22,7 +22,7 @@ const PAGE: usize = 4;
 pub struct Shelf {
     /// The messages, in the order of their deliveries.
     messages: Vec<u64>,
-    bugs: Planted,
+    bugs: PlantedBugs,
 }
 
 impl Layer for Shelf {

@@ -3,7 +3,7 @@
 //! fault-tolerant services using the state machine approach".)
 //!
 //! ```text
-//! on request op of a client at node Ni do          [`crate::replication::Service`]
+//! on request op of a client at node Ni do          [`crate::replication::ReplicatedService`]
 //!     broadcast op by total order broadcast
 //! on delivery of op do                             [`crate::replication::Deliveries`]
 //!     (state, reply) := apply(state, op)

@@ -31,7 +31,7 @@ pub struct Command {
 
 /// The application's request: to broadcast a message, or to apply an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct CommandBody {
     /// The message, or the number of the request.
     #[serde(rename = "m")]
     pub message: u64,
@@ -72,7 +72,7 @@ impl Ord for Command {
     }
 }
 
-impl Asked {
+impl CommandBody {
     /// Parses a request from above: a plain number is a message to broadcast. `None`, with a complaint, if it is invalid.
     pub fn read(packet: &Packet, cx: &mut Context<'_>) -> Option<Self> {
         let broadcast = packet.payload.read().map(|message| Self { message, operation: None });

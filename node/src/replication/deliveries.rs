@@ -38,16 +38,16 @@ pub struct Deliveries {
 
 /// A command whose turn has come.
 #[derive(Clone, Debug)]
-pub struct Delivery {
+pub struct ReadyCommand {
     /// The command.
     pub command: Command,
     /// Its result.
-    pub outcome: Outcome,
+    pub outcome: CommandResult,
 }
 
 /// The result of a command.
 #[derive(Clone, Debug)]
-pub enum Outcome {
+pub enum CommandResult {
     /// Its message is delivered at this position, from 1.
     Delivered(u64),
     /// Its operation was applied, and this is the reply.
@@ -70,7 +70,7 @@ struct Written {
 
 impl Deliveries {
     /// Handles the next entry of the log. Returns the deliveries that follow.
-    pub fn apply(&mut self, command: &Command, cx: &Context<'_>) -> Vec<Delivery> {
+    pub fn apply(&mut self, command: &Command, cx: &Context<'_>) -> Vec<ReadyCommand> {
         let source = (command.sender, command.life);
         if command.seq >= self.next.get(&source).copied().unwrap_or(0) {
             self.held.insert((source, command.seq), command.clone());
@@ -114,19 +114,19 @@ impl Deliveries {
     }
 
     /// The next command of a source, if it has arrived.
-    fn release(&mut self, source: Source, cx: &Context<'_>) -> Option<Delivery> {
+    fn release(&mut self, source: Source, cx: &Context<'_>) -> Option<ReadyCommand> {
         let next = self.next.entry(source).or_default();
         let command = self.held.remove(&(source, *next))?;
         *next += 1;
         let outcome = match &command.operation {
-            Some(operation) => Outcome::Applied(self.machines.apply(operation, cx)),
+            Some(operation) => CommandResult::Applied(self.machines.apply(operation, cx)),
             None => {
                 self.position += 1;
                 self.hash = self.hash.and(command.message);
-                Outcome::Delivered(self.position)
+                CommandResult::Delivered(self.position)
             }
         };
-        Some(Delivery { command, outcome })
+        Some(ReadyCommand { command, outcome })
     }
 }
 
@@ -156,10 +156,10 @@ impl<'de> Deserialize<'de> for Deliveries {
 
 #[cfg(test)]
 mod tests {
-    use super::{Command, Deliveries, Outcome};
-    use crate::bugs::Planted;
+    use super::{Command, CommandResult, Deliveries};
+    use crate::bugs::PlantedBugs;
     use crate::id::NodeId;
-    use crate::layer::{Context, Identity};
+    use crate::layer::{Context, NodeIdentity};
 
     fn command(sender: u32, seq: u64) -> Command {
         Command { sender: NodeId(sender), life: 1, seq, message: u64::from(sender) * 100 + seq, operation: None }
@@ -167,12 +167,17 @@ mod tests {
 
     /// The new deliveries: positions and messages.
     fn apply(deliveries: &mut Deliveries, command: &Command) -> Vec<(u64, u64)> {
-        let identity =
-            Identity { me: NodeId(1), nodes: vec![NodeId(1)], incarnation: 1, seed: 0, bugs: Planted::default() };
+        let identity = NodeIdentity {
+            me: NodeId(1),
+            nodes: vec![NodeId(1)],
+            incarnation: 1,
+            seed: 0,
+            bugs: PlantedBugs::default(),
+        };
         let delivered = deliveries.apply(command, &Context::new(&identity, 0));
-        let position = |outcome: &Outcome| match outcome {
-            Outcome::Delivered(position) => *position,
-            Outcome::Applied(reply) => panic!("{reply:?}"),
+        let position = |outcome: &CommandResult| match outcome {
+            CommandResult::Delivered(position) => *position,
+            CommandResult::Applied(reply) => panic!("{reply:?}"),
         };
         delivered.iter().map(|delivery| (position(&delivery.outcome), delivery.command.message)).collect()
     }

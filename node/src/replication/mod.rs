@@ -11,7 +11,7 @@ mod deliveries;
 mod requests;
 mod service;
 
-pub use command::{Asked, Command};
-pub use deliveries::{Deliveries, Delivery, Outcome};
-pub use requests::{Request, Requests};
-pub use service::{Kind, Service};
+pub use command::{Command, CommandBody};
+pub use deliveries::{CommandResult, Deliveries, ReadyCommand};
+pub use requests::{OpenRequests, Request};
+pub use service::{MachineKind, ReplicatedService};

@@ -18,16 +18,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Asked, Command, Deliveries, Delivery, Outcome};
+use super::{Command, CommandBody, CommandResult, Deliveries, ReadyCommand};
 use crate::id::NodeId;
 use crate::layer::Context;
 use crate::machines::{Leases, Operation};
 
 /// Requests that are open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Requests {
+pub struct OpenRequests {
     seq: u64,
-    open: BTreeMap<u64, Asked>,
+    open: BTreeMap<u64, CommandBody>,
     /// The requests with waiting clients. Requests from before a crash are still executed, but need no reply.
     awaited: BTreeSet<u64>,
     leases: Leases,
@@ -47,9 +47,9 @@ pub struct Request {
     op: Option<Box<Operation>>,
 }
 
-impl Requests {
+impl OpenRequests {
     /// Accepts a request. The caller stores it if necessary, reports its acceptance, and sends it to the leader.
-    pub fn take(&mut self, asked: Asked) -> Request {
+    pub fn take(&mut self, asked: CommandBody) -> Request {
         if asked.operation.as_ref().is_none_or(|operation| operation.is_of_client()) {
             self.awaited.insert(self.seq);
         }
@@ -64,7 +64,7 @@ impl Requests {
         match request.m {
             Some(message) => {
                 self.seq = self.seq.max(request.seq + 1);
-                self.open.insert(request.seq, Asked { message, operation: request.op });
+                self.open.insert(request.seq, CommandBody { message, operation: request.op });
             }
             None => self.seq = self.seq.max(request.seq),
         }
@@ -91,9 +91,9 @@ impl Requests {
     }
 
     /// Handles the turn of a command: delivers its message, and replies to its client if there is one in this `life`.
-    pub fn delivered(&mut self, delivery: Delivery, life: u32, cx: &mut Context<'_>) {
-        let Delivery { command, outcome } = delivery;
-        if let Outcome::Delivered(position) = outcome {
+    pub fn delivered(&mut self, delivery: ReadyCommand, life: u32, cx: &mut Context<'_>) {
+        let ReadyCommand { command, outcome } = delivery;
+        if let CommandResult::Delivered(position) = outcome {
             cx.deliver_at(position, command.message);
         }
         if (command.sender, command.life) != (cx.me(), life) || self.open.remove(&command.seq).is_none() {
@@ -101,9 +101,9 @@ impl Requests {
         }
         let awaited = self.awaited.remove(&command.seq);
         match outcome {
-            Outcome::Delivered(_) => cx.done(command.message),
-            Outcome::Applied(reply) if awaited => cx.reply(command.message, reply),
-            Outcome::Applied(_) => {}
+            CommandResult::Delivered(_) => cx.done(command.message),
+            CommandResult::Applied(reply) if awaited => cx.reply(command.message, reply),
+            CommandResult::Applied(_) => {}
         }
     }
 
@@ -124,7 +124,7 @@ impl Requests {
 
     /// Acknowledges open writes before they are done (a planted bug).
     pub fn answer_writes(&mut self, cx: &mut Context<'_>) {
-        let write = |asked: &Asked| asked.operation.as_ref().is_some_and(|operation| operation.is_write());
+        let write = |asked: &CommandBody| asked.operation.as_ref().is_some_and(|operation| operation.is_write());
         for (seq, asked) in self.open.iter().filter(|(_, asked)| write(asked)) {
             if self.awaited.remove(seq) {
                 cx.done(asked.message);
@@ -133,15 +133,15 @@ impl Requests {
     }
 
     /// The operations that this node proposes itself: the ends of leases.
-    pub fn own(&mut self, state: &Deliveries, cx: &Context<'_>) -> Vec<Asked> {
+    pub fn own(&mut self, state: &Deliveries, cx: &Context<'_>) -> Vec<CommandBody> {
         let over = self.leases.over(state.machines().locks(), cx).into_iter();
-        over.map(|operation| Asked { message: 0, operation: Some(Box::new(operation)) }).collect()
+        over.map(|operation| CommandBody { message: 0, operation: Some(Box::new(operation)) }).collect()
     }
 
     /// All its records for stable storage, after a compaction.
     pub fn records(&self) -> impl Iterator<Item = Request> + '_ {
         let open = self.open.iter().map(|(seq, asked)| {
-            let Asked { message, operation } = asked.clone();
+            let CommandBody { message, operation } = asked.clone();
             Request { seq: *seq, m: Some(message), op: operation }
         });
         open.chain([Request { seq: self.seq, m: None, op: None }])

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::Asked;
+use super::CommandBody;
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, To};
 use crate::machines::{Operation, kafka, kv, lock};
@@ -13,7 +13,7 @@ use crate::request::Request;
 
 /// The machine of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MachineKind {
     /// A key-value store.
     Kv,
     /// Logs with offsets.
@@ -24,27 +24,27 @@ pub enum Kind {
 
 /// A replicated service.
 #[derive(Debug)]
-pub struct Service {
-    kind: Kind,
+pub struct ReplicatedService {
+    kind: MachineKind,
 }
 
-impl Service {
+impl ReplicatedService {
     /// A service with this machine, over an algorithm for total order broadcast.
-    pub fn new(kind: Kind) -> Self {
+    pub fn new(kind: MachineKind) -> Self {
         Self { kind }
     }
 
     /// The operation of a request. Its other fields don't matter.
     fn operation(&self, request: Value) -> Result<Operation, serde_json::Error> {
         Ok(match self.kind {
-            Kind::Kv => Operation::Kv(serde_json::from_value::<kv::Operation>(request)?),
-            Kind::Kafka => Operation::Kafka(serde_json::from_value::<kafka::Operation>(request)?),
-            Kind::Lock => Operation::Lock(serde_json::from_value::<lock::Operation>(request)?),
+            MachineKind::Kv => Operation::Kv(serde_json::from_value::<kv::Operation>(request)?),
+            MachineKind::Kafka => Operation::Kafka(serde_json::from_value::<kafka::Operation>(request)?),
+            MachineKind::Lock => Operation::Lock(serde_json::from_value::<lock::Operation>(request)?),
         })
     }
 }
 
-impl Layer for Service {
+impl Layer for ReplicatedService {
     fn request(&mut self, to: To, packet: Packet, cx: &mut Context<'_>) {
         let Some(Request { number, kind, mut body }) = Request::read(&packet, cx) else { return };
         if let Some(fields) = body.as_object_mut() {
@@ -52,7 +52,7 @@ impl Layer for Service {
         }
         match self.operation(body) {
             Ok(operation) => {
-                let asked = Asked { message: number, operation: Some(Box::new(operation)) };
+                let asked = CommandBody { message: number, operation: Some(Box::new(operation)) };
                 cx.send(to, Packet { key: packet.key, payload: Payload::encode(&asked) });
             }
             Err(error) => cx.reply(number, Reply::refused(MALFORMED, error.to_string())),
@@ -63,9 +63,9 @@ impl Layer for Service {
 
     fn takes(&self, kind: &str) -> bool {
         let requests = match self.kind {
-            Kind::Kv => kv::REQUESTS,
-            Kind::Kafka => kafka::REQUESTS,
-            Kind::Lock => lock::REQUESTS,
+            MachineKind::Kv => kv::REQUESTS,
+            MachineKind::Kafka => kafka::REQUESTS,
+            MachineKind::Lock => lock::REQUESTS,
         };
         requests.contains(&kind)
     }

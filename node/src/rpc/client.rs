@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CallId, Charge, Message, Mode, server};
+use super::{CallId, Charge, Message, RpcMode, server};
 use crate::bugs::Bug;
 use crate::layer::{Context, Nanos, To};
 use crate::packet::{Key, Packet, Payload};
@@ -35,7 +35,7 @@ const TIMER: u32 = 0;
 /// Unanswered calls.
 #[derive(Debug)]
 pub struct Client {
-    mode: Mode,
+    mode: RpcMode,
     made: u64,
     calls: BTreeMap<CallId, Call>,
 }
@@ -49,7 +49,7 @@ struct Call {
 
 impl Client {
     /// A client without calls.
-    pub fn new(mode: Mode) -> Self {
+    pub fn new(mode: RpcMode) -> Self {
         Self { mode, made: 0, calls: BTreeMap::new() }
     }
 
@@ -64,7 +64,7 @@ impl Client {
         // A reply to a call from before a crash must not match a new call.
         let life = if cx.bug(Bug::CallNumbersReused) { 1 } else { cx.identity.incarnation };
         let call = CallId(life, self.made);
-        let has_key = matches!(self.mode, Mode::MemoryKeys | Mode::DurableKeys);
+        let has_key = matches!(self.mode, RpcMode::MemoryKeys | RpcMode::DurableKeys);
         let key = has_key.then(|| format!("{}/{}/{}", cx.me(), cx.identity.incarnation, self.made));
         let waiting = Call { charge, key, sent: cx.now };
         let packet = waiting.packet(call);
@@ -89,7 +89,7 @@ impl Client {
     /// Handles the timer.
     pub fn tick(&mut self, cx: &mut Context<'_>) {
         cx.timer(TIMER, LOOK);
-        if self.mode == Mode::NoRetry || cx.bug(Bug::TimeoutIsFailure) {
+        if self.mode == RpcMode::NoRetry || cx.bug(Bug::TimeoutIsFailure) {
             return self.give_up(cx);
         }
         let now = cx.now;

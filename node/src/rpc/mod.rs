@@ -27,7 +27,7 @@ use crate::packet::{Packet, Payload};
 
 /// The protection against repeated calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum RpcMode {
     /// Nothing.
     NoRetry,
     /// Calls are repeated without protection.
@@ -82,7 +82,7 @@ pub struct Rpc {
 
 impl Rpc {
     /// Calls in this mode.
-    pub fn new(mode: Mode) -> Self {
+    pub fn new(mode: RpcMode) -> Self {
         Self { client: Client::new(mode), server: Server::new(mode) }
     }
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CallId, Message, Mode};
+use super::{CallId, Message, RpcMode};
 use crate::bugs::Bug;
 use crate::indication::Indication;
 use crate::layer::Context;
@@ -35,14 +35,14 @@ pub struct Record {
 /// The server's state.
 #[derive(Debug)]
 pub struct Server {
-    mode: Mode,
+    mode: RpcMode,
     ledger: Vec<Record>,
     keys: BTreeSet<String>,
 }
 
 impl Server {
     /// A server with an empty ledger.
-    pub fn new(mode: Mode) -> Self {
+    pub fn new(mode: RpcMode) -> Self {
         Self { mode, ledger: Vec::new(), keys: BTreeSet::new() }
     }
 
@@ -80,7 +80,7 @@ impl Server {
         } else {
             cx.store(bytes);
         }
-        if let (Some(key), Mode::MemoryKeys | Mode::DurableKeys) = (&record.key, self.mode) {
+        if let (Some(key), RpcMode::MemoryKeys | RpcMode::DurableKeys) = (&record.key, self.mode) {
             self.keys.insert(key.clone());
         }
         self.ledger.push(record);
@@ -91,7 +91,7 @@ impl Server {
     pub fn recover(&mut self, records: &[Vec<u8>], cx: &mut Context<'_>) {
         for bytes in records {
             let record: Record = serde_json::from_slice(bytes).expect("a record is as this layer wrote it");
-            if self.mode == Mode::DurableKeys && !cx.bug(Bug::KeysForgotten) {
+            if self.mode == RpcMode::DurableKeys && !cx.bug(Bug::KeysForgotten) {
                 self.keys.extend(record.key.clone());
             }
             self.ledger.push(record);

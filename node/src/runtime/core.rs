@@ -15,10 +15,10 @@ use tokio::time::{Duration, Instant};
 use super::log;
 use super::peers::Mailbox;
 use super::storage::Storage;
-use super::wire::{self, Envelope, Head, Idle, Init, InitOk, Refusal};
+use super::wire::{self, Envelope, ErrorReply, Head, Idle, Init, InitOk};
 use crate::id::NodeId;
 use crate::indication::Indication;
-use crate::journal::Action;
+use crate::journal::FileChange;
 use crate::layer::Nanos;
 use crate::node::{Asker, Effect, Node};
 use crate::packet::{Key, Packet, Payload};
@@ -159,8 +159,8 @@ impl Core {
         Ok(())
     }
 
-    fn store(&mut self, actions: Vec<Action>) -> Result<()> {
-        let synced = actions.last().and_then(Action::report);
+    fn store(&mut self, actions: Vec<FileChange>) -> Result<()> {
+        let synced = actions.last().and_then(FileChange::report);
         actions.into_iter().try_for_each(|action| self.storage.act(action))?;
         if let Some(synced) = synced.filter(|synced| self.observes(synced)) {
             wire::write(&mut self.synced, self.me, "observer", None, &wire::body(&synced));
@@ -212,7 +212,7 @@ impl Core {
 
     fn refuse(&mut self, Client { name, msg_id }: &Client, code: u32, text: &str) {
         let Some(msg_id) = *msg_id else { return log(&format!("refused a request of {name}: {text}")) };
-        wire::write(&mut self.out, self.me, name, None, &wire::body(&Refusal::of(msg_id, code, text)));
+        wire::write(&mut self.out, self.me, name, None, &wire::body(&ErrorReply::of(msg_id, code, text)));
     }
 
     fn send(&mut self, to: NodeId, key: &Key, body: &Payload) {

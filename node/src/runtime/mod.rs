@@ -32,8 +32,8 @@ use tokio::task::LocalSet;
 
 use self::core::Core;
 use crate::algorithms::{Algorithm, Settings, system};
-use crate::bugs::{self, Planted};
-use crate::layer::{Identity, Layer};
+use crate::bugs::{self, PlantedBugs};
+use crate::layer::{Layer, NodeIdentity};
 use crate::stack::Stack;
 use wire::{Clock, Init};
 
@@ -69,7 +69,7 @@ pub fn main(args: &NodeArgs) -> ExitCode {
 
 /// Runs a node with custom layers, from top to bottom, until its stdin ends. This is for new algorithms outside the table.
 pub fn serve(build: fn() -> Vec<Box<dyn Layer>>) -> ExitCode {
-    run(&build, Planted::default())
+    run(&build, PlantedBugs::default())
 }
 
 /// A panic would only end its task and leave a broken node, so it must end the process.
@@ -87,9 +87,9 @@ fn log(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-fn resolve(args: &NodeArgs) -> Result<(&'static Algorithm, Planted)> {
+fn resolve(args: &NodeArgs) -> Result<(&'static Algorithm, PlantedBugs)> {
     let algorithm = system(&args.algorithm, args.over.as_deref())?;
-    let Some(names) = &args.bug else { return Ok((algorithm, Planted::default())) };
+    let Some(names) = &args.bug else { return Ok((algorithm, PlantedBugs::default())) };
     for name in names.split(',') {
         let Some(entry) = bugs::find(name) else {
             let names: Vec<&str> =
@@ -100,11 +100,13 @@ fn resolve(args: &NodeArgs) -> Result<(&'static Algorithm, Planted)> {
             bail!("{name} is a bug of {}, not of {}", entry.algorithm, algorithm.name);
         }
     }
-    let Some(planted) = Planted::named(names) else { bail!("at most {} bugs are planted at once", Planted::MOST) };
+    let Some(planted) = PlantedBugs::named(names) else {
+        bail!("at most {} bugs are planted at once", PlantedBugs::MOST)
+    };
     Ok((algorithm, planted))
 }
 
-fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: Planted) -> ExitCode {
+fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> ExitCode {
     die_of_panics();
     match begin(build, bugs) {
         Ok(()) => ExitCode::SUCCESS,
@@ -116,10 +118,10 @@ fn run(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: Planted) -> ExitCode {
 }
 
 /// A whole life: `init`, then all inputs until stdin ends.
-fn begin(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: Planted) -> Result<()> {
+fn begin(build: &dyn Fn() -> Vec<Box<dyn Layer>>, bugs: PlantedBugs) -> Result<()> {
     let mut stdin = File::from(std::io::stdin().as_fd().try_clone_to_owned().context("failed to open stdin")?);
     let Some((init, rest)) = first(&mut stdin)? else { return Ok(()) };
-    let identity = Identity {
+    let identity = NodeIdentity {
         me: init.node_id,
         nodes: init.node_ids.clone(),
         incarnation: init.incarnation.unwrap_or(1),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::journal::{Action, Files};
+use crate::journal::{FileChange, Files};
 
 /// The data directory. Files are created when they are needed.
 pub struct Storage {
@@ -49,12 +49,12 @@ impl Storage {
     }
 
     /// Carries out an action of the journal.
-    pub fn act(&mut self, action: Action) -> Result<()> {
+    pub fn act(&mut self, action: FileChange) -> Result<()> {
         let directory = self.directory.clone();
         let directory = directory.context("TEMBLOR_DATA_DIR is not set, and there is something to store")?;
         let path = |name: &str| directory.join(name);
         match action {
-            Action::Create(name, bytes) => {
+            FileChange::Create(name, bytes) => {
                 let file = File::options().create_new(true).write(true).open(path(&name));
                 let mut file = file.with_context(|| format!("failed to create {name}"))?;
                 file.write_all(&bytes).with_context(|| format!("failed to write {name}"))?;
@@ -62,18 +62,18 @@ impl Storage {
                 File::open(&directory)?.sync_all().context("failed to sync the data directory")?;
                 self.open = Some((name, file));
             }
-            Action::Append(name, bytes) => {
+            FileChange::Append(name, bytes) => {
                 let file = self.file(&name)?;
                 file.write_all(&bytes).with_context(|| format!("failed to append to {name}"))?;
             }
-            Action::Cut(name, length) => {
+            FileChange::Cut(name, length) => {
                 let file = self.file(&name)?;
                 file.set_len(length).with_context(|| format!("failed to cut the torn tail of {name}"))?;
             }
-            Action::Remove(name) => {
+            FileChange::Remove(name) => {
                 fs::remove_file(path(&name)).with_context(|| format!("failed to remove {name}"))?;
             }
-            Action::Sync(name, _) => {
+            FileChange::Sync(name, _) => {
                 self.file(&name)?.sync_data().with_context(|| format!("failed to sync {name}"))?;
             }
         }

@@ -4,9 +4,9 @@ use std::fs::File;
 
 use super::core::Core;
 use super::wire::{self, Init};
-use crate::bugs::Planted;
+use crate::bugs::PlantedBugs;
 use crate::id::NodeId;
-use crate::layer::{Context, Identity, Layer, To};
+use crate::layer::{Context, Layer, NodeIdentity, To};
 use crate::packet::Packet;
 use crate::stack::Stack;
 
@@ -45,12 +45,12 @@ impl Life {
     fn start(directory: &std::path::Path) -> Life {
         let init = r#"{"src":"c0","dest":"n1","body":{"type":"init","msg_id":1,"node_id":"n1","node_ids":["n1","n2"],"observe":["deliver","synced"]}}"#;
         let init: Init = wire::read_init(init.as_bytes()).unwrap();
-        let identity = Identity {
+        let identity = NodeIdentity {
             me: init.node_id,
             nodes: init.node_ids.clone(),
             incarnation: 1,
             seed: 0,
-            bugs: Planted::default(),
+            bugs: PlantedBugs::default(),
         };
         let stdout = directory.join("stdout");
         let stack = Stack::new(identity, vec![Box::new(Ledger)]);

@@ -73,7 +73,7 @@ pub struct Init {
     pub asker: String,
     /// The virtual time and the number of this input; zeros in real time.
     #[serde(skip)]
-    pub moment: Moment,
+    pub moment: VirtualInstant,
 }
 
 /// The clock of a node.
@@ -89,7 +89,7 @@ pub enum Clock {
 
 /// The time and number of an input under a virtual clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Moment {
+pub struct VirtualInstant {
     /// The virtual time, in ns.
     pub now: Nanos,
     /// The number of the input in this life, from 1.
@@ -151,14 +151,14 @@ pub struct Idle {
 
 /// An error reply.
 #[derive(Debug, Serialize)]
-pub struct Refusal<'a> {
+pub struct ErrorReply<'a> {
     r#type: &'static str,
     in_reply_to: u64,
     code: u32,
     text: &'a str,
 }
 
-impl<'a> Refusal<'a> {
+impl<'a> ErrorReply<'a> {
     /// Refuses the request with this number, with one of Maelstrom's codes and a text.
     pub fn of(in_reply_to: u64, code: u32, text: &'a str) -> Self {
         Self { r#type: "error", in_reply_to, code, text }
@@ -167,8 +167,8 @@ impl<'a> Refusal<'a> {
 
 impl Envelope<'_> {
     /// The time of this input; `None` if it has none.
-    pub fn moment(&self) -> Option<Moment> {
-        Some(Moment { now: self.now?, input: self.input? })
+    pub fn moment(&self) -> Option<VirtualInstant> {
+        Some(VirtualInstant { now: self.now?, input: self.input? })
     }
 }
 
@@ -214,7 +214,7 @@ pub fn refusal_of_init(line: &[u8], why: &str) -> Vec<u8> {
     let Ok(envelope) = serde_json::from_slice::<Envelope<'_>>(line) else { return Vec::new() };
     let Ok(asked) = serde_json::from_str::<Asked<'_>>(envelope.body.get()) else { return Vec::new() };
     let (src, dest) = (quoted(&asked.node_id), quoted(&envelope.src));
-    let body = body(&Refusal::of(asked.msg_id, MALFORMED, why));
+    let body = body(&ErrorReply::of(asked.msg_id, MALFORMED, why));
     format!("{{\"src\":{src},\"dest\":{dest},\"body\":{body}}}\n").into_bytes()
 }
 

@@ -11,10 +11,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde_json::{Value, json};
 use temblor_node::algorithms::{self, Settings};
-use temblor_node::bugs::Planted;
+use temblor_node::bugs::PlantedBugs;
 use temblor_node::id::NodeId;
 use temblor_node::indication::Indication;
-use temblor_node::layer::{Identity, Layer};
+use temblor_node::layer::{Layer, NodeIdentity};
 use temblor_node::packet::{Key, Packet, Payload};
 use temblor_node::records::Records;
 use temblor_node::reply::{Refused, Reply, TIMEOUT, UNAVAILABLE};
@@ -108,12 +108,12 @@ pub fn network(name: &str, over: Option<&str>, nodes: u32) -> Network {
 impl Network {
     pub fn of(build: impl Fn() -> Vec<Box<dyn Layer>> + 'static, count: u32) -> Network {
         let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
-        let identity = |me: NodeId| Identity {
+        let identity = |me: NodeId| NodeIdentity {
             me,
             nodes: nodes.clone(),
             incarnation: 1,
             seed: u64::from(me.0),
-            bugs: Planted::default(),
+            bugs: PlantedBugs::default(),
         };
         let node = |me: &NodeId| (me.0, Node::new(Stack::new(identity(*me), build())));
         let mut network = Network {
@@ -142,8 +142,8 @@ impl Network {
         node.incarnation += 1;
         let incarnation = node.incarnation;
         let seed = u64::from(at) << 32 | u64::from(incarnation);
-        let bugs = Planted::default();
-        node.stack = Stack::new(Identity { me: NodeId(at), nodes, incarnation, seed, bugs }, layers);
+        let bugs = PlantedBugs::default();
+        node.stack = Stack::new(NodeIdentity { me: NodeId(at), nodes, incarnation, seed, bugs }, layers);
         (node.state, node.wake) = (State::Up, None);
         node.waiting.clear();
         let records = node.disk.clone();

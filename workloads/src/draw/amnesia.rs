@@ -14,7 +14,7 @@ use rand::seq::SliceRandom;
 use super::Draft;
 use super::regimes::between;
 use super::templates::Template;
-use crate::plan::{Kind, Mode, When};
+use crate::plan::{Kind, PartitionMode, When};
 
 /// The leader is asked so often at most, shortly before the others crash.
 const REQUESTS_MAX: u64 = 6;
@@ -35,7 +35,7 @@ impl Draft<'_> {
         let leader = others.remove(0);
         let witnesses = others[..self.plan.nodes.len() / 2].to_vec();
         let star = self.all_but_star(&leader, &witnesses);
-        self.cut_off(template, Mode::Drop, star, begin, leads);
+        self.cut_off(template, PartitionMode::Drop, star, begin, leads);
         for _ in 0..self.chance.random_range(1..=REQUESTS_MAX) {
             let before = self.log_uniform(patience / 64, patience);
             self.broadcast(&leader, When::AtUs(crash - before));
@@ -46,7 +46,7 @@ impl Draft<'_> {
             self.add(When::AtUs(crash), Some(down), kind);
         }
         let alone = between(&[&leader], &others.iter().collect::<Vec<_>>());
-        self.cut_off(template, Mode::Drop, alone, crash, end - crash);
+        self.cut_off(template, PartitionMode::Drop, alone, crash, end - crash);
         self.ask_some(&others[0].clone(), crash + (end - crash) / 2, (end - crash) / 2);
         Some(end)
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::{DrawError, Wishes};
-use crate::faults::{BITES, FAULTS, Fault, matters};
+use crate::faults::{BITES, FAULTS, FaultEntry, matters};
 use crate::plan::Ask;
 use crate::setting::{Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
 
 /// The faults to draw from, and which of them (as they were named) have to bite.
-pub(super) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<&'static Fault>, Vec<String>), DrawError> {
+pub(super) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<&'static FaultEntry>, Vec<String>), DrawError> {
     let names: Vec<&str> = wishes.nemesis.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if names.contains(&"none") {
         return match names.as_slice() {
@@ -46,25 +46,25 @@ pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workloa
 }
 
 /// The faults that a name, a class or `all` means, as far as they are possible here.
-fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static Fault>, DrawError> {
-    let possible = |fault: &Fault| {
+fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static FaultEntry>, DrawError> {
+    let possible = |fault: &FaultEntry| {
         let enough = setting.nodes.len() > 1 || fault.class == "pause";
         enough && (fault.name == "kill" || !matches!(fault.class, "kill" | "disk") || comes_back(fault, setting))
     };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
     let meant = drawn.filter(|fault| name == "all" || fault.name == name || fault.class == name);
-    let meant: Vec<&'static Fault> = meant.collect();
+    let meant: Vec<&'static FaultEntry> = meant.collect();
     if meant.is_empty() {
         return Err(unknown("fault", name, &nameable()));
     }
-    let meant: Vec<&'static Fault> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
+    let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
     if meant.is_empty() {
         let system = &setting.algorithm;
         let what = format!("{name} would have no effect: nodes of {system} send nothing to each other");
         return Err(DrawError(format!("{what}; use kill or pause")));
     }
-    let allowed = |fault: &&Fault| possible(fault) && (wishes.beyond_model || (fault.within)(setting));
-    let within: Vec<&'static Fault> = meant.iter().copied().filter(allowed).collect();
+    let allowed = |fault: &&FaultEntry| possible(fault) && (wishes.beyond_model || (fault.within)(setting));
+    let within: Vec<&'static FaultEntry> = meant.iter().copied().filter(allowed).collect();
     if !within.is_empty() || name == "all" {
         return Ok(within);
     }
@@ -77,12 +77,12 @@ fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static 
     })
 }
 
-fn is_of_processes(fault: &Fault) -> bool {
+fn is_of_processes(fault: &FaultEntry) -> bool {
     matches!(fault.class, "kill" | "pause")
 }
 
 /// Where nobody comes back there is nothing to restart, and where nothing is stored no disk to damage.
-fn comes_back(fault: &Fault, setting: &Setting) -> bool {
+fn comes_back(fault: &FaultEntry, setting: &Setting) -> bool {
     setting.crashes == Crashes::Recover && (fault.class != "disk" || setting.durable)
 }
 

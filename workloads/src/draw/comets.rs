@@ -13,7 +13,7 @@ use rand::seq::SliceRandom;
 
 use super::Draft;
 use super::templates::Template;
-use crate::plan::{Kind, Mode, When};
+use crate::plan::{Kind, PartitionMode, When};
 
 /// The comet is heard for so long at least, us.
 const HEARD_MIN_US: u64 = 500;
@@ -36,9 +36,9 @@ impl Draft<'_> {
             return None;
         }
         let everything = self.every_link();
-        self.cut_off(template, Mode::Drop, everything, begin, appears - begin);
+        self.cut_off(template, PartitionMode::Drop, everything, begin, appears - begin);
         let star = self.all_but_star(&comet, &others);
-        self.cut_off(template, Mode::Drop, star, appears, dies - appears);
+        self.cut_off(template, PartitionMode::Drop, star, appears, dies - appears);
         self.ask_some(&others[0].clone(), begin, appears - begin);
         self.comes_back(&comet);
         self.plan.faulty.push(comet.clone());

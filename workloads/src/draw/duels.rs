@@ -6,7 +6,7 @@ use rand::seq::SliceRandom;
 
 use super::Draft;
 use super::regimes::between;
-use crate::plan::{Anchor, Kind, Link, Mode, Seen, When};
+use crate::plan::{Anchor, Kind, Link, PartitionMode, Seen, When};
 
 /// So many nodes propose at once, at most.
 const DUELLISTS: usize = 4;
@@ -65,7 +65,7 @@ impl Draft<'_> {
                 let (begin, lasts) = (self.log_uniform(1, horizon) - 1, self.log_uniform(horizon / 256, horizon));
                 let kind = match self.partition() {
                     Kind::Partition { shape, cut, around_leader, .. } if self.one_in(3) => {
-                        Kind::Partition { shape, mode: Mode::Hold, cut, around_leader }
+                        Kind::Partition { shape, mode: PartitionMode::Hold, cut, around_leader }
                     }
                     kind => kind,
                 };
@@ -110,7 +110,7 @@ impl Draft<'_> {
     }
 
     fn cut_links(&mut self, cut: Vec<Link>, when: When, lasts: u64) {
-        let kind = Kind::Partition { shape: MOOD.to_owned(), mode: Mode::Drop, cut, around_leader: None };
+        let kind = Kind::Partition { shape: MOOD.to_owned(), mode: PartitionMode::Drop, cut, around_leader: None };
         self.add(when, Some(lasts), kind);
     }
 
@@ -127,7 +127,7 @@ impl Draft<'_> {
                     Kind::Reorder { chance_ppm, delay_us: self.log_uniform(1_000, horizon), links }
                 }
                 3..=4 if self.has("partition") => {
-                    let mode = if self.one_in(2) { Mode::Hold } else { self.mode() };
+                    let mode = if self.one_in(2) { PartitionMode::Hold } else { self.mode() };
                     Kind::Partition { shape: MOOD.to_owned(), mode, cut: links, around_leader: None }
                 }
                 _ => continue,

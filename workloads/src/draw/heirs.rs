@@ -13,7 +13,7 @@ use rand::seq::SliceRandom;
 
 use super::Draft;
 use super::templates::Template;
-use crate::plan::{Kind, Mode, When};
+use crate::plan::{Kind, PartitionMode, When};
 
 impl Draft<'_> {
     /// Tells it from `begin` on, if the plan has time for it and the model lets so many die; gives when it ends, us.
@@ -31,7 +31,7 @@ impl Draft<'_> {
         let heir = nodes.remove(0);
         let dying = nodes[..most].to_vec();
         let star = self.all_but_star(&heir, &dying);
-        self.cut_off(template, Mode::Drop, star, begin, lasts);
+        self.cut_off(template, PartitionMode::Drop, star, begin, lasts);
         self.ask_some(&heir, begin + lasts / 2, lasts / 2);
         for node in dying {
             if !self.may_crash(&node) {

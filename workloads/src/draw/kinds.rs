@@ -6,7 +6,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;
-use crate::plan::{AroundLeader, Direction, Kind, LEADER, Link, Mode, Number};
+use crate::plan::{AroundLeader, Direction, Kind, LEADER, Link, Number, PartitionMode};
 use crate::setting::Links;
 use crate::shapes::{LEADER_SHAPES, SHAPES, cut};
 
@@ -68,14 +68,14 @@ impl Draft<'_> {
     }
 
     /// Frames are mostly dropped, where links may lose any.
-    pub(super) fn mode(&mut self) -> Mode {
+    pub(super) fn mode(&mut self) -> PartitionMode {
         if !self.may_lose() {
-            return Mode::Hold;
+            return PartitionMode::Hold;
         }
         match self.chance.random_range(0..6) {
-            0 => Mode::Hold,
-            1 => Mode::Reset,
-            _ => Mode::Drop,
+            0 => PartitionMode::Hold,
+            1 => PartitionMode::Reset,
+            _ => PartitionMode::Drop,
         }
     }
 
@@ -110,7 +110,7 @@ impl Draft<'_> {
         self.setting.leader && self.one_in(3)
     }
 
-    pub(super) fn around_leader(&mut self, direction: Direction, mode: Mode) -> Kind {
+    pub(super) fn around_leader(&mut self, direction: Direction, mode: PartitionMode) -> Kind {
         // With the leader itself still fewer than half.
         let most = (self.plan.nodes.len().saturating_sub(1) / 2).saturating_sub(1);
         let companions = if most == 0 || self.one_in(2) { 0 } else { self.chance.random_range(1..=most) };

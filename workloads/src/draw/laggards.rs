@@ -12,7 +12,7 @@ use rand::seq::SliceRandom;
 use super::Draft;
 use super::regimes::{Regime, between};
 use super::templates::Template;
-use crate::plan::{Kind, Link, Mode, When};
+use crate::plan::{Kind, Link, PartitionMode, When};
 
 /// What the others are asked for meanwhile: at least and at most so much.
 const FLOOD: (u64, u64) = (8, 160);
@@ -45,7 +45,7 @@ impl Draft<'_> {
         self.crash_in(&Regime { time: back..leading, hub: others[0].clone() });
         if leads > 0 {
             let star = self.all_but_star(&laggard, &others);
-            self.cut_off(template, Mode::Drop, star, leading, leads);
+            self.cut_off(template, PartitionMode::Drop, star, leading, leads);
             self.ask_some(&laggard, leading + leads / 2, leads / 2);
         }
         Some(end)

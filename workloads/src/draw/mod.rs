@@ -42,7 +42,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::chance::{mix, of_bytes};
-use crate::faults::Fault;
+use crate::faults::FaultEntry;
 use crate::plan::{self, Ask, FORMAT, Kind, Operation, Plan, Rule, TIME_MAX_US, When};
 use crate::setting::Setting;
 use crate::workloads::Pattern;
@@ -136,7 +136,7 @@ struct Draft<'a> {
     chance: ChaCha8Rng,
     plan: Plan,
     /// The faults to choose from.
-    faults: Vec<&'static Fault>,
+    faults: Vec<&'static FaultEntry>,
     /// Nodes that the plan kills, and when at the earliest, us.
     victims: Vec<(String, u64)>,
     /// How many broadcasts belong to the steady rate: the messages 1 to this one.

@@ -12,7 +12,7 @@ use rand::seq::SliceRandom;
 
 use super::Draft;
 use super::templates::Template;
-use crate::plan::{Kind, Link, Mode, When};
+use crate::plan::{Kind, Link, PartitionMode, When};
 
 impl Draft<'_> {
     /// Tells it from `begin` on, if the plan has time for it and the model lets a node crash; gives when it ends, us.
@@ -44,7 +44,7 @@ impl Draft<'_> {
         self.ask_some(&others[0].clone(), begin, back - begin);
         let quorum = self.plan.nodes.len() / 2;
         let star = self.all_but_star(&node, &others[others.len() - quorum..]);
-        self.cut_off(template, Mode::Drop, star, until, back + leads - until);
+        self.cut_off(template, PartitionMode::Drop, star, until, back + leads - until);
         self.ask_some(&node, back + leads / 2, leads / 2);
         Some(back + leads)
     }

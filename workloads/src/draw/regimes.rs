@@ -12,7 +12,7 @@ use rand::seq::SliceRandom;
 
 use super::Draft;
 use super::templates::Template;
-use crate::plan::{Direction, Kind, Link, Mode, When};
+use crate::plan::{Direction, Kind, Link, PartitionMode, When};
 
 /// So many regimes follow each other at most.
 const REGIMES_MAX: usize = 16;
@@ -175,8 +175,8 @@ impl Draft<'_> {
     }
 
     /// What is held comes when somebody else leads.
-    fn mode_of_regime(&mut self) -> Mode {
-        if self.one_in(3) { Mode::Hold } else { self.mode() }
+    fn mode_of_regime(&mut self) -> PartitionMode {
+        if self.one_in(3) { PartitionMode::Hold } else { self.mode() }
     }
 
     /// Some requests go to the node whose time it is, and some to the one before, which may still believe that it leads.
@@ -246,7 +246,7 @@ impl Draft<'_> {
                 if answers { (other.clone(), hub.clone()) } else { (hub.clone(), other.clone()) }
             };
             let links = others.into_iter().map(link).collect();
-            self.cut_off(template, Mode::Hold, links, begin, end - begin);
+            self.cut_off(template, PartitionMode::Hold, links, begin, end - begin);
         }
     }
 }

@@ -19,7 +19,7 @@ use rand::seq::SliceRandom;
 use super::Draft;
 use super::regimes::between;
 use super::templates::Template;
-use crate::plan::{Link, Mode, When};
+use crate::plan::{Link, PartitionMode, When};
 
 /// How long each part takes, in eighths of the patience of a node: at least and at most.
 const PARTS: [(u64, u64); 6] = [(10, 18), (1, 4), (9, 16), (1, 6), (10, 20), (8, 16)];
@@ -53,10 +53,10 @@ impl Draft<'_> {
         let apart = between(&group, &rest.iter().collect::<Vec<_>>());
         let star = self.all_but_star(&hub, &others);
         let [first, alone, deposed, _, second, last] = times;
-        self.cut_off(template, Mode::Drop, star.clone(), first.0, first.1);
+        self.cut_off(template, PartitionMode::Drop, star.clone(), first.0, first.1);
         let mode = self.mode();
         self.cut_off(template, mode, apart.clone(), alone.0, alone.1 + deposed.1);
-        self.cut_off(template, Mode::Drop, star, second.0, second.1);
+        self.cut_off(template, PartitionMode::Drop, star, second.0, second.1);
         let hears = self.one_in(2);
         let (cut, until) = match hears {
             true => {
@@ -68,7 +68,7 @@ impl Draft<'_> {
                 (alone, second.0 + self.chance.random_range(second.1 / 2..=second.1))
             }
         };
-        self.cut_off(template, Mode::Drop, cut, last.0, last.1);
+        self.cut_off(template, PartitionMode::Drop, cut, last.0, last.1);
         let held = self.some_answers(&hub, &others);
         let from = first.0 + first.1 - self.chance.random_range(0..=first.1 / 4);
         self.hold_over(template, held, from, second.0, until);

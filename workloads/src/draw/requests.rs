@@ -8,7 +8,7 @@ use rand::seq::SliceRandom;
 use super::kinds::{SURE_DELAY_US, Sure};
 use super::lanes::is_blocking;
 use super::{Draft, due_us, overlaps};
-use crate::faults::{FAULTS, Fault, class_of, name_of};
+use crate::faults::{FAULTS, FaultEntry, class_of, name_of};
 use crate::plan::{self, Kind, LEADER, Link, When};
 
 /// A pause of a node that is killed later needs so long to be seen, us.
@@ -237,7 +237,7 @@ impl Draft<'_> {
 }
 
 /// Whether a name or a class means a fault that ends lives: others look for nodes that are up.
-fn is_crash(fault: &Fault, name: &str) -> bool {
+fn is_crash(fault: &FaultEntry, name: &str) -> bool {
     matches!(fault.class, "kill" | "disk") && (fault.name == name || fault.class == name)
 }
 

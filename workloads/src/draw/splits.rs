@@ -13,7 +13,7 @@ use rand::seq::SliceRandom;
 
 use super::{Draft, due_us, overlaps};
 use crate::faults::class_of;
-use crate::plan::{AroundLeader, Direction, Fault, Kind, LEADER, Link, Mode, When};
+use crate::plan::{AroundLeader, Direction, Fault, Kind, LEADER, Link, PartitionMode, When};
 use crate::shapes::SPLIT;
 
 /// A split lasts so many times as long as a node is patient, where the run is long enough.
@@ -30,7 +30,8 @@ impl Draft<'_> {
     pub(super) fn split(&mut self) {
         if self.may_depose() {
             let around_leader = Some(AroundLeader { with: Vec::new(), direction: Direction::Both });
-            let kind = Kind::Partition { shape: SPLIT.to_owned(), mode: Mode::Drop, cut: Vec::new(), around_leader };
+            let kind =
+                Kind::Partition { shape: SPLIT.to_owned(), mode: PartitionMode::Drop, cut: Vec::new(), around_leader };
             return self.depose(kind);
         }
         let horizon = self.horizon();
@@ -53,7 +54,7 @@ impl Draft<'_> {
         };
         let both = |(a, b): (&String, &String)| [(a.clone(), b.clone()), (b.clone(), a.clone())];
         let cut: Vec<Link> = group.iter().flat_map(|a| rest.iter().map(move |b| (a, b))).flat_map(both).collect();
-        let mode = if self.may_lose() { Mode::Drop } else { Mode::Hold };
+        let mode = if self.may_lose() { PartitionMode::Drop } else { PartitionMode::Hold };
         self.add(
             When::AtUs(begin),
             Some(lasts),

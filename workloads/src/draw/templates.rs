@@ -8,7 +8,7 @@ use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{Draft, steps};
-use crate::plan::{Anchor, Ask, Direction, Kind, LEADER, Link, Mode, Rule, Seen, When};
+use crate::plan::{Anchor, Ask, Direction, Kind, LEADER, Link, PartitionMode, Rule, Seen, When};
 
 /// One line of the table.
 #[derive(Debug)]
@@ -181,7 +181,7 @@ impl Draft<'_> {
             links.extend(missed.map(|node| (relay.clone(), node.clone())));
         }
         let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, Mode::Drop, links, begin, lasts);
+        self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
         let message = self.broadcast(&sender, When::AtUs(begin + LEAD_US));
         let seen = self.reception(&sender, &relay, message);
         self.kill_after(sender, begin, Anchor { seen, delay_us: 0 });
@@ -199,7 +199,7 @@ impl Draft<'_> {
         let others = self.plan.nodes.iter().filter(|node| **node != sender);
         let links = others.map(|node| (sender.clone(), node.clone())).collect();
         let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, Mode::Drop, links, begin, lasts);
+        self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
         let message = self.broadcast(&sender, When::AtUs(begin + LEAD_US));
         let anchor = match steps::of(self.setting) {
             Some(steps) => {
@@ -247,7 +247,7 @@ impl Draft<'_> {
     fn lost_acknowledgement(&mut self, template: &Template, begin: u64) {
         let (sender, receiver) = self.pair();
         let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        self.cut_off(template, Mode::Drop, vec![(receiver, sender.clone())], begin, lasts);
+        self.cut_off(template, PartitionMode::Drop, vec![(receiver, sender.clone())], begin, lasts);
         self.broadcast(&sender, When::AtUs(begin + LEAD_US));
     }
 
@@ -258,7 +258,7 @@ impl Draft<'_> {
         let relayed = steps::of(self.setting).is_none_or(|steps| steps.relays) && !self.one_in(4);
         let silent = self.plan.nodes.iter().filter(|node| **node == sender || relayed && **node != receiver);
         let links: Vec<Link> = silent.map(|node| (node.clone(), receiver.clone())).collect();
-        let id = self.cut_off(template, Mode::Drop, links, begin, lasts);
+        let id = self.cut_off(template, PartitionMode::Drop, links, begin, lasts);
         self.broadcast(&sender, When::AtUs(begin + LEAD_US));
         for _ in 0..self.chance.random_range(1..=2) {
             let delay_us = self.chance.random_range(0..2_000);
@@ -275,13 +275,13 @@ impl Draft<'_> {
         let lasts = 4 * LEAD_US + self.log_uniform(1_000, 100_000);
         let slow = self.plan.nodes.iter().filter(|node| ![&second, &receiver].contains(node));
         let slow: Vec<Link> = slow.map(|node| (node.clone(), receiver.clone())).collect();
-        self.cut_off(template, Mode::Hold, slow, begin, lasts);
+        self.cut_off(template, PartitionMode::Hold, slow, begin, lasts);
         let cause = self.broadcast(&first, When::AtUs(begin + LEAD_US));
         let passes_on = steps::of(self.setting).is_none_or(|steps| steps.relays);
         if !passes_on || !self.may_lose() {
             return self.react(&second, cause);
         }
-        let id = self.cut_off(template, Mode::Drop, vec![(second.clone(), receiver)], begin, 2 * LEAD_US);
+        let id = self.cut_off(template, PartitionMode::Drop, vec![(second.clone(), receiver)], begin, 2 * LEAD_US);
         let delay_us = self.chance.random_range(0..2_000);
         self.broadcast(&second, When::After(Anchor { seen: Seen::Fault { id }, delay_us }));
     }
@@ -294,7 +294,7 @@ impl Draft<'_> {
         for node in self.plan.nodes.clone().into_iter().filter(|node| ![&first, &second].contains(&node)) {
             late.push((if self.one_in(2) { first.clone() } else { second.clone() }, node));
         }
-        self.cut_off(template, Mode::Hold, late, begin, lasts);
+        self.cut_off(template, PartitionMode::Hold, late, begin, lasts);
         for _ in 0..self.chance.random_range(1..=3) {
             let at_us = begin + LEAD_US + self.chance.random_range(0..1_000);
             self.broadcast(&first, When::AtUs(at_us));
@@ -383,7 +383,7 @@ impl Draft<'_> {
             (&second, shared.clone(), None),
         ] {
             let links = self.all_but_star(hub, &leaves);
-            self.cut_off(template, Mode::Drop, links, at, REIGN_US);
+            self.cut_off(template, PartitionMode::Drop, links, at, REIGN_US);
             if let Some(alone) = waits {
                 self.broadcast(alone, When::AtUs(at + LEAD_US));
             }
@@ -425,7 +425,14 @@ impl Draft<'_> {
         self.plan.rules.push(Rule { on_deliver: message, node: node.to_owned(), broadcast: self.broadcasts });
     }
 
-    pub(super) fn cut_off(&mut self, template: &Template, mode: Mode, cut: Vec<Link>, begin: u64, lasts: u64) -> u32 {
+    pub(super) fn cut_off(
+        &mut self,
+        template: &Template,
+        mode: PartitionMode,
+        cut: Vec<Link>,
+        begin: u64,
+        lasts: u64,
+    ) -> u32 {
         let shape = template.name.to_owned();
         let kind = Kind::Partition { shape, mode, cut, around_leader: None };
         self.add(When::AtUs(begin), Some(lasts), kind)
@@ -435,12 +442,12 @@ impl Draft<'_> {
     /// So whoever asks again after that gets the answers to its old question, and no others.
     pub(super) fn hold_over(&mut self, template: &Template, links: Vec<Link>, begin: u64, turn: u64, end: u64) {
         if !self.has("delay") || !self.may_lose() || turn >= end || self.one_in(2) {
-            self.cut_off(template, Mode::Hold, links, begin, end - begin);
+            self.cut_off(template, PartitionMode::Hold, links, begin, end - begin);
             return;
         }
         let delay = Kind::Delay { delay_us: end - begin, links: links.clone() };
         self.add(When::AtUs(begin), Some(end - begin), delay);
-        self.cut_off(template, Mode::Drop, links, turn, end - turn);
+        self.cut_off(template, PartitionMode::Drop, links, turn, end - turn);
     }
 
     fn kill_after(&mut self, node: String, begin: u64, anchor: Anchor) {

@@ -5,7 +5,7 @@ use expect_test::expect;
 use super::{OPERATIONS_MAX, TEMPLATES, Wishes, draw, due_us};
 use crate::chance::of_bytes;
 use crate::faults::{BITES, FAULTS, class_of, name_of};
-use crate::plan::{Anchor, Ask, Fault, Kind, LEADER, Link, Mode, Plan, Seen, When};
+use crate::plan::{Anchor, Ask, Fault, Kind, LEADER, Link, PartitionMode, Plan, Seen, When};
 use crate::setting::{Crashes, Links, Setting};
 use crate::shapes::{LEADER_SHAPES, SHAPES, SPLIT};
 use crate::validity::{check, check_against};
@@ -392,7 +392,7 @@ fn a_system_on_reliable_links_meets_late_frames_only() {
     let reliable = Setting { over: Some("best-effort".to_owned()), links: Links::Reliable, ..setting(5) };
     let mut seen = BTreeSet::new();
     for fault in plans(reliable, &["all"]).flat_map(|plan| plan.faults) {
-        let held = matches!(fault.fault, Kind::Partition { mode: Mode::Hold, .. });
+        let held = matches!(fault.fault, Kind::Partition { mode: PartitionMode::Hold, .. });
         seen.insert(if held { "hold" } else { name_of(&fault.fault) });
     }
     let expected = ["delay", "hold", "jitter", "kill", "pause", "rate", "reorder", "stutter"];

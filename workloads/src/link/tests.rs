@@ -1,14 +1,14 @@
 use expect_test::expect;
 
-use super::{ActiveFault, Decision, Effect, Frame, decide, exponential};
+use super::{ActiveFault, Decision, FaultEffect, Frame, decide, exponential};
 use crate::chance::mix;
-use crate::plan::{Bite, Fate, Kind, Mode};
+use crate::plan::{Bite, Kind, PartitionMode, PlannedFate};
 
 fn loss(id: u32, chance_ppm: u32) -> ActiveFault {
     ActiveFault::new(id, &Kind::Loss { chance_ppm, links: vec![] }).unwrap()
 }
 
-fn cut(id: u32, mode: Mode) -> ActiveFault {
+fn cut(id: u32, mode: PartitionMode) -> ActiveFault {
     ActiveFault::new(id, &Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }).unwrap()
 }
 
@@ -27,9 +27,9 @@ fn a_link_without_faults_lets_everything_pass() {
 
 #[test]
 fn the_first_fault_that_blocks_wins_and_delays_add_up() {
-    let mut active = [delay(1, 5), cut(2, Mode::Hold), cut(3, Mode::Drop), delay(4, 7)];
+    let mut active = [delay(1, 5), cut(2, PartitionMode::Hold), cut(3, PartitionMode::Drop), delay(4, 7)];
     let decision = decide(7, &mut active, frame(b"relay/1"));
-    assert_eq!(decision.blocked, Some((2, Mode::Hold)));
+    assert_eq!(decision.blocked, Some((2, PartitionMode::Hold)));
     assert_eq!((decision.delay_ns, decision.delayed_by), (12_000, Some(4)));
 }
 
@@ -46,10 +46,10 @@ fn a_fault_that_names_frames_gives_each_its_fate_and_leaves_the_others_alone() {
     let link = ("n1".to_owned(), "n2".to_owned());
     let bite = |key: &str, nth, fate| Bite { link: link.clone(), key: key.to_owned(), nth, fate };
     let frames = vec![
-        bite("a", 1, Fate::Lost),
-        bite("b", 2, Fate::LateUs(5)),
-        bite("c", 1, Fate::Doubled),
-        bite("c", 1, Fate::AtUs(7)),
+        bite("a", 1, PlannedFate::Lost),
+        bite("b", 2, PlannedFate::LateUs(5)),
+        bite("c", 1, PlannedFate::Doubled),
+        bite("c", 1, PlannedFate::AtUs(7)),
     ];
     let kind = |silent: &[&str]| Kind::Bites {
         frames: frames.clone(),
@@ -58,7 +58,10 @@ fn a_fault_that_names_frames_gives_each_its_fate_and_leaves_the_others_alone() {
     let decide_all =
         |mut active: [ActiveFault; 1]| [b"a", b"a", b"b", b"b", b"c"].map(|key| decide(7, &mut active, frame(key)));
     let [lost, passed, first, late, third] = decide_all([ActiveFault::on_link(1, &kind(&[]), ("n1", "n2")).unwrap()]);
-    assert_eq!((lost.blocked, passed, first), (Some((1, Mode::Drop)), Decision::default(), Decision::default()));
+    assert_eq!(
+        (lost.blocked, passed, first),
+        (Some((1, PartitionMode::Drop)), Decision::default(), Decision::default())
+    );
     assert_eq!((late.set_aside_by, late.delay_ns), (Some(1), 5_000));
     assert_eq!((third.doubled_by, third.arrives_ns), (Some(1), Some(7_000)));
     let elsewhere = decide_all([ActiveFault::on_link(1, &kind(&[]), ("n2", "n1")).unwrap()]);
@@ -120,11 +123,11 @@ fn a_frame_meets_the_faults_in_their_order_what_is_lost_takes_no_rate_and_a_copy
         decide(7, &mut active, frame(b"a"));
         (active[1].busy_until_ns, struck(&active))
     };
-    assert_eq!(after(cut(1, Mode::Drop)), (0, vec![1]));
+    assert_eq!(after(cut(1, PartitionMode::Drop)), (0, vec![1]));
     assert_eq!(after(delay(1, 5)), (5_000 + 64_000, vec![1, 9]));
     let double = fault(1, Kind::Duplicate { chance_ppm: 1_000_000, links: vec![] });
     assert_eq!(after(double), (128_000, vec![1, 9]));
-    let mut charged_first = [rate(), cut(1, Mode::Drop)];
+    let mut charged_first = [rate(), cut(1, PartitionMode::Drop)];
     decide(7, &mut charged_first, frame(b"a"));
     assert_eq!((charged_first[0].busy_until_ns, struck(&charged_first)), (64_000, vec![1]));
 }
@@ -132,10 +135,10 @@ fn a_frame_meets_the_faults_in_their_order_what_is_lost_takes_no_rate_and_a_copy
 #[test]
 fn a_flap_is_a_cut_while_it_is_down_and_a_half_open_link_leads_nowhere() {
     let flap = fault(1, Kind::Flap { up_us: 5, down_us: 5, links: vec![] });
-    assert_eq!(decide(7, &mut [flap], frame(b"a")).blocked, Some((1, Mode::Drop)));
+    assert_eq!(decide(7, &mut [flap], frame(b"a")).blocked, Some((1, PartitionMode::Drop)));
     let half_open = fault(2, Kind::HalfOpen { links: vec![] });
-    assert_eq!(half_open.effect, Effect::HalfOpen);
-    assert_eq!(decide(7, &mut [half_open], frame(b"a")).blocked, Some((2, Mode::Drop)));
+    assert_eq!(half_open.effect, FaultEffect::HalfOpen);
+    assert_eq!(decide(7, &mut [half_open], frame(b"a")).blocked, Some((2, PartitionMode::Drop)));
     assert!(ActiveFault::new(3, &Kind::ResetConnections { links: vec![] }).is_none());
 }
 
@@ -172,12 +175,12 @@ fn lifting_a_cut_does_not_change_what_a_loss_decides() {
     let fates = |mut active: Vec<ActiveFault>| -> Vec<bool> {
         let mut fate = |_| {
             let decision = decide(7, &mut active, frame(b"a"));
-            active.retain(|fault| fault.id != 9 || fault.effect != Effect::Cut(Mode::Drop));
+            active.retain(|fault| fault.id != 9 || fault.effect != FaultEffect::Cut(PartitionMode::Drop));
             decision.blocked.is_some_and(|(id, _)| id == 1)
         };
         (0..64).map(&mut fate).collect()
     };
-    assert_eq!(fates(vec![loss(1, 500_000)])[1..], fates(vec![cut(9, Mode::Drop), loss(1, 500_000)])[1..]);
+    assert_eq!(fates(vec![loss(1, 500_000)])[1..], fates(vec![cut(9, PartitionMode::Drop), loss(1, 500_000)])[1..]);
 }
 
 /// Which of the first 64 occurrences are lost, one bit each.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AroundLeader, Bite, Fate, Link, Mode};
+use super::{AroundLeader, Bite, Link, PartitionMode, PlannedFate};
 
 /// The longest time in a plan, us: a year.
 pub const TIME_MAX_US: u64 = 366 * 24 * 3_600 * 1_000_000;
@@ -105,7 +105,7 @@ pub enum Kind {
         shape: String,
         /// What happens to blocked frames.
         #[serde(default)]
-        mode: Mode,
+        mode: PartitionMode,
         /// The cut links, each `[from, to]`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         cut: Vec<Link>,
@@ -295,7 +295,7 @@ impl Kind {
     pub fn simplify(&mut self) {
         match self {
             Kind::Partition { mode, shape, .. } => {
-                *mode = Mode::Drop;
+                *mode = PartitionMode::Drop;
                 shape.clear();
             }
             Kind::Loss { chance_ppm, .. } | Kind::Duplicate { chance_ppm, .. } => *chance_ppm = 1_000_000,
@@ -331,7 +331,7 @@ impl Kind {
 
     /// Whether this needs virtual time, because it sets the arrival times of frames.
     pub fn needs_virtual_time(&self) -> bool {
-        matches!(self, Kind::Bites { frames, .. } if frames.iter().any(|bite| matches!(bite.fate, Fate::AtUs(_))))
+        matches!(self, Kind::Bites { frames, .. } if frames.iter().any(|bite| matches!(bite.fate, PlannedFate::AtUs(_))))
     }
 
     /// Whether it takes no time, so that there is nothing to lift. This includes a kill if nodes never restart.

@@ -1,7 +1,9 @@
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
-use crate::plan::{Anchor, AroundLeader, Ask, Direction, Fault, Kind, Mode, Operation, Plan, Rule, Seen, When};
+use crate::plan::{
+    Anchor, AroundLeader, Ask, Direction, Fault, Kind, Operation, PartitionMode, Plan, Rule, Seen, When,
+};
 use crate::setting::{Crashes, Links, Setting};
 
 const GOOD: &str = r#"{
@@ -329,7 +331,7 @@ fn kind() -> impl Strategy<Value = Kind> {
     let link = prop::sample::select(vec![("n1", "n2"), ("n2", "n1"), ("n3", "n2")]);
     let link = link.prop_map(|(from, to)| (from.to_owned(), to.to_owned()));
     let links = prop::collection::vec(link, 1..4);
-    let mode = prop::sample::select(vec![Mode::Drop, Mode::Hold, Mode::Reset]);
+    let mode = prop::sample::select(vec![PartitionMode::Drop, PartitionMode::Hold, PartitionMode::Reset]);
     let direction = prop::sample::select(vec![Direction::Both, Direction::In, Direction::Out]);
     let around = direction.prop_map(|direction| AroundLeader { with: vec!["n2".to_owned()], direction });
     prop_oneof![

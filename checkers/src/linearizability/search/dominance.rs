@@ -1,6 +1,6 @@
 //! Keeps only configurations that no other one beats.
 
-use super::{Mode, Search};
+use super::{Search, SearchMode};
 use crate::linearizability::configuration::Configuration;
 use crate::linearizability::slots::Slots;
 use crate::linearizability::states::{INDIFFERENT, States};
@@ -32,7 +32,7 @@ impl<T: States, S: Slots> Search<'_, T, S> {
             return false;
         }
         let spends_no_more = a.spent.is_within(&b.spent);
-        if self.mode == Mode::Narrow && is_same && !spends_no_more && a.spent.len() <= b.spent.len() {
+        if self.mode == SearchMode::Narrow && is_same && !spends_no_more && a.spent.len() <= b.spent.len() {
             self.has_dropped = true;
             return true;
         }

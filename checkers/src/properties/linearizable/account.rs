@@ -4,9 +4,9 @@
 
 use super::problem::Problem;
 use crate::ledger::registers::{Access, RegisterRequest};
-use crate::linearizability::brute_force::{Content, has_order, possible};
+use crate::linearizability::brute_force::{ObjectState, has_order, possible};
 use crate::linearizability::core::core;
-use crate::linearizability::operation::{Action, NEVER, Object, Operation};
+use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, listed};
@@ -23,12 +23,12 @@ struct Account<'a> {
     /// The object of the core: a register, or a text reduced to what matters.
     object: Object,
     /// The operations without a valid order.
-    core: Vec<Operation>,
+    core: Vec<TimedOperation>,
     /// The one that does not fit the others: the last to return.
-    wrong: Operation,
+    wrong: TimedOperation,
     /// The write of the value that it saw, and the change that had replaced it.
-    written: Option<Operation>,
-    replaced: Option<Operation>,
+    written: Option<TimedOperation>,
+    replaced: Option<TimedOperation>,
 }
 
 /// The proof that a register is not linearizable, or the reason why we can't show one.
@@ -74,7 +74,7 @@ pub fn account(problem: &Problem<'_>, end: &Ending<'_>) -> Result<Proof, String>
 }
 
 /// The last write of the value that an operation saw, and a later change that had certainly replaced it.
-fn replacement(problem: &Problem<'_>, seen: &Operation) -> (Option<Operation>, Option<Operation>) {
+fn replacement(problem: &Problem<'_>, seen: &TimedOperation) -> (Option<TimedOperation>, Option<TimedOperation>) {
     let changes = || problem.operations.iter().filter(|one| !one.action.is_read());
     let value = seen.action.needs();
     let written = changes().rev().find(|one| value.is_some() && one.action.makes() == value && one.call < seen.end);
@@ -82,7 +82,7 @@ fn replacement(problem: &Problem<'_>, seen: &Operation) -> (Option<Operation>, O
         return (None, None);
     }
     // The initial value was there before everything else.
-    let behind = |one: &&Operation| written.is_none_or(|written| one.call > written.end);
+    let behind = |one: &&TimedOperation| written.is_none_or(|written| one.call > written.end);
     let between = changes().rev().filter(|one| one.returned() && one.end < seen.call).find(behind);
     (written.copied(), between.copied())
 }
@@ -98,7 +98,7 @@ impl Account<'_> {
 
     /// The operations to show, in the order of their calls. These are the original ones, which the core may have
     /// weakened.
-    fn shown(&self) -> impl Iterator<Item = &Operation> {
+    fn shown(&self) -> impl Iterator<Item = &TimedOperation> {
         let last = &self.core[self.core.len().saturating_sub(LAST)..];
         let all = last.iter().chain([&self.wrong]).chain(&self.written).chain(&self.replaced);
         let calls: Vec<u32> = all.map(|operation| operation.call).collect();
@@ -164,7 +164,7 @@ impl Account<'_> {
         let others = changes().filter(|one| one.end > missed.call && one.call != missed.call);
         let replaced = others.map(|one| one.call).min().unwrap_or(NEVER);
         let later = self.problem.operations.iter().filter(|one| one.call > wrong.call && one.returned());
-        let reads = |one: &&Operation| matches!(one.action, Action::Read(_));
+        let reads = |one: &&TimedOperation| matches!(one.action, Action::Read(_));
         let (later, shown) = (later.filter(reads), self.problem.value(value));
         if later.clone().any(|one| one.action.needs() == Some(value)) {
             return Some(format!("; a later read returned {shown}, so this one was stale"));
@@ -180,7 +180,7 @@ impl Account<'_> {
     /// An append that the text lacks, though it was acknowledged or read earlier.
     fn missing(&self) -> Option<String> {
         let Object::Text(texts) = &self.problem.object else { return None };
-        let read = |operation: &Operation| match self.problem.original(operation).action {
+        let read = |operation: &TimedOperation| match self.problem.original(operation).action {
             Action::Read(text) => Some(texts[text as usize].as_slice()),
             _ => None,
         };
@@ -213,7 +213,7 @@ impl Account<'_> {
 
     /// The client that replaced the same value, which had been there only once.
     fn rival(&self, value: u32) -> Option<u32> {
-        let replaces = |operation: &&Operation| matches!(operation.action, Action::Cas(from, _) if from == value);
+        let replaces = |operation: &&TimedOperation| matches!(operation.action, Action::Cas(from, _) if from == value);
         let makes = self.problem.operations.iter().filter(|one| one.action.makes() == Some(value)).count();
         // The first value was there without being written.
         if !replaces(&&self.wrong) || makes > usize::from(value != 0) {
@@ -227,14 +227,14 @@ impl Account<'_> {
     fn alternatives(&self) -> Option<String> {
         let held = possible(&self.object, &self.core, self.wrong.call)?;
         // What it saw was possible, and what it did was not.
-        if held.iter().any(|held| self.wrong.action.needs().is_some_and(|seen| *held == Content::Value(seen))) {
+        if held.iter().any(|held| self.wrong.action.needs().is_some_and(|seen| *held == ObjectState::Value(seen))) {
             return None;
         }
         let words: Vec<String> = held
             .iter()
             .map(|held| match held {
-                Content::Value(number) => self.problem.value(*number),
-                Content::Text(text) => abridged(&String::from_utf8_lossy(text)),
+                ObjectState::Value(number) => self.problem.value(*number),
+                ObjectState::Text(text) => abridged(&String::from_utf8_lossy(text)),
             })
             .collect();
         // A text in the core is reduced to what matters, so it is not what the client could have read.
@@ -242,14 +242,14 @@ impl Account<'_> {
         is_known.then(|| listed(words).replace(" and ", " or "))
     }
 
-    fn point(&self, operation: &Operation, end: &Ending<'_>) -> Point {
+    fn point(&self, operation: &TimedOperation, end: &Ending<'_>) -> Point {
         let request = self.problem.request(operation);
         let (node, what) = (end.name(request.node), self.problem.label(operation));
         let has_answer = request.end != NEVER;
         let mut lines = vec![request.asked.index];
         lines.extend(has_answer.then_some(request.answered.index));
         let is_wrong = operation.call == self.wrong.call;
-        let is = |other: Option<Operation>| other.is_some_and(|other| other.call == operation.call);
+        let is = |other: Option<TimedOperation>| other.is_some_and(|other| other.call == operation.call);
         let fact = match (is_wrong, has_answer) {
             (true, _) if self.replaced.is_some() => "no client can have written it again since".to_owned(),
             (true, _) => self
@@ -284,13 +284,13 @@ impl Problem<'_> {
     }
 
     /// The original of an operation in the core.
-    fn original(&self, operation: &Operation) -> &Operation {
+    fn original(&self, operation: &TimedOperation) -> &TimedOperation {
         let at = self.operations.binary_search_by_key(&operation.call, |one| one.call);
         &self.operations[at.expect("a core consists of operations of the history")]
     }
 
     /// Describes an operation as a verb phrase that follows the client's name.
-    fn step_text(&self, operation: &Operation) -> String {
+    fn step_text(&self, operation: &TimedOperation) -> String {
         match self.original(operation).action {
             Action::Read(value) => format!("reads {}", self.value(value)),
             Action::Differs(value) => format!("learns that the value is not {}", self.value(value)),
@@ -300,7 +300,7 @@ impl Problem<'_> {
         }
     }
 
-    fn label(&self, operation: &Operation) -> String {
+    fn label(&self, operation: &TimedOperation) -> String {
         match self.original(operation).action {
             Action::Read(value) => format!("read {}", self.value(value)),
             Action::Differs(value) => format!("cas from {} refused", self.value(value)),

@@ -5,28 +5,28 @@ use std::hash::BuildHasherDefault;
 
 use serde_json::Value;
 
-use crate::ledger::registers::{Access, Register, RegisterRequest, Registers};
+use crate::ledger::registers::{Access, RegisterHistory, RegisterLedger, RegisterRequest};
 use crate::linearizability::hashing::Mixer;
-use crate::linearizability::operation::{Action, NEVER, Object, Operation};
+use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
 use crate::op::NULL;
 
 /// The operations on one register, ready to be judged.
 pub struct Problem<'a> {
     /// The register.
-    pub register: &'a Register,
+    pub register: &'a RegisterHistory,
     /// All registers, which map numbers to values.
-    pub registers: &'a Registers,
+    pub registers: &'a RegisterLedger,
     /// The object: a text if there are appends, otherwise a register.
     pub object: Object,
     /// The operations, in the order of their calls.
-    pub operations: Vec<Operation>,
+    pub operations: Vec<TimedOperation>,
     /// The ledger's number for each operand.
     pub values: Vec<u64>,
 }
 
 impl<'a> Problem<'a> {
     /// The problem for this register.
-    pub fn of(register: &'a Register, registers: &'a Registers) -> Problem<'a> {
+    pub fn of(register: &'a RegisterHistory, registers: &'a RegisterLedger) -> Problem<'a> {
         let mut values = vec![registers.initially.unwrap_or(NULL)];
         let mut numbers: HashMap<u64, u32, BuildHasherDefault<Mixer>> = HashMap::default();
         numbers.insert(values[0], 0);
@@ -46,7 +46,7 @@ impl<'a> Problem<'a> {
                 Access::Append(value) => Action::Append(number(value)),
                 Access::Read(_) | Access::Refused(_) | Access::Nothing => continue,
             };
-            operations.push(Operation { action, call: request.call, end: request.end });
+            operations.push(TimedOperation { action, call: request.call, end: request.end });
         }
         let is_text = operations.iter().any(|operation| matches!(operation.action, Action::Append(_)));
         let object = if is_text { Object::Text(texts(&values, registers)) } else { Object::Register };
@@ -54,13 +54,13 @@ impl<'a> Problem<'a> {
     }
 
     /// The request of an operation.
-    pub fn request(&self, operation: &Operation) -> &'a RegisterRequest {
+    pub fn request(&self, operation: &TimedOperation) -> &'a RegisterRequest {
         self.register.request(operation.call).expect("every operation was a request")
     }
 }
 
 /// The texts that are written and read. Null is the empty text.
-fn texts(values: &[u64], registers: &Registers) -> Vec<Vec<u8>> {
+fn texts(values: &[u64], registers: &RegisterLedger) -> Vec<Vec<u8>> {
     let text = |value: &u64| match registers.value(*value) {
         Value::String(text) => text.into_bytes(),
         Value::Null => Vec::new(),

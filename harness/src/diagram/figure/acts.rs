@@ -54,14 +54,14 @@ pub struct Act {
     /// Where.
     pub node: usize,
     /// What.
-    pub what: What,
+    pub what: ActKind,
     /// What its note adds; usually empty.
     pub more: String,
 }
 
 /// The kinds of acts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum ActKind {
     /// The node broadcasts a message.
     Broadcasts(Message),
     /// It delivers one.
@@ -89,13 +89,13 @@ pub enum What {
 impl Act {
     /// Whether it is a broadcast, and not a later one.
     pub fn is_broadcast_by(&self, time: u64) -> bool {
-        matches!(self.what, What::Broadcasts(_)) && self.time <= time
+        matches!(self.what, ActKind::Broadcasts(_)) && self.time <= time
     }
 }
 
-impl What {
+impl ActKind {
     /// Whether this is a broadcast, and `other` its delivery.
-    pub fn is_delivered_by(&self, other: &What) -> bool {
+    pub fn is_delivered_by(&self, other: &ActKind) -> bool {
         matches!((self, other), (Self::Broadcasts(own), Self::Delivers(message)) if message == own)
     }
 
@@ -158,7 +158,7 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
         }
     }
     // Some algorithms don't report what their nodes broadcast.
-    if !acts.all.iter().any(|act| matches!(act.what, What::Broadcasts(_))) {
+    if !acts.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_))) {
         acts.all.extend(std::mem::take(&mut acts.requested).into_values());
         acts.all.sort_by_key(|act| act.index);
     }
@@ -169,7 +169,7 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
 impl Acts {
     /// Whether nodes broadcast or deliver at all; of objects they only tell each other updates.
     pub fn is_about_messages(&self) -> bool {
-        self.all.iter().any(|act| matches!(act.what, What::Broadcasts(_) | What::Delivers(_)))
+        self.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_) | ActKind::Delivers(_)))
     }
 
     /// `(1,n2)`: a timestamp with the node that gave it.
@@ -178,14 +178,14 @@ impl Acts {
     }
 
     /// Whether a node did this.
-    pub fn is_at(&self, node: usize, what: &What) -> bool {
+    pub fn is_at(&self, node: usize, what: &ActKind) -> bool {
         self.all.iter().any(|act| (act.node, &act.what) == (node, what))
     }
 
     /// Whether a node runs in the end.
     pub fn is_up(&self, node: usize) -> bool {
         let lives = self.all.iter().rev().filter(|act| act.node == node);
-        !lives.take_while(|act| act.what != What::Recovers).any(|act| matches!(act.what, What::Crashes(_)))
+        !lives.take_while(|act| act.what != ActKind::Recovers).any(|act| matches!(act.what, ActKind::Crashes(_)))
     }
 
     fn take(&mut self, op: &Op, names: &Names) {
@@ -206,11 +206,12 @@ impl Acts {
         };
         let Some((node, what)) = done else { return };
         let latest = self.all.iter().rev().find(|act| act.node == node);
-        if matches!(&what, What::Replied(note, alone) if note == alone) && latest.is_some_and(|act| act.what == what) {
+        if matches!(&what, ActKind::Replied(note, alone) if note == alone) && latest.is_some_and(|act| act.what == what)
+        {
             // Nodes are read until they agree, which is one story.
             return;
         }
-        let asked = if let What::Broadcasts(message) = &what { self.requested.get(message) } else { None };
+        let asked = if let ActKind::Broadcasts(message) = &what { self.requested.get(message) } else { None };
         let time = asked.map_or(op.time, |act| act.time);
         self.all.push(Act { index: op.index, time, node, what, more: String::new() });
     }
@@ -229,15 +230,15 @@ impl Acts {
         is_repeated
     }
 
-    fn by_node(&mut self, node: Node, event: &Event) -> Option<What> {
+    fn by_node(&mut self, node: Node, event: &Event) -> Option<ActKind> {
         Some(match event {
-            Event::Broadcast(message) => What::Broadcasts(*message),
-            Event::Deliver { message, .. } => What::Delivers(*message),
-            Event::Start { incarnation: 2.. } => What::Recovers,
+            Event::Broadcast(message) => ActKind::Broadcasts(*message),
+            Event::Deliver { message, .. } => ActKind::Delivers(*message),
+            Event::Start { incarnation: 2.. } => ActKind::Recovers,
             Event::Leader { term } => {
                 self.elections.leads(node, *term);
                 self.leaders.push(node.at());
-                What::Leads(*term)
+                ActKind::Leads(*term)
             }
             Event::Other(other) => {
                 self.elections.take(node, other);
@@ -246,12 +247,12 @@ impl Acts {
                     "exit" => {
                         self.leaders.retain(|leader| *leader != node.at());
                         let status = other.value["status"].as_str().unwrap_or_default();
-                        What::Crashes(if status == "signal 9" { String::new() } else { status.to_owned() })
+                        ActKind::Crashes(if status == "signal 9" { String::new() } else { status.to_owned() })
                     }
-                    "charged" => What::Charges,
+                    "charged" => ActKind::Charges,
                     "term" if self.leaders.contains(&node.at()) => {
                         self.leaders.retain(|leader| *leader != node.at());
-                        What::StepsDown(other.value["term"].as_u64()?)
+                        ActKind::StepsDown(other.value["term"].as_u64()?)
                     }
                     _ => return None,
                 }
@@ -260,11 +261,11 @@ impl Acts {
         })
     }
 
-    fn by_client(&mut self, op: &Op, event: &Event, names: &Names) -> Option<(usize, What)> {
-        let replied = |node: &Node, done: &str, alone: String| (node.at(), What::Replied(done.to_owned(), alone));
+    fn by_client(&mut self, op: &Op, event: &Event, names: &Names) -> Option<(usize, ActKind)> {
+        let replied = |node: &Node, done: &str, alone: String| (node.at(), ActKind::Replied(done.to_owned(), alone));
         Some(match (event, op.kind) {
             (Event::Request { node, message }, Kind::Invoke) => {
-                let (what, more) = (What::Broadcasts(*message), String::new());
+                let (what, more) = (ActKind::Broadcasts(*message), String::new());
                 let act = Act { index: op.index, time: op.time, node: node.at(), what, more };
                 self.requested.insert(*message, act);
                 return None;
@@ -272,16 +273,16 @@ impl Acts {
             (Event::Request { node, message }, Kind::Fail) => {
                 self.requested.remove(message);
                 let why = if self.is_up(node.at()) { "refuses" } else { "is down, and can't take" };
-                (node.at(), What::Silent(format!("{} {why} m{message}", names.name(*node))))
+                (node.at(), ActKind::Silent(format!("{} {why} m{message}", names.name(*node))))
             }
-            (Event::Read { node, .. }, Kind::Invoke) => (node.at(), What::Asked("a client reads".to_owned())),
+            (Event::Read { node, .. }, Kind::Invoke) => (node.at(), ActKind::Asked("a client reads".to_owned())),
             (Event::Read { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
                 replied(node, &format!("the read returns {value}"), format!("a client reads {value}"))
             }
             (Event::Write { node, key, value }, Kind::Invoke) => {
                 self.registers.insert(*key);
-                (node.at(), What::Asked(format!("a client writes {}", value_of(*value))))
+                (node.at(), ActKind::Asked(format!("a client writes {}", value_of(*value))))
             }
             (Event::Write { node, value, .. }, Kind::Ok) => {
                 let value = value_of(*value);
@@ -323,18 +324,18 @@ impl Acts {
 }
 
 /// Requests to the payment service, to sets and to counters.
-fn of_object(kind: Kind, Other { f, value }: &Other) -> Option<What> {
+fn of_object(kind: Kind, Other { f, value }: &Other) -> Option<ActKind> {
     let text = |key: &str| value.get(key).map(|value| clipped(&value.to_string(), VALUE_MAX)).unwrap_or_default();
-    let at_once = |note: String| What::Replied(note.clone(), note);
+    let at_once = |note: String| ActKind::Replied(note.clone(), note);
     let charged = |how: &str| {
         let note = format!("the shop learns that charge {} {how}", text("charge"));
-        What::Replied(note.clone(), note)
+        ActKind::Replied(note.clone(), note)
     };
     Some(match (f.as_str(), kind) {
-        ("charge", Kind::Invoke) => What::Asked(format!("the shop calls: charge {}", text("charge"))),
+        ("charge", Kind::Invoke) => ActKind::Asked(format!("the shop calls: charge {}", text("charge"))),
         ("charge", Kind::Ok) => charged("succeeded"),
         ("charge", Kind::Fail) => charged("failed"),
-        ("charge", Kind::Info) => What::Silent(format!("the shop gives up: did charge {} succeed?", text("charge"))),
+        ("charge", Kind::Info) => ActKind::Silent(format!("the shop gives up: did charge {} succeed?", text("charge"))),
         ("add", Kind::Ok) if value.get("delta").is_some() => at_once(format!("a client adds {}", text("delta"))),
         ("add", Kind::Ok) => at_once(format!("a client adds {}", text("element"))),
         ("read", Kind::Ok) => at_once(format!("a client reads {}", text("value"))),

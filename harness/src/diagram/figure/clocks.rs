@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 
 use super::super::{Table, TableRow};
-use super::acts::{Acts, What};
+use super::acts::{ActKind, Acts};
 
 /// What a node knows of time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,22 +61,22 @@ fn events(acts: &Acts) -> (Vec<(String, Clock)>, BTreeMap<u64, Clock>) {
     let nodes = acts.nodes.len();
     let mut clocks = vec![Clock { lamport: 0, vector: vec![0; nodes] }; nodes];
     let (mut events, mut sent) = (Vec::new(), BTreeMap::new());
-    let mut left: Vec<(usize, &What)> = acts.all.iter().map(|act| (act.node, &act.what)).collect();
+    let mut left: Vec<(usize, &ActKind)> = acts.all.iter().map(|act| (act.node, &act.what)).collect();
     // The first act of a node is due if it receives nothing that has not been sent yet.
     while let Some(at) = (0..left.len()).find(|at| {
         let (node, what) = left[*at];
         let is_first = left[..*at].iter().all(|(other, _)| *other != node);
-        is_first && !matches!(what, What::Delivers(message) if !sent.contains_key(message))
+        is_first && !matches!(what, ActKind::Delivers(message) if !sent.contains_key(message))
     }) {
         let (node, what) = left.remove(at);
         let name = &acts.nodes[node];
         match what {
-            What::Broadcasts(message) => {
+            ActKind::Broadcasts(message) => {
                 clocks[node].tick(node);
                 sent.insert(*message, clocks[node].clone());
                 events.push((format!("{name} sends m{message}"), clocks[node].clone()));
             }
-            What::Delivers(message) if !acts.is_at(node, &What::Broadcasts(*message)) => {
+            ActKind::Delivers(message) if !acts.is_at(node, &ActKind::Broadcasts(*message)) => {
                 clocks[node].receive(&sent[message]);
                 clocks[node].tick(node);
                 events.push((format!("{name} receives m{message}"), clocks[node].clone()));

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::frames::Frame;
-use super::acts::{Act, Acts, What};
-use super::phrases::{About, CANDIDACIES, Content, Shown};
+use super::acts::{Act, ActKind, Acts};
+use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Prominence};
 use super::stamps::Stamps;
 
 /// On real processes an act is reported at most so much later than the message arrived that led to it, ns.
@@ -14,7 +14,7 @@ const SOON_NS: u64 = 1_000_000;
 
 /// A message in the drawing.
 #[derive(Debug)]
-pub struct Sent {
+pub struct DrawnMessage {
     /// The first copy that is drawn.
     pub frame: Frame,
     /// What it led to, as a position in [`Acts::all`].
@@ -26,16 +26,17 @@ pub struct Sent {
 }
 
 /// Frames with what they are about.
-pub type Known = (Frame, Content);
+pub type DescribedFrame = (Frame, FrameSubject);
 /// A message and its repetitions: key, from, to.
 type Copy = (String, usize, usize);
 
 /// Adds the moments at which a node asks to lead though nobody has asked it: it has waited for a leader in vain.
-pub fn add_timeouts(acts: &mut Acts, frames: &[Known]) {
-    let term =
-        |content: &Content| content.phrase.filter(|phrase| CANDIDACIES.contains(&phrase.step)).map(|_| content.term);
+pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
+    let term = |content: &FrameSubject| {
+        content.phrase.filter(|phrase| CANDIDACIES.contains(&phrase.step)).map(|_| content.term)
+    };
     for (frame, content) in frames {
-        let is_asked = |(other, of): &Known| {
+        let is_asked = |(other, of): &DescribedFrame| {
             other.to == frame.from && other.arrived.is_some_and(|time| time <= frame.sent) && term(of) >= term(content)
         };
         if term(content).is_none() || frames.iter().any(is_asked) {
@@ -43,19 +44,24 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[Known]) {
         }
         let at = acts.all.partition_point(|act| act.time <= frame.sent);
         let latest = acts.all[..at].iter().rev().find(|act| act.node == frame.from);
-        if latest.is_none_or(|act| act.what != What::TimesOut) {
+        if latest.is_none_or(|act| act.what != ActKind::TimesOut) {
             let (index, more) = (acts.all[..at].last().map_or(0, |act| act.index), String::new());
-            acts.all.insert(at, Act { index, time: frame.sent, node: frame.from, what: What::TimesOut, more });
+            acts.all.insert(at, Act { index, time: frame.sent, node: frame.from, what: ActKind::TimesOut, more });
         }
     }
 }
 
 /// Chooses from the first frames of a run, so many, oldest first. `wanted` are steps to show in any case.
-pub fn choose(acts: &Acts, (frames, told): (&[Known], usize), stamps: &Stamps, wanted: &[&str]) -> Vec<Sent> {
+pub fn choose(
+    acts: &Acts,
+    (frames, told): (&[DescribedFrame], usize),
+    stamps: &Stamps,
+    wanted: &[&str],
+) -> Vec<DrawnMessage> {
     let causes = causes(acts, frames);
     let known = first_seen(acts, frames);
     let mut choice = Choice { acts, frames, stamps, wanted, known, arrived: BTreeSet::new(), lost: BTreeSet::new() };
-    let mut sent: Vec<Sent> = Vec::new();
+    let mut sent: Vec<DrawnMessage> = Vec::new();
     for (at, (frame, content)) in frames[..told].iter().enumerate() {
         let act = causes.get(&at).copied();
         if act.is_none() && !choice.takes(frame, content) {
@@ -66,7 +72,7 @@ pub fn choose(acts: &Acts, (frames, told): (&[Known], usize), stamps: &Stamps, w
         if frame.arrived.is_none() && choice.lost.contains(&copy) {
             continue;
         }
-        let is_lost = |(other, of): &&Known| other.arrived.is_none() && self::copy(other, of) == copy;
+        let is_lost = |(other, of): &&DescribedFrame| other.arrived.is_none() && self::copy(other, of) == copy;
         let losses = frames.iter().filter(is_lost).count();
         let note = choice.note(frame, content, act, losses);
         if frame.arrived.is_some() {
@@ -74,21 +80,21 @@ pub fn choose(acts: &Acts, (frames, told): (&[Known], usize), stamps: &Stamps, w
         } else {
             choice.lost.insert(copy)
         };
-        sent.push(Sent { frame: frame.clone(), act, carries: content.payload(), note });
+        sent.push(DrawnMessage { frame: frame.clone(), act, carries: content.payload(), note });
     }
     sent
 }
 
 /// Lost entries of a log are sent again together with later ones.
-fn copy(frame: &Frame, content: &Content) -> Copy {
-    let step = content.phrase.filter(|phrase| phrase.about == About::Entry && frame.arrived.is_none());
+fn copy(frame: &Frame, content: &FrameSubject) -> Copy {
+    let step = content.phrase.filter(|phrase| phrase.about == KeyMeaning::Entry && frame.arrived.is_none());
     (step.map_or_else(|| frame.key.clone(), |phrase| phrase.step.to_owned()), frame.from, frame.to)
 }
 
 /// Whether the run was in virtual time, where nothing lies between a message and what it leads to, or what leads to it.
-pub fn is_exact(acts: &Acts, frames: &[Known]) -> bool {
+pub fn is_exact(acts: &Acts, frames: &[DescribedFrame]) -> bool {
     // Timeouts are known from messages alone.
-    acts.all.iter().filter(|act| act.what != What::TimesOut).any(|Act { node, time, .. }| {
+    acts.all.iter().filter(|act| act.what != ActKind::TimesOut).any(|Act { node, time, .. }| {
         let at_once = |frame: &Frame| {
             (frame.to, frame.arrived) == (*node, Some(*time)) || (frame.from, frame.sent) == (*node, *time)
         };
@@ -97,7 +103,7 @@ pub fn is_exact(acts: &Acts, frames: &[Known]) -> bool {
 }
 
 /// The frame that led to each act that a message can have caused: frame to act.
-fn causes(acts: &Acts, frames: &[Known]) -> BTreeMap<usize, usize> {
+fn causes(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<usize, usize> {
     let mut causes = BTreeMap::new();
     let lag = if is_exact(acts, frames) { 0 } else { LAG_NS };
     for (at, act) in acts.all.iter().enumerate().filter(|(_, act)| act.what.is_caused()) {
@@ -113,14 +119,15 @@ fn causes(acts: &Acts, frames: &[Known]) -> BTreeMap<usize, usize> {
             .iter()
             .enumerate()
             .filter(|(place, (frame, _))| frame.to == act.node && near(frame) && !causes.contains_key(place));
-        let brings = |content: &Content| content.message.is_some_and(|message| act.what == What::Delivers(message));
+        let brings =
+            |content: &FrameSubject| content.message.is_some_and(|message| act.what == ActKind::Delivers(message));
         let own = here.clone().find(|(_, (_, content))| brings(content) && content.payload().is_some());
         // It never waits for another copy of itself.
-        let is_copy = |content: &Content| brings(content) && content.payload().is_some();
+        let is_copy = |content: &FrameSubject| brings(content) && content.payload().is_some();
         let latest = here.filter(|(_, (frame, content))| frame.arrived >= Some(before) && !is_copy(content));
         let latest = latest.max_by_key(|(_, (frame, content))| (frame.arrived, brings(content)));
         // If others came long after the message itself, it waited for them.
-        let waited = |(_, (own, _)): &(usize, &Known)| {
+        let waited = |(_, (own, _)): &(usize, &DescribedFrame)| {
             latest.is_some_and(|(_, (last, _))| last.arrived > own.arrived.map(|arrived| arrived + SOON_NS))
         };
         if let Some((place, _)) = own.filter(|own| !waited(own)).or(latest) {
@@ -131,9 +138,9 @@ fn causes(acts: &Acts, frames: &[Known]) -> BTreeMap<usize, usize> {
 }
 
 /// When each node first had each message.
-fn first_seen(acts: &Acts, frames: &[Known]) -> BTreeMap<(usize, u64), u64> {
+fn first_seen(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<(usize, u64), u64> {
     let had = acts.all.iter().filter_map(|act| match act.what {
-        What::Broadcasts(message) | What::Delivers(message) => Some(((act.node, message), act.time)),
+        ActKind::Broadcasts(message) | ActKind::Delivers(message) => Some(((act.node, message), act.time)),
         _ => None,
     });
     let arrived = frames.iter().filter_map(|(frame, content)| Some(((frame.to, content.payload()?), frame.arrived?)));
@@ -148,7 +155,7 @@ fn first_seen(acts: &Acts, frames: &[Known]) -> BTreeMap<(usize, u64), u64> {
 /// What has been chosen so far.
 struct Choice<'a> {
     acts: &'a Acts,
-    frames: &'a [Known],
+    frames: &'a [DescribedFrame],
     stamps: &'a Stamps,
     wanted: &'a [&'a str],
     known: BTreeMap<(usize, u64), u64>,
@@ -158,7 +165,7 @@ struct Choice<'a> {
 
 impl Choice<'_> {
     /// Whether to draw a frame that led to nothing.
-    fn takes(&self, frame: &Frame, content: &Content) -> bool {
+    fn takes(&self, frame: &Frame, content: &FrameSubject) -> bool {
         let is_new = !self.arrived.contains(&copy(frame, content));
         let Some(phrase) = content.phrase else {
             let Some(message) = content.message.filter(|_| frame.fate != "down") else { return false };
@@ -167,30 +174,33 @@ impl Choice<'_> {
             return is_new && (is_wanted || frame.arrived.unwrap_or(frame.sent) <= first);
         };
         // The first entry of a term is empty.
-        let is_empty = phrase.about == About::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
+        let is_empty =
+            phrase.about == KeyMeaning::Entry && self.acts.all.iter().all(|act| !act.is_broadcast_by(frame.sent));
         match phrase.shown {
             // That a node is down is drawn already.
-            Shown::Silently | Shown::Once if frame.fate == "down" => false,
+            Prominence::Silently | Prominence::Once if frame.fate == "down" => false,
             _ if self.wanted.contains(&phrase.step) => !is_empty && (is_new || self.is_reply(frame)),
-            Shown::Silently | Shown::AsCause => false,
-            Shown::IfLost => frame.arrived.is_none() && !is_empty && !self.has_quorum(frame, content),
-            Shown::Once if matches!(phrase.step, "have" | "stored") => is_new && self.is_awaited(frame, phrase.step),
-            Shown::Once if phrase.step == "put" && frame.arrived.is_some() => is_new && self.matters(frame),
-            Shown::Once if phrase.step == "stamp" => is_new && self.is_waiting(frame.to, frame.arrived),
-            Shown::Once => is_new,
-            Shown::Always => true,
+            Prominence::Silently | Prominence::AsCause => false,
+            Prominence::IfLost => frame.arrived.is_none() && !is_empty && !self.has_quorum(frame, content),
+            Prominence::Once if matches!(phrase.step, "have" | "stored") => {
+                is_new && self.is_awaited(frame, phrase.step)
+            }
+            Prominence::Once if phrase.step == "put" && frame.arrived.is_some() => is_new && self.matters(frame),
+            Prominence::Once if phrase.step == "stamp" => is_new && self.is_waiting(frame.to, frame.arrived),
+            Prominence::Once => is_new,
+            Prominence::Always => true,
         }
     }
 
     /// Whether a request still waits for answers. A write first asks for the latest timestamp, which is not worth a row.
     fn is_awaited(&self, frame: &Frame, step: &str) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
-        let is_open = matches!(self.latest(frame.to, time), Some(What::Asked(_)));
+        let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Asked(_)));
         is_open && (step == "stored" || self.is_reading(frame.to, time))
     }
 
     /// Whether an entry of a log, or a later one, has reached a quorum, though not with this frame.
-    fn has_quorum(&self, frame: &Frame, entry: &Content) -> bool {
+    fn has_quorum(&self, frame: &Frame, entry: &FrameSubject) -> bool {
         let reached = self.frames.iter().filter(|(other, of)| {
             let is_soon = other.arrived.is_some() && other.sent <= frame.sent + SOON_NS;
             is_soon && other.from == frame.from && of.is_proposal() && (of.term, of.last) >= (entry.term, entry.last)
@@ -202,25 +212,25 @@ impl Choice<'_> {
     /// Whether a value arrives while its request is open, if requests wait for a quorum.
     fn matters(&self, frame: &Frame) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
-        !self.stamps.of_quorum || matches!(self.latest(frame.from, time), Some(What::Asked(_)))
+        !self.stamps.of_quorum || matches!(self.latest(frame.from, time), Some(ActKind::Asked(_)))
     }
 
     /// Whether a node has a message by then that it has not delivered.
     fn is_waiting(&self, node: usize, time: Option<u64>) -> bool {
         let is_delivered = |message: u64| {
             let mut here = self.acts.all.iter().filter(|act| act.node == node && Some(act.time) <= time);
-            here.any(|act| act.what == What::Delivers(message))
+            here.any(|act| act.what == ActKind::Delivers(message))
         };
         let had = self.known.iter().filter(|((at, _), first)| *at == node && Some(**first) <= time);
         had.into_iter().any(|((_, message), _)| !is_delivered(*message))
     }
 
     fn is_reading(&self, node: usize, time: u64) -> bool {
-        matches!(self.latest(node, time), Some(What::Asked(note)) if note.contains("reads"))
+        matches!(self.latest(node, time), Some(ActKind::Asked(note)) if note.contains("reads"))
     }
 
     /// What a node did last.
-    fn latest(&self, node: usize, time: u64) -> Option<&What> {
+    fn latest(&self, node: usize, time: u64) -> Option<&ActKind> {
         let before = self.acts.all.iter().rev().find(|act| act.node == node && act.time <= time);
         before.map(|act| &act.what)
     }
@@ -231,7 +241,7 @@ impl Choice<'_> {
         frame.key.starts_with("appended") && self.acts.all.iter().any(|act| act.node == frame.from && just(act.time))
     }
 
-    fn note(&self, frame: &Frame, content: &Content, act: Option<usize>, losses: usize) -> String {
+    fn note(&self, frame: &Frame, content: &FrameSubject, act: Option<usize>, losses: usize) -> String {
         let late = if matches!(frame.fate.as_str(), "delayed" | "held") { ", late" } else { "" };
         let times = if losses > 1 { format!(", {losses} times") } else { String::new() };
         let (copy, message) = (copy(frame, content), content.message.unwrap_or_default());
@@ -241,7 +251,7 @@ impl Choice<'_> {
             let name = if self.acts.is_about_messages() { format!("m{message}") } else { "an update".to_owned() };
             return match (frame.arrived, act) {
                 (None, _) => format!("{name} is lost{times}"),
-                (Some(_), Some(act)) if self.acts.all[act].what != What::Delivers(message) => String::new(),
+                (Some(_), Some(act)) if self.acts.all[act].what != ActKind::Delivers(message) => String::new(),
                 (Some(_), Some(_)) if again => ", again".to_owned(),
                 (Some(_), Some(_)) if self.lost.contains(&copy) => format!(", sent again{late}"),
                 (Some(_), Some(_)) => late.to_owned(),
@@ -259,7 +269,8 @@ impl Choice<'_> {
         match frame.arrived {
             None => format!("{}{times}", filled(phrase.lost)),
             Some(_)
-                if matches!(phrase.shown, Shown::Silently | Shown::IfLost) && !self.wanted.contains(&phrase.step) =>
+                if matches!(phrase.shown, Prominence::Silently | Prominence::IfLost)
+                    && !self.wanted.contains(&phrase.step) =>
             {
                 String::new()
             }
@@ -279,7 +290,7 @@ impl Choice<'_> {
             Some(_) if phrase.step == "submit" && act.is_none() => {
                 format!("{}{late}{}", filled(phrase.arrives), self.waits(frame, message))
             }
-            Some(_) if again && phrase.shown == Shown::Always => format!("{} again", filled(phrase.arrives)),
+            Some(_) if again && phrase.shown == Prominence::Always => format!("{} again", filled(phrase.arrives)),
             Some(_) => format!("{}{late}", filled(phrase.arrives)),
         }
     }
@@ -297,7 +308,8 @@ impl Choice<'_> {
 
     /// What becomes of a message that a node doesn't deliver at once.
     fn waits(&self, frame: &Frame, message: u64) -> &'static str {
-        let delivery = self.acts.all.iter().find(|act| (act.node, &act.what) == (frame.to, &What::Delivers(message)));
+        let delivery =
+            self.acts.all.iter().find(|act| (act.node, &act.what) == (frame.to, &ActKind::Delivers(message)));
         match delivery.map(|act| Some(act.time) <= frame.arrived) {
             _ if !self.acts.is_about_messages() => "",
             Some(true) => ", which has it already",

@@ -17,8 +17,8 @@ use anyhow::Result;
 use temblor_checkers::verdict::{Bar, Witness};
 
 use super::{Diagram, Item, Order, OrderOf, Table, frames};
-use acts::{Act, Acts, What};
-use phrases::Content;
+use acts::{Act, ActKind, Acts};
+use phrases::FrameSubject;
 
 /// The most nodes that fit beside the notes.
 const NODES_MAX: usize = 6;
@@ -61,8 +61,9 @@ pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<
     let mut known = Vec::new();
     if let Some(trace) = trace {
         frames::each(trace, &acts.nodes, |frame| {
-            let is_probe = |content: &Content| content.message.is_some_and(|message| acts.probes.asked_for(message));
-            let content = Content::of_key(&frame.key).filter(|content| !is_probe(content));
+            let is_probe =
+                |content: &FrameSubject| content.message.is_some_and(|message| acts.probes.asked_for(message));
+            let content = FrameSubject::of_key(&frame.key).filter(|content| !is_probe(content));
             known.extend(content.map(|content| (frame, content)));
             known.len() < FRAMES_MAX
         })?;
@@ -96,7 +97,7 @@ impl Acts {
         let delivered = |node: usize| {
             let here = self.all.iter().filter(move |act| act.node == node);
             let messages = here.filter_map(|Act { what, .. }| match what {
-                What::Delivers(message) => Some(*message),
+                ActKind::Delivers(message) => Some(*message),
                 _ => None,
             });
             messages.zip(1..).map(|(message, position)| Item { position, message, named: true }).collect()

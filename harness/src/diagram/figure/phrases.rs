@@ -2,7 +2,7 @@
 
 /// When a figure shows a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub enum Prominence {
     /// If it leads to something that is drawn, and only a scene about such messages says what it says.
     Silently,
     /// If it leads to something that is drawn.
@@ -21,9 +21,9 @@ pub struct Phrase {
     /// The name of the step in keys of frames.
     pub step: &'static str,
     /// Whether it is about a message of a client, and not about a term.
-    pub about: About,
+    pub about: KeyMeaning,
     /// When to draw it.
-    pub shown: Shown,
+    pub shown: Prominence,
     /// The text if it arrives.
     pub arrives: &'static str,
     /// The text if it is lost.
@@ -32,7 +32,7 @@ pub struct Phrase {
 
 /// What the numbers of a key mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum KeyMeaning {
     /// The last one is a message or a charge.
     Message,
     /// The first one is a term, a ballot, or a node.
@@ -41,14 +41,20 @@ pub enum About {
     Entry,
 }
 
-const fn phrase(step: &'static str, about: About, shown: Shown, arrives: &'static str, lost: &'static str) -> Phrase {
+const fn phrase(
+    step: &'static str,
+    about: KeyMeaning,
+    shown: Prominence,
+    arrives: &'static str,
+    lost: &'static str,
+) -> Phrase {
     Phrase { step, about, shown, arrives, lost }
 }
 
 /// All of them. Other messages with one number carry the message of a broadcast.
 const PHRASES: &[Phrase] = {
-    use About::{Entry, Message, Term};
-    use Shown::{Always, AsCause, IfLost, Once, Silently};
+    use KeyMeaning::{Entry, Message, Term};
+    use Prominence::{Always, AsCause, IfLost, Once, Silently};
     &[
         phrase("charge", Message, Always, "the request arrives", "the request is lost"),
         phrase("charged", Message, Always, "the reply arrives", "the reply is lost"),
@@ -121,7 +127,7 @@ const SILENT: &[&str] = &[
 
 /// What a frame is about, by its key.
 #[derive(Clone, Copy, Debug)]
-pub struct Content {
+pub struct FrameSubject {
     /// What it says; `None` if it carries a broadcast message, or isn't known.
     pub phrase: Option<&'static Phrase>,
     /// The message that it is about.
@@ -132,7 +138,7 @@ pub struct Content {
     pub last: u64,
 }
 
-impl Content {
+impl FrameSubject {
     /// Of `fifo/relay/17`: the message 17. `None` for frames that are never drawn.
     pub fn of_key(key: &str) -> Option<Self> {
         let parts: Vec<&str> = key.split('/').collect();
@@ -146,19 +152,20 @@ impl Content {
         // A timestamp's step also names its sender: `stamp-n2/17`.
         let step = *steps.next_back()?;
         // Raft proposes a message to the leader, and Zab's leader an entry of the log.
-        let fits = |phrase: &Phrase| numbers.len() == 1 || phrase.step != "propose" || phrase.about == About::Entry;
+        let fits =
+            |phrase: &Phrase| numbers.len() == 1 || phrase.step != "propose" || phrase.about == KeyMeaning::Entry;
         let is_of = |phrase: &&Phrase| {
             phrase.step == step && fits(phrase) || step.starts_with("stamp-") && phrase.step == "stamp"
         };
         let phrase = PHRASES.iter().find(is_of);
         let (term, last) = (*numbers.first()?, *numbers.last()?);
-        let is_of_message = phrase.map_or(numbers.len() == 1, |phrase| phrase.about == About::Message);
+        let is_of_message = phrase.map_or(numbers.len() == 1, |phrase| phrase.about == KeyMeaning::Message);
         Some(Self { phrase, message: is_of_message.then_some(last), term, last })
     }
 
     /// Whether a leader wants to have an entry of its log accepted.
     pub fn is_proposal(&self) -> bool {
-        self.phrase.is_some_and(|phrase| phrase.shown == Shown::IfLost)
+        self.phrase.is_some_and(|phrase| phrase.shown == Prominence::IfLost)
     }
 
     /// The broadcast message that it carries.

@@ -6,8 +6,8 @@ use temblor_checkers::verdict::Witness;
 
 use super::super::faults::Fault;
 use super::super::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
-use super::acts::{Act, Acts, What};
-use super::messages::Sent;
+use super::acts::{Act, ActKind, Acts};
+use super::messages::DrawnMessage;
 use crate::words::listed;
 
 /// An answer leaves so soon, ns.
@@ -37,7 +37,7 @@ struct Entry {
 }
 
 /// The rows of a run, with its messages and faults.
-pub fn diagram(acts: &Acts, sent: &[Sent], lost: Option<&Witness>) -> Diagram {
+pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Diagram {
     let mut entries = Vec::new();
     add_acts(acts, sent, &mut entries);
     add_messages(sent, &mut entries);
@@ -51,7 +51,7 @@ pub fn diagram(acts: &Acts, sent: &[Sent], lost: Option<&Witness>) -> Diagram {
     Diagram { lanes, rows, arrows, spans, ..Diagram::default() }
 }
 
-fn add_acts(acts: &Acts, sent: &[Sent], entries: &mut Vec<Entry>) {
+fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
     let mut latest = vec![0; acts.nodes.len()];
     let mut rank = (0, 0);
     for (at, act) in acts.all.iter().enumerate() {
@@ -62,7 +62,7 @@ fn add_acts(acts: &Acts, sent: &[Sent], entries: &mut Vec<Entry>) {
         let time = begun.max(latest[act.node]);
         latest[act.node] = time;
         // What follows a crash at the same time stays behind it.
-        let own = if matches!(act.what, What::Crashes(_)) { 2 } else { 0 };
+        let own = if matches!(act.what, ActKind::Crashes(_)) { 2 } else { 0 };
         rank = if time == rank.0 { (time, own.max(rank.1)) } else { (time, own) };
         let mark = Mark { lane: act.node, sort: act.what.sort(), label: act.what.label() };
         let row = Row { time, marks: vec![mark], note, ..Row::default() };
@@ -71,17 +71,17 @@ fn add_acts(acts: &Acts, sent: &[Sent], entries: &mut Vec<Entry>) {
 }
 
 /// What the row of an act says; `None` for a request that was answered at once, whose reply says it all.
-fn note(acts: &Acts, at: usize, cause: Option<&Sent>, sent: &[Sent]) -> Option<String> {
+fn note(acts: &Acts, at: usize, cause: Option<&DrawnMessage>, sent: &[DrawnMessage]) -> Option<String> {
     let act = &acts.all[at];
     let more = &act.more;
     let own = match &act.what {
-        What::Asked(_) if replied_at_once(acts, at, sent) => return None,
-        What::Replied(_, alone) if asked_for(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
+        ActKind::Asked(_) if replied_at_once(acts, at, sent) => return None,
+        ActKind::Replied(_, alone) if asked_for(acts, at).is_none_or(|asked| replied_at_once(acts, asked, sent)) => {
             alone.clone() + more
         }
         what => what.note(&acts.nodes[act.node]) + more,
     };
-    let quorum = cause.filter(|_| matches!(act.what, What::Replied(..))).map(|cause| quorum(acts, cause, sent));
+    let quorum = cause.filter(|_| matches!(act.what, ActKind::Replied(..))).map(|cause| quorum(acts, cause, sent));
     if let Some(quorum) = quorum.filter(|quorum| !quorum.is_empty()) {
         return Some(format!("{quorum} are a quorum: {own}"));
     }
@@ -94,7 +94,7 @@ fn note(acts: &Acts, at: usize, cause: Option<&Sent>, sent: &[Sent]) -> Option<S
 }
 
 /// The nodes whose answers a reply needed, if it needed some; `n1 and n2`.
-fn quorum(acts: &Acts, cause: &Sent, sent: &[Sent]) -> String {
+fn quorum(acts: &Acts, cause: &DrawnMessage, sent: &[DrawnMessage]) -> String {
     let step = cause.frame.key.split('/').next();
     if !matches!(step, Some("have" | "stored")) {
         return String::new();
@@ -110,14 +110,15 @@ fn quorum(acts: &Acts, cause: &Sent, sent: &[Sent]) -> String {
 
 /// The request that a reply belongs to.
 fn asked_for(acts: &Acts, reply: usize) -> Option<usize> {
-    let here = |at: &usize| acts.all[*at].node == acts.all[reply].node && matches!(acts.all[*at].what, What::Asked(_));
+    let here =
+        |at: &usize| acts.all[*at].node == acts.all[reply].node && matches!(acts.all[*at].what, ActKind::Asked(_));
     (0..reply).rev().find(here)
 }
 
 /// Whether nothing is drawn between a request and its reply.
-fn replied_at_once(acts: &Acts, asked: usize, sent: &[Sent]) -> bool {
+fn replied_at_once(acts: &Acts, asked: usize, sent: &[DrawnMessage]) -> bool {
     let Act { node, time: from, .. } = acts.all[asked];
-    let later = acts.all[asked + 1..].iter().find(|act| act.node == node && matches!(act.what, What::Replied(..)));
+    let later = acts.all[asked + 1..].iter().find(|act| act.node == node && matches!(act.what, ActKind::Replied(..)));
     let Some(to) = later.map(|act| act.time) else { return false };
     from == to
         || !sent.iter().any(|sent| {
@@ -126,8 +127,8 @@ fn replied_at_once(acts: &Acts, asked: usize, sent: &[Sent]) -> bool {
         })
 }
 
-fn add_messages(sent: &[Sent], entries: &mut Vec<Entry>) {
-    for (at, Sent { frame, note, .. }) in sent.iter().enumerate().filter(|(_, sent)| sent.act.is_none()) {
+fn add_messages(sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
+    for (at, DrawnMessage { frame, note, .. }) in sent.iter().enumerate().filter(|(_, sent)| sent.act.is_none()) {
         let (place, nodes) = match frame.arrived {
             Some(time) => ((time, 0, 0), vec![frame.to]),
             None => ((frame.sent, 1, at as u64), Vec::new()),
@@ -170,12 +171,12 @@ fn words(fault: &Fault, nodes: &[String]) -> (String, &'static str) {
 /// The last row: which nodes lack a message that they should have delivered.
 fn close(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
     let (index, time) = acts.drained?;
-    let has = |node: usize, message: u64| acts.is_at(node, &What::Delivers(message));
+    let has = |node: usize, message: u64| acts.is_at(node, &ActKind::Delivers(message));
     let up: Vec<usize> = (0..acts.nodes.len()).filter(|node| acts.is_up(*node)).collect();
     let witnessed = lost.filter(|witness| witness.steps.iter().any(|step| step.what.contains("drained")));
     let witnessed = witnessed.and_then(|witness| witness.messages.first().copied());
     let delivered = acts.all.iter().filter_map(|act| match act.what {
-        What::Delivers(message) => Some(message),
+        ActKind::Delivers(message) => Some(message),
         _ => None,
     });
     let is_missing = |message: &u64| up.iter().any(|node| !has(*node, *message));
@@ -190,13 +191,13 @@ fn close(acts: &Acts, lost: Option<&Witness>) -> Option<Entry> {
 
 /// The arrow of a message. It stays in the row where the message arrives, unless that is late, or its sender has broadcast it and done
 /// something else meanwhile.
-fn arrow(acts: &Acts, all: &[Sent], at: usize, entries: &[Entry]) -> Option<Arrow> {
-    let Sent { frame, act, carries, .. } = &all[at];
+fn arrow(acts: &Acts, all: &[DrawnMessage], at: usize, entries: &[Entry]) -> Option<Arrow> {
+    let DrawnMessage { frame, act, carries, .. } = &all[at];
     let origin = act.map_or(Origin::Sent(at), Origin::Act);
     let end = entries.iter().position(|entry| entry.origin == origin)?;
     let broadcasts = |entry: &Entry| {
         let Origin::Act(at) = entry.origin else { return false };
-        carries.is_some_and(|message| acts.all[at].what == What::Broadcasts(message)) && entry.nodes == [frame.from]
+        carries.is_some_and(|message| acts.all[at].what == ActKind::Broadcasts(message)) && entry.nodes == [frame.from]
     };
     let at_sender = |entry: &Entry| entry.nodes.contains(&frame.from);
     let cause = entries[..end].iter().rposition(|entry| at_sender(entry) && entry.place.0 <= frame.sent);
@@ -224,9 +225,9 @@ fn spans(acts: &Acts, entries: &[Entry]) -> Vec<Span> {
                 let lasts = node.map_or(Lasts::Links, Lasts::Paused);
                 spans.push(Span { lasts, from: row, to: find(Origin::End(at)) });
             }
-            Origin::Act(at) if matches!(acts.all[at].what, What::Crashes(_)) => {
+            Origin::Act(at) if matches!(acts.all[at].what, ActKind::Crashes(_)) => {
                 let node = acts.all[at].node;
-                let again = |later: &usize| acts.all[*later].node == node && acts.all[*later].what == What::Recovers;
+                let again = |later: &usize| acts.all[*later].node == node && acts.all[*later].what == ActKind::Recovers;
                 let to = (at..acts.all.len()).find(again).and_then(|later| find(Origin::Act(later)));
                 spans.push(Span { lasts: Lasts::Down(node), from: row, to });
             }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::acts::{Act, Acts, What};
-use super::messages::{Known, is_exact};
+use super::acts::{Act, ActKind, Acts};
+use super::messages::{DescribedFrame, is_exact};
 
 /// Lamport's timestamp, and the node that gave it, which breaks ties.
 pub type Stamp = (u64, usize);
@@ -21,7 +21,7 @@ pub struct Stamps {
 }
 
 /// Counts them in virtual time, where their order is certain, and notes at each broadcast or write which one it got.
-pub fn count(acts: &mut Acts, frames: &[Known]) -> Stamps {
+pub fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
     let of_quorum = frames.iter().any(|(frame, _)| frame.key.starts_with("have/"));
     let mut stamps = Stamps { of_quorum, ..Stamps::default() };
     // Each register has timestamps of its own.
@@ -60,7 +60,7 @@ pub fn count(acts: &mut Acts, frames: &[Known]) -> Stamps {
 fn note(acts: &mut Acts, stamp: Stamp, time: u64) {
     let text = format!(" with timestamp {}", acts.stamp(stamp));
     let begins = |act: &&mut Act| {
-        act.node == stamp.1 && matches!(&act.what, What::Broadcasts(_) | What::Asked(_) | What::Replied(..))
+        act.node == stamp.1 && matches!(&act.what, ActKind::Broadcasts(_) | ActKind::Asked(_) | ActKind::Replied(..))
     };
     // Of a request that was answered at once only the reply is drawn.
     if let Some(act) = acts.all.iter_mut().rev().filter(begins).min_by_key(|act| act.time.abs_diff(time)) {

@@ -10,7 +10,7 @@ const DIGITS_MAX: usize = 18;
 
 /// What a line is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum SimpleLine {
     /// A map, which was appended as JSON.
     Map,
     /// Nothing but space.
@@ -20,23 +20,23 @@ pub enum Line {
 }
 
 /// Appends the JSON of a line without its end.
-pub fn convert(line: &[u8], json: &mut Vec<u8>) -> Line {
+pub fn convert(line: &[u8], json: &mut Vec<u8>) -> SimpleLine {
     let length = json.len();
     let mut line = Rest(line);
     line.skip_space();
     if line.0.is_empty() {
-        return Line::Blank;
+        return SimpleLine::Blank;
     }
     line.0 = line.0.strip_prefix(TAG).unwrap_or(line.0);
     if line.0.first() == Some(&b'{') && line.form(json, 0).is_some() {
         line.skip_space();
         if line.0.is_empty() {
             json.push(b'\n');
-            return Line::Map;
+            return SimpleLine::Map;
         }
     }
     json.truncate(length);
-    Line::Other
+    SimpleLine::Other
 }
 
 /// The rest of a line.
@@ -135,9 +135,9 @@ impl<'a> Rest<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Line, convert};
+    use super::{SimpleLine, convert};
 
-    fn converted(line: &str) -> (Line, String) {
+    fn converted(line: &str) -> (SimpleLine, String) {
         let mut json = b"before\n".to_vec();
         let kind = convert(line.as_bytes(), &mut json);
         (kind, String::from_utf8(json).unwrap()["before\n".len()..].to_owned())
@@ -147,8 +147,8 @@ mod tests {
     fn an_op_becomes_json() {
         let op = r#" #jepsen.history.Op{:index 0, :time 12 :process :nemesis, :f :write, :value [nil -3 ["ü" {}]], "to me" true},"#;
         let json = r#"{"index":0,"time":12,"process":"nemesis","f":"write","value":[null,-3,["ü",{}]],"to me":true}"#;
-        assert_eq!(converted(op), (Line::Map, format!("{json}\n")));
-        assert_eq!(converted(" ,"), (Line::Blank, String::new()));
+        assert_eq!(converted(op), (SimpleLine::Map, format!("{json}\n")));
+        assert_eq!(converted(" ,"), (SimpleLine::Blank, String::new()));
     }
 
     #[test]
@@ -176,7 +176,7 @@ mod tests {
             "1",
             "{:a [[[[[[[[[1]]]]]]]]]}",
         ] {
-            assert_eq!(converted(line), (Line::Other, String::new()), "{line}");
+            assert_eq!(converted(line), (SimpleLine::Other, String::new()), "{line}");
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::process::Command;
 use super::Setup;
 use super::network::Network;
 use crate::machines::{self, Blueprint, Namespace, Program, address};
-use crate::systems::Cluster;
+use crate::systems::Membership;
 
 /// The berth of a machine.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Berth {
         if let Some(real) = &launch.real {
             let is_new = std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none());
             std::fs::create_dir_all(&data)?;
-            let blueprint = real.blueprint(Cluster { names: &plan.nodes, node, is_new }, data, logs)?;
+            let blueprint = real.blueprint(Membership { names: &plan.nodes, node, is_new }, data, logs)?;
             return Self::begin(network, node, &blueprint).map(Some);
         }
         let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
@@ -45,7 +45,7 @@ impl Berth {
         Self::begin(network, node, &blueprint).map(Some)
     }
 
-    fn begin(network: &machines::Network, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
+    fn begin(network: &machines::MachineNetwork, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
         let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
         std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
         Ok(Self { network: network.begin_life(node)?, blueprint: path })

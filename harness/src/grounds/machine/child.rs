@@ -1,6 +1,6 @@
 //! One life of a node: the child process, its three pipes, and the task that watches them.
 //!
-//! Complete lines of the node's output arrive as [`Event::Output`], in batches. [`Event::Exited`] follows after the process has
+//! Complete lines of the node's output arrive as [`ControllerEvent::Output`], in batches. [`ControllerEvent::Exited`] follows after the process has
 //! ended *and* its output has been read to the end, so no line counts for the next life.
 
 use std::collections::BTreeMap;
@@ -18,8 +18,8 @@ use tokio::process::{Child, ChildStderr, ChildStdin, Command};
 use tokio::sync::{mpsc, oneshot};
 
 use super::berth::Berth;
-use super::events::Event;
-use super::output::Output;
+use super::events::ControllerEvent;
+use super::output::OutputPipe;
 use super::signals;
 use crate::containment::{Family, end_with_parent};
 use crate::systems::Real;
@@ -74,7 +74,7 @@ impl std::fmt::Display for Launch {
 
 /// The place of one life.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct LifeSetup {
     /// The node's position.
     pub node: usize,
     /// Its data directory.
@@ -85,7 +85,7 @@ pub struct Place {
     pub output_max: u64,
 }
 
-impl Place {
+impl LifeSetup {
     /// The node's name, for its log.
     fn name(&self) -> String {
         self.stderr.file_stem().unwrap_or_default().to_string_lossy().into_owned()
@@ -99,21 +99,21 @@ pub fn output_max(messages: usize) -> u64 {
 
 /// A running node process.
 #[derive(Debug)]
-pub struct Life {
+pub struct NodeProcess {
     /// The process, which is also the leader of its process group.
     pub pid: Pid,
     /// Its output.
-    pub output: Rc<Output>,
+    pub output: Rc<OutputPipe>,
     inbox: mpsc::Sender<Vec<u8>>,
 }
 
-impl Life {
+impl NodeProcess {
     /// Starts the process, in its own machine if it has a berth. Call this on the controller's own thread, within a `LocalSet`.
     pub fn start(
         launch: &Launch,
-        place: &Place,
+        place: &LifeSetup,
         berth: Option<Berth>,
-        events: mpsc::Sender<Event>,
+        events: mpsc::Sender<ControllerEvent>,
     ) -> io::Result<Self> {
         std::fs::create_dir_all(&place.data)?;
         let mut command = match berth {
@@ -131,7 +131,7 @@ impl Life {
         tokio::task::spawn_local(write(stdin.expect("stdin was asked to be a pipe"), requests));
         let shown = launch.log_stderr.then(|| place.name());
         tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
-        let output = Rc::new(Output::of(stdout.expect("stdout was asked to be a pipe"))?);
+        let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), most: place.output_max, events };
         tokio::task::spawn_local(watch(child, family, listener));
         Ok(Self { pid, output, inbox })
@@ -165,7 +165,7 @@ fn command(launch: &Launch) -> Command {
 }
 
 /// The environment of all nodes.
-fn furnish(command: &mut Command, launch: &Launch, place: &Place) {
+fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     // An absolute path, which works after a change of directory too.
     let data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
     command.envs(&launch.environment).env("TEMBLOR_DATA_DIR", data);
@@ -233,10 +233,10 @@ async fn log(mut stderr: ChildStderr, path: PathBuf, shown: Option<String>) {
 /// The receiver of a life's output.
 struct Listener {
     node: usize,
-    output: Rc<Output>,
+    output: Rc<OutputPipe>,
     /// The most output, in bytes.
     most: u64,
-    events: mpsc::Sender<Event>,
+    events: mpsc::Sender<ControllerEvent>,
 }
 
 /// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this order.
@@ -252,7 +252,7 @@ async fn watch(mut child: Child, family: Family, listener: Listener) {
     let ((), status) = tokio::join!(read(&listener, is_gone), wait);
     let status = status.unwrap_or_else(|_| ExitStatus::from_raw(0));
     // The receiver only disappears at the end of the run.
-    let _ = listener.events.send(Event::Exited { node: listener.node, status }).await;
+    let _ = listener.events.send(ControllerEvent::Exited { node: listener.node, status }).await;
 }
 
 async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
@@ -276,18 +276,18 @@ async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
             break;
         }
         if lines.len() > LINE_MAX || total > *most {
-            let _ = events.send(Event::Flood { node, bytes: total }).await;
+            let _ = events.send(ControllerEvent::Flood { node, bytes: total }).await;
             return;
         }
     }
     if !lines.is_empty() {
-        let _ = events.send(Event::Torn { node, line: lines }).await;
+        let _ = events.send(ControllerEvent::Torn { node, line: lines }).await;
     }
 }
 
 /// Forwards the complete lines at the front of `lines`, if any; `false` if there is no receiver any more. The first `searched`
 /// bytes have no LF and are skipped, because a line may arrive in many pieces.
-async fn hand_on(lines: &mut Vec<u8>, searched: usize, node: usize, events: &mpsc::Sender<Event>) -> bool {
+async fn hand_on(lines: &mut Vec<u8>, searched: usize, node: usize, events: &mpsc::Sender<ControllerEvent>) -> bool {
     let Some(end) = memchr::memrchr(b'\n', &lines[searched..]).map(|at| searched + at) else {
         lines.reserve(64 << 10);
         return true;
@@ -296,5 +296,5 @@ async fn hand_on(lines: &mut Vec<u8>, searched: usize, node: usize, events: &mps
     rest.extend_from_slice(&lines[end + 1..]);
     let mut whole = std::mem::replace(lines, rest);
     whole.truncate(end + 1);
-    events.send(Event::Output { node, lines: whole }).await.is_ok()
+    events.send(ControllerEvent::Output { node, lines: whole }).await.is_ok()
 }

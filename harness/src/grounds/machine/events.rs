@@ -7,7 +7,7 @@ use crate::run::order::Signalled;
 
 /// An event for the controller.
 #[derive(Debug)]
-pub enum Event {
+pub enum ControllerEvent {
     /// A node wrote complete lines, each with its LF.
     Output {
         /// The node's position.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::Machine;
 use super::child::status_text;
-use super::events::Event;
+use super::events::ControllerEvent;
 use super::shim::Shim;
 use super::wakes::HALTED;
 use crate::run::envelope::{self, Body, CONTROLLER};
@@ -23,18 +23,18 @@ const UNPLACED: &str = "did not reply to topology; with topology_ok the run begi
 
 impl Machine<'_> {
     /// Handles an event.
-    pub(super) fn handle(&mut self, event: Event) {
+    pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {
-            Event::Output { node, lines } => {
+            ControllerEvent::Output { node, lines } => {
                 lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.hear(node, line));
             }
             // After a kill, an incomplete line is normal.
-            Event::Torn { node, .. } if self.seats[node].is_killed || self.traps.have_killed(node) => {}
-            Event::Torn { node, line } => self.hear(node, &line),
-            Event::Flood { node, bytes } => {
+            ControllerEvent::Torn { node, .. } if self.seats[node].is_killed || self.traps.have_killed(node) => {}
+            ControllerEvent::Torn { node, line } => self.hear(node, &line),
+            ControllerEvent::Flood { node, bytes } => {
                 self.tell(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
             }
-            Event::Exited { node, status } => {
+            ControllerEvent::Exited { node, status } => {
                 // The signal may have been faster than the event about the node's write.
                 for fault in self.traps.take_all(node) {
                     self.tell(order::Event::Wrote(fault));
@@ -43,30 +43,30 @@ impl Machine<'_> {
                 self.network.down(node);
                 self.tell(order::Event::Exited { node, status: status_text(status), why: None });
             }
-            Event::Unplaced { node } => {
+            ControllerEvent::Unplaced { node } => {
                 if self.seats[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
                     self.troubles.push((node, UNPLACED.to_owned()));
                 }
                 self.placed(node);
             }
-            Event::Stopped { signalled, still } => {
+            ControllerEvent::Stopped { signalled, still } => {
                 self.stills.extend(still.map(|still| (signalled.fault, still)));
                 self.tell(order::Event::Stopped(signalled));
             }
-            Event::Continued(signalled) => self.tell(order::Event::Continued(signalled)),
-            Event::Wrote { fault } => {
+            ControllerEvent::Continued(signalled) => self.tell(order::Event::Continued(signalled)),
+            ControllerEvent::Wrote { fault } => {
                 if self.traps.take(fault) {
                     self.tell(order::Event::Wrote(fault));
                 }
             }
-            Event::Leads { node, term } => {
+            ControllerEvent::Leads { node, term } => {
                 // A leader that names no term leads the next one.
                 let term = term.unwrap_or(self.term + 1);
                 self.term = self.term.max(term);
                 self.tell(order::Event::Said { node, said: Said::Indication(Indication::Leader(term)) });
             }
-            Event::Woken => self.tell(order::Event::Halted(HALTED)),
-            Event::Frame(anchor) => self.tell(order::Event::Seen(anchor)),
+            ControllerEvent::Woken => self.tell(order::Event::Halted(HALTED)),
+            ControllerEvent::Frame(anchor) => self.tell(order::Event::Seen(anchor)),
         }
     }
 
@@ -139,7 +139,7 @@ impl Machine<'_> {
         self.seats[node].tasks.spawn_local(async move {
             tokio::time::sleep(placing).await;
             // If nobody receives it, the run is over.
-            let _ = events.send(Event::Unplaced { node }).await;
+            let _ = events.send(ControllerEvent::Unplaced { node }).await;
         });
         self.seats[node].send(envelope::line(CONTROLLER, &plan.nodes[node], &body))
     }

@@ -15,14 +15,14 @@ use tokio::sync::watch;
 /// Counts the signals that ask temblor to stop.
 #[derive(Clone, Debug)]
 pub struct Interrupts {
-    heard: watch::Receiver<Heard>,
+    heard: watch::Receiver<InterruptState>,
     /// Whether the first one already ends a run immediately.
     pub is_urgent: bool,
 }
 
 /// The signals so far.
 #[derive(Clone, Copy, Debug, Default)]
-struct Heard {
+struct InterruptState {
     count: u32,
     /// The name of the last one.
     last: &'static str,
@@ -30,7 +30,7 @@ struct Heard {
 
 impl Default for Interrupts {
     fn default() -> Self {
-        Self { heard: watch::channel(Heard::default()).1, is_urgent: false }
+        Self { heard: watch::channel(InterruptState::default()).1, is_urgent: false }
     }
 }
 
@@ -45,7 +45,7 @@ impl Interrupts {
     /// # Errors
     /// The system does not let this process handle signals.
     pub fn listen() -> io::Result<Self> {
-        static HEARD: OnceLock<watch::Receiver<Heard>> = OnceLock::new();
+        static HEARD: OnceLock<watch::Receiver<InterruptState>> = OnceLock::new();
         let heard = match HEARD.get() {
             Some(heard) => heard.clone(),
             None => {
@@ -84,19 +84,23 @@ impl Interrupts {
 }
 
 /// Starts the listening thread, which lives as long as the process.
-fn hear() -> io::Result<watch::Receiver<Heard>> {
+fn hear() -> io::Result<watch::Receiver<InterruptState>> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     // Signals are caught from here on, even before the thread runs.
     let streams = {
         let _inside = runtime.enter();
         [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?]
     };
-    let (count, heard) = watch::channel(Heard::default());
+    let (count, heard) = watch::channel(InterruptState::default());
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || listen(&runtime, streams, &count))?;
     Ok(heard)
 }
 
-fn listen(runtime: &Runtime, [mut interrupt, mut terminate, mut hangup]: [Signal; 3], count: &watch::Sender<Heard>) {
+fn listen(
+    runtime: &Runtime,
+    [mut interrupt, mut terminate, mut hangup]: [Signal; 3],
+    count: &watch::Sender<InterruptState>,
+) {
     runtime.block_on(async {
         loop {
             let last = tokio::select! {
@@ -105,7 +109,7 @@ fn listen(runtime: &Runtime, [mut interrupt, mut terminate, mut hangup]: [Signal
                 Some(()) = hangup.recv() => "SIGHUP",
                 else => return,
             };
-            count.send_modify(|heard| *heard = Heard { count: heard.count + 1, last });
+            count.send_modify(|heard| *heard = InterruptState { count: heard.count + 1, last });
         }
     });
 }

@@ -39,7 +39,7 @@ pub use processor::Waits;
 pub use rehearsal::{Rehearsal, rehearse};
 
 use super::create;
-use crate::clock::Clock;
+use crate::clock::RunClock;
 use crate::logs::last_lines;
 use crate::results::RunFolder;
 use crate::run::conductor::{Conductor, Task};
@@ -47,7 +47,7 @@ use crate::run::order::Order;
 use crate::run::recorder::Recorder;
 use crate::run::services::Services;
 use crate::words::listed;
-use events::Event;
+use events::ControllerEvent;
 use network::Network;
 use output::Still;
 use pulse::Pulse;
@@ -81,7 +81,7 @@ pub struct Setup<'a> {
 
 /// The end of a run. Its meaning depends on the history alone.
 #[derive(Debug)]
-pub struct Ended {
+pub struct RunEnd {
     /// Whether it ended before the drain was over.
     pub aborted: bool,
     /// Notes for the user: entries that never started, nodes that were not ready.
@@ -95,7 +95,7 @@ pub struct Ended {
 /// A run on this machine.
 struct Machine<'a> {
     setup: &'a Setup<'a>,
-    clock: Clock,
+    clock: RunClock,
     /// The conductor.
     conductor: Conductor<'a>,
     /// The network between the nodes.
@@ -103,8 +103,8 @@ struct Machine<'a> {
     /// The state of each node.
     seats: Vec<Seat>,
     /// The queue for events from the tasks around the run.
-    sender: mpsc::Sender<Event>,
-    events: mpsc::Receiver<Event>,
+    sender: mpsc::Sender<ControllerEvent>,
+    events: mpsc::Receiver<ControllerEvent>,
     /// Faults that kill a node at its next write.
     traps: Traps,
     /// Stopped nodes, by their faults.
@@ -125,14 +125,14 @@ struct Machine<'a> {
 ///
 /// # Errors
 /// The run could not be begun.
-pub async fn run(setup: &Setup<'_>) -> Result<Ended> {
+pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let path = setup.folder.file("history.jsonl");
     let unwritten = || format!("failed to write {}", path.display());
     let file = create(&path).with_context(unwritten)?;
     let recorder = Recorder::begin(Some(Box::new(file)), 0, setup.header).with_context(unwritten)?;
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
-    let clock = Clock::start();
+    let clock = RunClock::start();
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     wakes::listen(sender.clone()).context("failed to listen for signals")?;
@@ -209,14 +209,14 @@ impl Machine<'_> {
     }
 
     /// Handles an event and all waiting ones.
-    fn handle_all(&mut self, event: Option<Event>) {
+    fn handle_all(&mut self, event: Option<ControllerEvent>) {
         let waiting = std::iter::from_fn(|| self.events.try_recv().ok()).take(EVENTS_MAX);
-        let events: Vec<Event> = event.into_iter().chain(waiting).collect();
+        let events: Vec<ControllerEvent> = event.into_iter().chain(waiting).collect();
         events.into_iter().for_each(|event| self.handle(event));
     }
 
     /// Ends all processes and waits for them. Returns the facts about the run.
-    async fn end(mut self) -> Result<Ended> {
+    async fn end(mut self) -> Result<RunEnd> {
         let mut facts = self.facts();
         self.end_processes().await;
         let traced = self.network.trace_failure();
@@ -236,7 +236,7 @@ impl Machine<'_> {
             |name: &str, error: String| anyhow!("failed to write {}: {error}", self.setup.folder.file(name).display());
         let history = recorder.finish().err().map(|error| unwritten("history.jsonl", error.to_string()));
         let failure = history.or_else(|| traced.map(|error| unwritten("messages.jsonl", error)));
-        Ok(Ended { aborted: report.aborted, notes: [report.notes, troubles].concat(), facts, failure })
+        Ok(RunEnd { aborted: report.aborted, notes: [report.notes, troubles].concat(), facts, failure })
     }
 
     async fn end_processes(&mut self) {
@@ -249,7 +249,7 @@ impl Machine<'_> {
         let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
         while self.seats.iter().any(|seat| seat.life.is_some()) {
             match tokio::time::timeout_at(deadline, self.events.recv()).await {
-                Ok(Some(Event::Exited { node, .. })) => self.seats[node].life = None,
+                Ok(Some(ControllerEvent::Exited { node, .. })) => self.seats[node].life = None,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break,
             }

@@ -12,11 +12,11 @@ use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 
 use super::Setup;
-use crate::clock::Clock;
+use crate::clock::RunClock;
 use crate::exit::usage;
 use crate::grounds::create;
 use crate::machines::{self, address, examine};
-use crate::proxy::{Awaited, Bites, Framing, Proxy, Settings};
+use crate::proxy::{Awaited, Bites, FrameFormat, Proxy, ProxySettings};
 use crate::words::counted;
 
 /// The port of a node in its own machine: neither a usual port nor one that the system would choose.
@@ -28,22 +28,22 @@ pub enum Network {
     /// Proxies on loopback.
     Frames(Proxy),
     /// A router between machines.
-    Packets(Rc<machines::Network>),
+    Packets(Rc<machines::MachineNetwork>),
 }
 
 /// Opens the network, so that faults can affect a link from its first byte on.
-pub fn open(setup: &Setup<'_>, clock: Clock) -> Result<Network> {
+pub fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
     let path = setup.folder.file("messages.jsonl");
     let trace = create(&path).with_context(|| format!("failed to write {}", path.display()))?;
     let (nodes, seed) = (setup.plan.nodes.clone(), setup.plan.seed);
     if setup.launch.in_machines {
         let refused = |refusal: machines::Refusal| usage(refusal.remedied().to_string());
         examine().map_err(refused)?;
-        let settings = machines::Settings { names: nodes, seed, clock, trace };
-        return Ok(Network::Packets(Rc::new(machines::Network::open(settings).map_err(refused)?)));
+        let settings = machines::SwitchboardSettings { names: nodes, seed, clock, trace };
+        return Ok(Network::Packets(Rc::new(machines::MachineNetwork::open(settings).map_err(refused)?)));
     }
-    let framing = if setup.plan.http { Framing::Http } else { Framing::Lines };
-    let settings = Settings { nodes, seed, trace, clock, framing };
+    let framing = if setup.plan.http { FrameFormat::Http } else { FrameFormat::Lines };
+    let settings = ProxySettings { nodes, seed, trace, clock, framing };
     Ok(Network::Frames(Proxy::bind(settings).context("failed to open the network between the nodes")?))
 }
 

@@ -9,17 +9,17 @@ use nix::sys::signal::Signal;
 use temblor_workloads::reboot::Write;
 
 use super::berth::Berth;
-use super::child::{self, Place};
-use super::events::Event;
+use super::child::{self, LifeSetup};
+use super::events::ControllerEvent;
 use super::output::Still;
 use super::processor::crowded_ns;
-use super::signals::{self, Change};
+use super::signals::{self, ExpectedState};
 use super::writes::Watch;
 use super::{Machine, Waits};
 use crate::grounds::inflict;
 use crate::proxy::Awaited;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
-use crate::run::order::{self, Lateness, Life, Order, Request, Signalled};
+use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled};
 use crate::run::schedule::FrameAnchor;
 use crate::stored::Directory;
 
@@ -34,12 +34,12 @@ impl Machine<'_> {
             Order::Ask { node, request } => self.ask(node, request),
             Order::CutPower(node) => self.network.unplug(node),
             Order::Kill(node) => self.kill(node),
-            Order::Stop { fault, node } => self.signal(fault, node, Change::Stopped),
+            Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
                 let restless = self.stills.get(&fault).map_or(0, Still::restless);
                 self.tell(order::Event::Inspected { fault, restless });
             }
-            Order::Continue { fault, node } => self.signal(fault, node, Change::Continued),
+            Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
             Order::Disturb { fault, kind, links } => self.network.apply(fault, &kind, &links),
             Order::Calm { fault, .. } => {
                 let bites = self.network.lift(fault);
@@ -86,9 +86,9 @@ impl Machine<'_> {
         let (folder, plan) = (self.setup.folder, self.setup.plan);
         let name = &plan.nodes[node];
         let output_max = child::output_max(plan.operations.len() + plan.rules.len());
-        let place = Place { node, data: folder.data(name), stderr: folder.stderr(name), output_max };
+        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name), output_max };
         let berth = Berth::prepare(&self.network, self.setup, node);
-        match berth.and_then(|berth| child::Life::start(self.setup.launch, &place, berth, self.sender.clone())) {
+        match berth.and_then(|berth| child::NodeProcess::start(self.setup.launch, &place, berth, self.sender.clone())) {
             Ok(process) => {
                 // The pid outside, which is different in a PID namespace.
                 let pid = crate::containment::outer_pid(process.pid).unwrap_or(process.pid);
@@ -116,7 +116,7 @@ impl Machine<'_> {
                     tokio::time::sleep(LOG_PAUSE).await;
                     for term in claims.read() {
                         // There is no receiver after the end of the run.
-                        let _ = events.send(Event::Leads { node, term }).await;
+                        let _ = events.send(ControllerEvent::Leads { node, term }).await;
                     }
                 }
             });
@@ -148,8 +148,8 @@ impl Machine<'_> {
         envelope::line(CONTROLLER, &plan.nodes[node], &init)
     }
 
-    fn ask(&mut self, node: usize, request: Request) {
-        let Request { client, msg_id, asked } = request;
+    fn ask(&mut self, node: usize, request: OutgoingRequest) {
+        let OutgoingRequest { client, msg_id, asked } = request;
         let (name, body) = (serde_json::json!(self.setup.plan.nodes[node]), asked.body(msg_id));
         let line = format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n");
         if !self.seats[node].send(line.into_bytes()) {
@@ -167,13 +167,13 @@ impl Machine<'_> {
     }
 
     /// Sends SIGSTOP or SIGCONT, and begins to check the effect.
-    fn signal(&mut self, fault: u32, node: usize, change: Change) {
+    fn signal(&mut self, fault: u32, node: usize, change: ExpectedState) {
         let Some(life) = self.seats[node].life.as_ref() else { return };
         let (pid, output) = (life.pid, Rc::clone(&life.output));
         let restless = self.stills.remove(&fault).as_ref().map_or(0, Still::restless);
         let signal = match change {
-            Change::Stopped => Signal::SIGSTOP,
-            Change::Continued => Signal::SIGCONT,
+            ExpectedState::Stopped => Signal::SIGSTOP,
+            ExpectedState::Continued => Signal::SIGCONT,
         };
         let (clock, events) = (self.clock, self.sender.clone());
         let sent_ns = clock.now_ns();
@@ -182,8 +182,10 @@ impl Machine<'_> {
             let seen = sent && signals::seen(pid, change).await;
             let signalled = Signalled { fault, seen, after_ns: clock.now_ns() - sent_ns, restless };
             let event = match change {
-                Change::Stopped => Event::Stopped { signalled, still: seen.then(|| Still::begin(output)) },
-                Change::Continued => Event::Continued(signalled),
+                ExpectedState::Stopped => {
+                    ControllerEvent::Stopped { signalled, still: seen.then(|| Still::begin(output)) }
+                }
+                ExpectedState::Continued => ControllerEvent::Continued(signalled),
             };
             // There is no receiver after the end of the run.
             let _ = events.send(event).await;
@@ -203,7 +205,7 @@ impl Machine<'_> {
             let events = self.sender.clone();
             let seen = move || {
                 // There is no receiver after the end of the run.
-                tokio::task::spawn_local(async move { drop(events.send(Event::Frame(at)).await) });
+                tokio::task::spawn_local(async move { drop(events.send(ControllerEvent::Frame(at)).await) });
             };
             let awaited = Awaited { from: anchor.from, to: anchor.to, key: &anchor.key, nth: anchor.nth };
             self.network.watch(awaited, seen);

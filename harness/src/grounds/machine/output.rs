@@ -15,7 +15,7 @@ use crate::containment::waiting;
 
 /// The reading end of a node's stdout.
 #[derive(Debug)]
-pub struct Output {
+pub struct OutputPipe {
     pipe: Receiver,
     read: Cell<u64>,
 }
@@ -23,14 +23,14 @@ pub struct Output {
 /// A stopped node, according to the kernel.
 #[derive(Debug)]
 pub struct Still {
-    output: Rc<Output>,
+    output: Rc<OutputPipe>,
     /// Its output until then, in bytes.
     written: u64,
 }
 
 impl Still {
     /// From now on.
-    pub fn begin(output: Rc<Output>) -> Self {
+    pub fn begin(output: Rc<OutputPipe>) -> Self {
         Self { written: output.written(), output }
     }
 
@@ -40,7 +40,7 @@ impl Still {
     }
 }
 
-impl Output {
+impl OutputPipe {
     /// Takes over a child's stdout.
     pub fn of(stdout: ChildStdout) -> io::Result<Self> {
         Ok(Self { pipe: Receiver::from_owned_fd(stdout.into_owned_fd()?)?, read: Cell::new(0) })

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::clock::Clock;
+use crate::clock::RunClock;
 
 /// The interval of the timer.
 const BEAT: Duration = Duration::from_millis(5);
@@ -15,7 +15,7 @@ const BEAT: Duration = Duration::from_millis(5);
 /// The largest delay seen since the last reset.
 #[derive(Clone, Debug)]
 pub struct Pulse {
-    clock: Clock,
+    clock: RunClock,
     worst_ns: Rc<Cell<u64>>,
     /// When the next beat is due, in ns.
     due_ns: Rc<Cell<u64>>,
@@ -23,7 +23,7 @@ pub struct Pulse {
 
 impl Pulse {
     /// Starts the timer on the current `LocalSet`, until the pulse and all its clones are dropped.
-    pub fn start(clock: Clock) -> Self {
+    pub fn start(clock: RunClock) -> Self {
         let pulse = Self { clock, worst_ns: Rc::default(), due_ns: Rc::new(Cell::new(u64::MAX)) };
         let (worst, due) = (Rc::downgrade(&pulse.worst_ns), Rc::clone(&pulse.due_ns));
         tokio::task::spawn_local(async move {

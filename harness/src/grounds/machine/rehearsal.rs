@@ -9,9 +9,9 @@ use nix::unistd::Pid;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::child::{self, Launch, Life, Place, status_text};
-use super::events::Event;
-use super::signals::{self, Change};
+use super::child::{self, Launch, LifeSetup, NodeProcess, status_text};
+use super::events::ControllerEvent;
+use super::signals::{self, ExpectedState};
 use crate::logs::last_lines;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 
@@ -34,8 +34,9 @@ pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
     let begun = Instant::now();
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));
-    let place = Place { node: 0, data: folder.join(NODE), stderr: stderr.clone(), output_max: child::output_max(0) };
-    let life = match Life::start(launch, &place, None, sender) {
+    let place =
+        LifeSetup { node: 0, data: folder.join(NODE), stderr: stderr.clone(), output_max: child::output_max(0) };
+    let life = match NodeProcess::start(launch, &place, None, sender) {
         Ok(life) => life,
         Err(error) => {
             let answered = Err(format!("{} cannot be started: {error}", launch.program.display()));
@@ -47,13 +48,13 @@ pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
     let stopped = stand_still(life.pid).await;
     // A process that has ended needs no signal.
     let _ = signals::send(life.pid, Signal::SIGKILL);
-    let gone = async { while !matches!(events.recv().await, None | Some(Event::Exited { .. })) {} };
+    let gone = async { while !matches!(events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
     let _ = timeout(PATIENCE, gone).await;
     Rehearsal { answered, stopped }
 }
 
 /// Sends `init` and waits for the reply.
-async fn answer(life: &Life, events: &mut mpsc::Receiver<Event>) -> Result<(), String> {
+async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>) -> Result<(), String> {
     let transport = Transport { listen: "127.0.0.1:0", peers: BTreeMap::new(), framing: None };
     let extensions = Extensions { incarnation: 1, seed: 1, observe: OBSERVE, transport };
     let init =
@@ -64,12 +65,14 @@ async fn answer(life: &Life, events: &mut mpsc::Receiver<Event>) -> Result<(), S
     let listen = async {
         loop {
             match events.recv().await {
-                Some(Event::Output { lines, .. }) => {
+                Some(ControllerEvent::Output { lines, .. }) => {
                     if let Some(answer) = lines.split(|byte| *byte == b'\n').find_map(reply) {
                         return answer;
                     }
                 }
-                Some(Event::Exited { status, .. }) => return Err(format!("it ended with {}", status_text(status))),
+                Some(ControllerEvent::Exited { status, .. }) => {
+                    return Err(format!("it ended with {}", status_text(status)));
+                }
                 Some(_) => {}
                 None => return Err("failed to read its output".to_owned()),
             }
@@ -89,11 +92,11 @@ fn reply(line: &[u8]) -> Option<Result<(), String>> {
 
 /// Stops and continues the process, like a pause.
 async fn stand_still(pid: Pid) -> Result<(Duration, Duration), String> {
-    let stop = signalled(pid, Signal::SIGSTOP, Change::Stopped).await?;
-    Ok((stop, signalled(pid, Signal::SIGCONT, Change::Continued).await?))
+    let stop = signalled(pid, Signal::SIGSTOP, ExpectedState::Stopped).await?;
+    Ok((stop, signalled(pid, Signal::SIGCONT, ExpectedState::Continued).await?))
 }
 
-async fn signalled(pid: Pid, signal: Signal, change: Change) -> Result<Duration, String> {
+async fn signalled(pid: Pid, signal: Signal, change: ExpectedState) -> Result<Duration, String> {
     let begun = Instant::now();
     signals::send(pid, signal).map_err(|error| format!("failed to send {signal}: {error}"))?;
     if signals::seen(pid, change).await {
@@ -102,10 +105,10 @@ async fn signalled(pid: Pid, signal: Signal, change: Change) -> Result<Duration,
     Err(format!("after {signal} the kernel does not report that the process has {}", change_name(change)))
 }
 
-fn change_name(change: Change) -> &'static str {
+fn change_name(change: ExpectedState) -> &'static str {
     match change {
-        Change::Stopped => "stopped",
-        Change::Continued => "continued",
+        ExpectedState::Stopped => "stopped",
+        ExpectedState::Continued => "continued",
     }
 }
 

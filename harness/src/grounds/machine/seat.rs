@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 
 use tokio::task::JoinSet;
 
-use super::child::Life;
+use super::child::NodeProcess;
 use super::shim::Shim;
 
 /// One node.
 #[derive(Debug, Default)]
 pub struct Seat {
     /// Its process, if it has one.
-    pub life: Option<Life>,
+    pub life: Option<NodeProcess>,
     /// The outside pid of its last process.
     pub pid: Option<i32>,
     /// When it was started, in ns.
@@ -32,7 +32,7 @@ pub struct Seat {
 
 impl Seat {
     /// Begins a life with this outside pid.
-    pub fn begin(&mut self, life: Life, pid: i32, begun_ns: u64) {
+    pub fn begin(&mut self, life: NodeProcess, pid: i32, begun_ns: u64) {
         *self = Self { life: Some(life), pid: Some(pid), begun_ns, ..Self::default() };
     }
 

@@ -21,7 +21,7 @@ const STEPS: u32 = 4_000;
 
 /// The expected state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum ExpectedState {
     /// All its threads have stopped.
     Stopped,
     /// It runs again.
@@ -46,7 +46,7 @@ pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
 
 /// Waits until the kernel reports the change of a process and of all its descendants; `false` if it does not within two
 /// seconds, or the process has ended.
-pub async fn seen(pid: Pid, change: Change) -> bool {
+pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
     let family = Family::of(pid);
     let mut halt = family.map(|family| Halt::new(family, pid));
     let mut first = false;
@@ -59,8 +59,8 @@ pub async fn seen(pid: Pid, change: Change) -> bool {
             }
         }
         let mut others = || match change {
-            Change::Stopped => halt.as_mut().is_none_or(Halt::is_complete),
-            Change::Continued => family.is_none_or(Family::goes_on),
+            ExpectedState::Stopped => halt.as_mut().is_none_or(Halt::is_complete),
+            ExpectedState::Continued => family.is_none_or(Family::goes_on),
         };
         if first && others() {
             return true;
@@ -82,10 +82,10 @@ pub async fn clear(family: Family) -> bool {
 }
 
 /// Without WEXITED, so that another task can still wait for the process.
-fn flags(change: Change) -> WaitPidFlag {
+fn flags(change: ExpectedState) -> WaitPidFlag {
     let which = match change {
-        Change::Stopped => WaitPidFlag::WSTOPPED,
-        Change::Continued => WaitPidFlag::WCONTINUED,
+        ExpectedState::Stopped => WaitPidFlag::WSTOPPED,
+        ExpectedState::Continued => WaitPidFlag::WCONTINUED,
     };
     which | WaitPidFlag::WNOHANG
 }

@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use tokio::sync::mpsc;
 
-use super::events::Event;
+use super::events::ControllerEvent;
 use super::network::Network;
 use super::signals;
 use super::writes::Watch;
@@ -48,7 +48,7 @@ impl Traps {
         pid: Pid,
         watch: Watch,
         wait: Duration,
-        events: mpsc::Sender<Event>,
+        events: mpsc::Sender<ControllerEvent>,
     ) {
         let trap = Rc::new(Cell::new(Trap::Set));
         self.set.insert(fault, (node, Rc::clone(&trap)));
@@ -60,7 +60,7 @@ impl Traps {
                 network.unplug(node);
                 let _ = signals::send(pid, Signal::SIGKILL);
                 // There is no receiver after the end of the run.
-                let _ = events.send(Event::Wrote { fault }).await;
+                let _ = events.send(ControllerEvent::Wrote { fault }).await;
             }
         });
     }

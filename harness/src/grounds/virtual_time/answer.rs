@@ -8,7 +8,7 @@ use crate::run::said::{self, Said};
 use crate::run::services;
 
 /// The meaning of a line.
-pub enum Line<'a> {
+pub enum AnswerLine<'a> {
     /// The answer ends here.
     Idle {
         /// The number of the input.
@@ -52,14 +52,14 @@ pub enum Introduction {
 }
 
 /// Parses one line of a node; `names` has all nodes.
-pub fn read<'a>(line: &'a [u8], names: &[String]) -> Line<'a> {
+pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     let line = line.trim_ascii();
-    let nonsense = |why: String| Line::Said(said::nonsense(line, why));
+    let nonsense = |why: String| AnswerLine::Said(said::nonsense(line, why));
     if let Some((dest, key, body)) = canonical(line)
         && let Some(to) = names.iter().position(|name| name.as_bytes() == dest)
     {
         return match std::str::from_utf8(key) {
-            Ok(key) => Line::Frame { to, key: key.to_owned(), body },
+            Ok(key) => AnswerLine::Frame { to, key: key.to_owned(), body },
             Err(_) => nonsense("a key that is not a string".to_owned()),
         };
     }
@@ -74,23 +74,23 @@ fn classify<'a>(
     body: &Body<'_>,
     names: &[String],
     line: &'a [u8],
-) -> Result<Line<'a>, String> {
+) -> Result<AnswerLine<'a>, String> {
     match envelope.dest.as_ref() {
         "observer" if body.kind == "idle" => Ok(idle(&serde_json::from_str(envelope.body.get()).unwrap_or_default())),
-        "observer" => said::indication(envelope.body, body).map(|it| Line::Said(Said::Indication(it))),
-        CONTROLLER => Ok(Line::Init(introduction(envelope, body))),
+        "observer" => said::indication(envelope.body, body).map(|it| AnswerLine::Said(Said::Indication(it))),
+        CONTROLLER => Ok(AnswerLine::Init(introduction(envelope, body))),
         dest => {
             if let Some(to) = names.iter().position(|name| name == dest) {
                 let raw = envelope.body.get().as_bytes();
                 let key = key_of(line, raw);
-                return Ok(Line::Frame { to, key, body: raw });
+                return Ok(AnswerLine::Frame { to, key, body: raw });
             }
             if let Some(service) = services::NAMES.iter().find(|name| **name == dest) {
-                return Ok(Line::Call(service, serde_json::from_str(envelope.body.get()).unwrap_or_default()));
+                return Ok(AnswerLine::Call(service, serde_json::from_str(envelope.body.get()).unwrap_or_default()));
             }
             let client = dest.strip_prefix('c').and_then(|number| number.parse().ok());
             let client = client.ok_or_else(|| format!("an envelope for {dest}, which does not exist"))?;
-            Ok(Line::Said(Said::Answer(said::answer(client, envelope.body, body))))
+            Ok(AnswerLine::Said(Said::Answer(said::answer(client, envelope.body, body))))
         }
     }
 }
@@ -121,15 +121,15 @@ fn introduction(envelope: &Envelope<'_>, body: &Body<'_>) -> Introduction {
 }
 
 /// `wake` may be missing or `null`; any other value that is not a time is an error.
-fn idle(body: &Value) -> Line<'static> {
+fn idle(body: &Value) -> AnswerLine<'static> {
     let Some(input) = body.get("input").and_then(Value::as_u64) else {
-        return Line::NoIdle("idle without the number of its input");
+        return AnswerLine::NoIdle("idle without the number of its input");
     };
     match body.get("wake") {
-        None | Some(Value::Null) => Line::Idle { input, wake: None },
+        None | Some(Value::Null) => AnswerLine::Idle { input, wake: None },
         Some(wake) => match wake.as_u64() {
-            Some(wake) => Line::Idle { input, wake: Some(wake) },
-            None => Line::NoIdle("idle with a wake that is neither null nor whole nanoseconds"),
+            Some(wake) => AnswerLine::Idle { input, wake: Some(wake) },
+            None => AnswerLine::NoIdle("idle with a wake that is neither null nor whole nanoseconds"),
         },
     }
 }

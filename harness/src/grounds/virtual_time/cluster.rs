@@ -9,7 +9,7 @@ use serde_json::Value;
 use temblor_node::journal::Files;
 
 use crate::damage::Disk;
-use crate::run::order::{Life, Request};
+use crate::run::order::{Life, OutgoingRequest};
 use crate::run::said::Said;
 
 /// Nodes by their positions in the plan.
@@ -54,9 +54,9 @@ pub trait Cluster {
 #[derive(Clone, Debug)]
 pub enum Input<B> {
     /// A client asks for something.
-    Request(Request),
+    Request(OutgoingRequest),
     /// A frame has arrived.
-    Frame(Frame<B>),
+    Frame(PeerFrame<B>),
     /// The requested wake-up.
     Wake,
     /// A reply from the service with this name.
@@ -65,7 +65,7 @@ pub enum Input<B> {
 
 /// A frame between nodes.
 #[derive(Clone, Debug)]
-pub struct Frame<B> {
+pub struct PeerFrame<B> {
     /// Who sent it.
     pub from: usize,
     /// Its receiver.
@@ -86,12 +86,12 @@ pub struct Reaction<B> {
     /// When the node wants to be woken, in ns.
     pub wake: Option<u64>,
     /// How the node exited at this input, if it did.
-    pub end: Option<End>,
+    pub end: Option<NodeExit>,
 }
 
 impl<B> Reaction<B> {
     /// An empty answer.
-    pub fn silence(end: Option<End>) -> Self {
+    pub fn silence(end: Option<NodeExit>) -> Self {
         Self { said: Vec::new(), wake: None, end }
     }
 }
@@ -100,7 +100,7 @@ impl<B> Reaction<B> {
 #[derive(Debug)]
 pub enum Emitted<B> {
     /// A frame for a peer.
-    Frame(Frame<B>),
+    Frame(PeerFrame<B>),
     /// A message for the harness, an observer or a client.
     Said(Said),
     /// A request to the service with this name.
@@ -109,7 +109,7 @@ pub enum Emitted<B> {
 
 /// How a node exited without a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum NodeExit {
     /// It exited.
     Exited {
         /// Its status in the words of a history, such as `code 101`.

@@ -6,10 +6,10 @@ use temblor_node::journal::Files;
 use temblor_workloads::chance::mix;
 use temblor_workloads::reboot::Write;
 
-use super::cluster::{Cluster, Emitted, End, Frame, Input, Reaction};
+use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 use super::world::{Event, World};
 use crate::run::order::{self, Life, Misdeed};
-use crate::run::schedule::Due;
+use crate::run::schedule::ScheduleEntry;
 
 /// The shortest time from an input to the next wake-up, in ns, so that a node can't stop time.
 const LOOKAHEAD_NS: u64 = 1_000_000;
@@ -60,9 +60,9 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Handles a node that exited or must be ended.
-    fn ended(&mut self, node: usize, end: End) {
+    fn ended(&mut self, node: usize, end: NodeExit) {
         let misdeed = match end {
-            End::Exited { status, why } => {
+            NodeExit::Exited { status, why } => {
                 self.exit(node, status, Some(why));
                 // The details for the user are kept until then.
                 self.obey();
@@ -71,17 +71,17 @@ impl<C: Cluster> World<'_, C> {
                 }
                 return;
             }
-            End::NotStarted(why) => {
+            NodeExit::NotStarted(why) => {
                 self.seats[node].is_up = false;
                 return self.tell(order::Event::NotStarted { node, why });
             }
-            End::Silent(reason) => Misdeed::Silent(reason),
-            End::Flood { bytes } => Misdeed::Flood(bytes),
-            End::Clockless => {
+            NodeExit::Silent(reason) => Misdeed::Silent(reason),
+            NodeExit::Flood { bytes } => Misdeed::Flood(bytes),
+            NodeExit::Clockless => {
                 self.is_clockless = true;
                 Misdeed::Breach("did not accept the virtual clock that init offers".to_owned())
             }
-            End::Breach(reason) => Misdeed::Breach(reason),
+            NodeExit::Breach(reason) => Misdeed::Breach(reason),
         };
         self.tell(order::Event::Misbehaved { node, misdeed });
         self.obey();
@@ -158,7 +158,7 @@ impl<C: Cluster> World<'_, C> {
         }
         if spins && self.seats[node].is_up {
             let spins = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
-            self.ended(node, End::Breach(spins));
+            self.ended(node, NodeExit::Breach(spins));
         }
     }
 
@@ -225,7 +225,12 @@ impl<C: Cluster> World<'_, C> {
 
     /// Applies a node's outputs up to each cut, where something happens. After that, the rest may be lost (the node was killed)
     /// or come later (it was stopped).
-    fn react_with_cuts(&mut self, node: usize, mut answer: Reaction<C::Body>, mut cuts: Vec<(u32, u64, Due)>) {
+    fn react_with_cuts(
+        &mut self,
+        node: usize,
+        mut answer: Reaction<C::Body>,
+        mut cuts: Vec<(u32, u64, ScheduleEntry)>,
+    ) {
         cuts.sort_by_key(|(cut, ..)| *cut);
         let life = self.seats[node].incarnation;
         let mut heard = 0;
@@ -263,7 +268,7 @@ impl<C: Cluster> World<'_, C> {
         }
     }
 
-    fn send(&mut self, node: usize, frame: Frame<C::Body>) {
+    fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
         self.look_out(&frame);
         let returns = frame.to == node;
         let departures = self.network.send(self.now_ns, frame);
@@ -271,7 +276,7 @@ impl<C: Cluster> World<'_, C> {
     }
 
     /// Counts a frame that the plan waits for.
-    fn look_out(&mut self, frame: &Frame<C::Body>) {
+    fn look_out(&mut self, frame: &PeerFrame<C::Body>) {
         let (conductor, now_ns) = (&mut self.conductor, self.now_ns);
         self.watches.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {

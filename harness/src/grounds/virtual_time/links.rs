@@ -4,9 +4,9 @@ use temblor_workloads::link::ActiveFault;
 use temblor_workloads::plan::Kind;
 
 use super::cluster::Cluster;
-use super::network::{Departure, LATENCY_MAX_NS};
+use super::network::{LATENCY_MAX_NS, ScheduledArrival};
 use super::world::{Event, World};
-use crate::proxy::Bite;
+use crate::proxy::FaultImpact;
 use crate::proxy::policy::Marks;
 use crate::run::order;
 
@@ -15,15 +15,15 @@ type Link = (usize, usize);
 
 impl<C: Cluster> World<'_, C> {
     /// Adds the arrivals of a frame to the agenda.
-    pub(super) fn depart(&mut self, departures: Vec<Departure<C::Body>>) {
-        for Departure { at_ns, tie, frame, fate } in departures {
+    pub(super) fn depart(&mut self, departures: Vec<ScheduledArrival<C::Body>>) {
+        for ScheduledArrival { at_ns, tie, frame, fate } in departures {
             self.agenda.enter(at_ns, tie, Event::Arrival(frame, fate));
         }
     }
 
     /// Adds a node's frame to itself to the agenda.
-    pub(super) fn depart_and_return(&mut self, departures: Vec<Departure<C::Body>>) {
-        for Departure { at_ns, tie, frame, fate } in departures {
+    pub(super) fn depart_and_return(&mut self, departures: Vec<ScheduledArrival<C::Body>>) {
+        for ScheduledArrival { at_ns, tie, frame, fate } in departures {
             self.agenda.enter(at_ns, tie, Event::Return(Box::new((frame, fate)), self.chains.current));
         }
     }
@@ -46,7 +46,7 @@ impl<C: Cluster> World<'_, C> {
             let (marks, departures) = self.network.lift(*link, id, self.now_ns);
             self.depart(departures);
             self.hurry(*link);
-            bites.push(Bite::new(*link, &marks));
+            bites.push(FaultImpact::new(*link, &marks));
         }
         self.tell(order::Event::Bitten { fault: id, bites });
     }
@@ -55,7 +55,8 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn reset(&mut self, id: u32, links: &[Link]) {
         let open: Vec<Link> = links.iter().copied().filter(|link| self.is_open(*link)).collect();
         open.iter().for_each(|link| self.network.reset(*link, id));
-        let bites = open.iter().map(|link| Bite::new(*link, &Marks { connections: 1, ..Marks::default() })).collect();
+        let bites =
+            open.iter().map(|link| FaultImpact::new(*link, &Marks { connections: 1, ..Marks::default() })).collect();
         self.tell(order::Event::Bitten { fault: id, bites });
     }
 

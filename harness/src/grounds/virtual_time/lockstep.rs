@@ -15,16 +15,16 @@ use serde_json::{Value, json};
 use temblor_node::journal::Files;
 use temblor_workloads::plan::Plan;
 
-use super::answer::{self, Line};
-use super::cluster::{Cluster, Emitted, End, Frame, Input, Reaction};
+use super::answer::{self, AnswerLine};
+use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 use super::one_core::OneCore;
-use super::process::Process;
+use super::process::LockstepProcess;
 use crate::containment::end_with_parent;
 use crate::damage::Disk;
 use crate::grounds::machine::Launch;
 use crate::logs::last_lines;
 use crate::run::envelope::{OBSERVE, topology};
-use crate::run::order::{Life, Request};
+use crate::run::order::{Life, OutgoingRequest};
 use crate::stored::Directory;
 use crate::words::clipped;
 
@@ -45,14 +45,14 @@ pub struct Lockstep {
     /// What tells a plain node its neighbours, if it needs any.
     topology: Option<Value>,
     folder: PathBuf,
-    lives: Vec<Option<Process>>,
+    lives: Vec<Option<LockstepProcess>>,
     /// Which of them report their syncs, according to their replies to `init`.
     reports_syncs: Vec<bool>,
     _core: OneCore,
 }
 
 /// A body on its way: JSON, unread.
-pub type Body = Rc<[u8]>;
+pub type RawBody = Rc<[u8]>;
 
 impl Lockstep {
     /// The nodes of this plan, whose logs and data go to `folder`; none has started yet.
@@ -63,7 +63,7 @@ impl Lockstep {
         Self { launch, names, topology, folder, lives, reports_syncs, _core: OneCore::take() }
     }
 
-    fn spawn(&self, node: usize) -> io::Result<Process> {
+    fn spawn(&self, node: usize) -> io::Result<LockstepProcess> {
         let name = &self.names[node];
         let data = self.folder.join(name);
         fs::create_dir_all(&data)?;
@@ -73,7 +73,7 @@ impl Lockstep {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(File::options().append(true).create(true).open(self.log(node))?);
         end_with_parent(&mut command);
-        Process::spawn(command)
+        LockstepProcess::spawn(command)
     }
 
     fn directory(&self, node: usize) -> Directory {
@@ -85,7 +85,7 @@ impl Lockstep {
     }
 
     /// Passes the next input to a process, and reads the answer. `rest` is the part of the line after the input's number.
-    fn exchange(&mut self, node: usize, now_ns: u64, src: &str, rest: &[u8]) -> Reaction<Body> {
+    fn exchange(&mut self, node: usize, now_ns: u64, src: &str, rest: &[u8]) -> Reaction<RawBody> {
         let Some(process) = &mut self.lives[node] else { return Reaction::silence(None) };
         let name = &self.names[node];
         let asked = process.ask(|line, input| {
@@ -99,12 +99,12 @@ impl Lockstep {
 }
 
 impl Cluster for Lockstep {
-    type Body = Body;
+    type Body = RawBody;
 
-    fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<Body> {
+    fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<RawBody> {
         match self.spawn(node) {
             Ok(process) => self.lives[node] = Some(process),
-            Err(error) => return Reaction::silence(Some(End::NotStarted(format!("{}: {error}", self.launch)))),
+            Err(error) => return Reaction::silence(Some(NodeExit::NotStarted(format!("{}: {error}", self.launch)))),
         }
         let init = json!({
             "type": "init", "msg_id": 1, "node_id": self.names[node], "node_ids": self.names,
@@ -112,7 +112,7 @@ impl Cluster for Lockstep {
             "clock": "virtual", "lookahead": LOOKAHEAD_NS,
         });
         let mut answer = self.exchange(node, now_ns, "c0", format!(",\"body\":{init}").as_bytes());
-        let observe = self.lives[node].as_ref().map(Process::observe).unwrap_or_default();
+        let observe = self.lives[node].as_ref().map(LockstepProcess::observe).unwrap_or_default();
         let is_plain = observe.is_empty() && answer.end.is_none();
         self.reports_syncs[node] = observe.iter().any(|f| f == "synced");
         if let Some(topology) = self.topology.clone().filter(|_| is_plain) {
@@ -123,13 +123,13 @@ impl Cluster for Lockstep {
         answer
     }
 
-    fn input(&mut self, node: usize, now_ns: u64, input: Input<Body>) -> Reaction<Body> {
+    fn input(&mut self, node: usize, now_ns: u64, input: Input<RawBody>) -> Reaction<RawBody> {
         match input {
-            Input::Request(Request { client, msg_id, asked }) => {
+            Input::Request(OutgoingRequest { client, msg_id, asked }) => {
                 let body = format!(",\"body\":{}", asked.body(msg_id));
                 self.exchange(node, now_ns, &format!("c{client}"), body.as_bytes())
             }
-            Input::Frame(Frame { from, key, body, .. }) => {
+            Input::Frame(PeerFrame { from, key, body, .. }) => {
                 let rest = [b",\"key\":\"", key.as_bytes(), b"\",\"body\":", &body].concat();
                 let src = self.names[from].clone();
                 self.exchange(node, now_ns, &src, &rest)
@@ -177,19 +177,19 @@ impl Cluster for Lockstep {
 }
 
 /// Parses a node's answer.
-fn heard(node: usize, names: &[String], bytes: &[u8]) -> Reaction<Body> {
+fn heard(node: usize, names: &[String], bytes: &[u8]) -> Reaction<RawBody> {
     let mut answer = Reaction::silence(None);
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         match answer::read(line, names) {
-            Line::Idle { wake, .. } => answer.wake = wake,
-            Line::Frame { to, key, body } => {
-                let frame = Frame { from: node, to, key: key.into(), body: body.into(), bytes: line.len() };
+            AnswerLine::Idle { wake, .. } => answer.wake = wake,
+            AnswerLine::Frame { to, key, body } => {
+                let frame = PeerFrame { from: node, to, key: key.into(), body: body.into(), bytes: line.len() };
                 answer.said.push(Emitted::Frame(frame));
             }
-            Line::Said(said) => answer.said.push(Emitted::Said(said)),
-            Line::Call(service, body) => answer.said.push(Emitted::Call(service, body)),
+            AnswerLine::Said(said) => answer.said.push(Emitted::Said(said)),
+            AnswerLine::Call(service, body) => answer.said.push(Emitted::Call(service, body)),
             // The process has already handled these.
-            Line::Init(_) | Line::NoIdle(_) => {}
+            AnswerLine::Init(_) | AnswerLine::NoIdle(_) => {}
         }
     }
     answer

@@ -23,13 +23,13 @@ use serde_json::json;
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
-pub use cluster::{Cluster, Emitted, End, Frame, Input, Reaction};
+pub use cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 pub use lockstep::Lockstep;
 pub use network::LATENCY_MAX_NS;
 pub use simulated::{Build, Simulated};
 
 use super::create;
-use super::machine::{Ended, Interrupts, Setup};
+use super::machine::{Interrupts, RunEnd, Setup};
 use crate::exit::{UsageError, usage};
 use crate::proxy::trace::Trace;
 use crate::run::conductor::{Conductor, Report, Task};
@@ -52,7 +52,7 @@ pub fn is_clockless(error: &anyhow::Error) -> bool {
 
 /// The facts about a run, except for its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct VirtualReport {
     /// Notes for the user.
     pub notes: Vec<String>,
     /// The number of inputs of all nodes.
@@ -75,7 +75,7 @@ pub struct Facts {
 
 /// The output of a run, and its interrupts.
 #[derive(Debug, Default)]
-pub struct Files<'a> {
+pub struct RunIo<'a> {
     /// The history; `None` keeps it in memory.
     pub history: Option<&'a Path>,
     /// The file for the trace; `None` if nobody needs it.
@@ -88,22 +88,28 @@ pub struct Files<'a> {
 ///
 /// # Errors
 /// The files can't be begun, or the nodes do not live by a virtual clock.
-pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ended> {
+pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
     let (history, messages) = (setup.folder.file("history.jsonl"), setup.folder.file("messages.jsonl"));
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
-    let files = Files { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
-    let Facts { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } =
+    let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
+    let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } =
         run(setup.plan, setup.header, setup.bound_ms, cluster, files)?;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
     let facts = json!({ "inputs": inputs, "frames": frames, "bytes": bytes, "length_ns": length_ns, "served": served });
-    Ok(Ended { aborted, notes, facts, failure })
+    Ok(RunEnd { aborted, notes, facts, failure })
 }
 
 /// Runs a plan on a cluster. `bound_ms` is the bound of the system's model.
 ///
 /// # Errors
 /// The history can't be written; or the nodes do not live by a virtual clock, which is a mistake of the command line.
-pub fn run<C: Cluster>(plan: &Plan, header: &Header, bound_ms: u64, cluster: C, files: Files<'_>) -> Result<Facts> {
+pub fn run<C: Cluster>(
+    plan: &Plan,
+    header: &Header,
+    bound_ms: u64,
+    cluster: C,
+    files: RunIo<'_>,
+) -> Result<VirtualReport> {
     let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
     let file = files.history.map(create).transpose().with_context(unwritten)?;
     let recorder = Recorder::begin(file.map(|file| Box::new(file) as Box<dyn Write>), PIECE, header);
@@ -122,7 +128,7 @@ pub fn run<C: Cluster>(plan: &Plan, header: &Header, bound_ms: u64, cluster: C, 
     if let Some(failure) = failure {
         return Err(anyhow!(failure));
     }
-    Ok(Facts {
+    Ok(VirtualReport {
         notes: [notes, world.notes].concat(),
         inputs: world.inputs,
         frames,

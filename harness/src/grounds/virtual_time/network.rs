@@ -7,10 +7,10 @@
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::link::{ActiveFault, Frame as Key};
 use temblor_workloads::occurrences::Occurrences;
-use temblor_workloads::plan::Mode;
+use temblor_workloads::plan::PartitionMode;
 
-use super::cluster::Frame;
-use crate::proxy::framing::Framing;
+use super::cluster::PeerFrame;
+use crate::proxy::framing::FrameFormat;
 use crate::proxy::policy::{Marks, Policy};
 use crate::proxy::queue::{After, Gate};
 use crate::proxy::trace::{Passage, Trace, What, ends};
@@ -30,20 +30,20 @@ const LATENCY: u64 = 0x4C41_5445_4E43_5921;
 
 /// A future arrival.
 #[derive(Debug)]
-pub struct Departure<B> {
+pub struct ScheduledArrival<B> {
     /// When it arrives, in ns.
     pub at_ns: u64,
     /// The order among arrivals at the same time.
     pub tie: u64,
     /// The frame.
-    pub frame: Frame<B>,
+    pub frame: PeerFrame<B>,
     /// What the trace will say of it.
-    pub fate: Fate,
+    pub fate: Transit,
 }
 
 /// The fate of a frame so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
+pub struct Transit {
     in_ns: u64,
     what: What,
     fault: Option<u32>,
@@ -53,7 +53,7 @@ pub struct Fate {
 
 /// All links.
 #[derive(Debug)]
-pub struct Network<B> {
+pub struct VirtualNetwork<B> {
     seed: u64,
     nodes: usize,
     links: Vec<Link<B>>,
@@ -84,10 +84,10 @@ struct Link<B> {
 struct Held<B> {
     fault: u32,
     in_ns: u64,
-    frame: Frame<B>,
+    frame: PeerFrame<B>,
 }
 
-impl<B: Clone> Network<B> {
+impl<B: Clone> VirtualNetwork<B> {
     /// Links between all pairs of these nodes; `trace` gets a line for every frame.
     pub fn new(seed: u64, names: &[String], trace: Option<Trace>) -> Self {
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from, to)));
@@ -96,11 +96,11 @@ impl<B: Clone> Network<B> {
     }
 
     /// Sends a frame. Returns the future arrivals: none, one, or two.
-    pub fn send(&mut self, now_ns: u64, frame: Frame<B>) -> Vec<Departure<B>> {
+    pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> Vec<ScheduledArrival<B>> {
         self.sent = (self.sent.0 + 1, self.sent.1 + frame.bytes as u64);
         let (seed, place) = (self.seed, self.place((frame.from, frame.to)));
         let link = &mut self.links[place];
-        let fate = Fate { in_ns: now_ns, what: What::Passed, fault: None, resets: link.resets };
+        let fate = Transit { in_ns: now_ns, what: What::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
             return vec![link.depart(seed, now_ns, frame, fate)];
         }
@@ -108,13 +108,13 @@ impl<B: Clone> Network<B> {
         let key = Key { from, to, key: frame.key.as_bytes(), bytes, at_ns: now_ns };
         let decision = link.policy.decide(seed, key);
         match decision.blocked {
-            Some((fault, Mode::Hold)) => {
+            Some((fault, PartitionMode::Hold)) => {
                 link.held.push(Held { fault, in_ns: now_ns, frame });
                 Vec::new()
             }
             Some((fault, mode)) => {
-                let what = if mode == Mode::Reset { What::Reset } else { What::Dropped };
-                self.write_down(&frame, Fate { what, fault: Some(fault), ..fate }, None);
+                let what = if mode == PartitionMode::Reset { What::Reset } else { What::Dropped };
+                self.write_down(&frame, Transit { what, fault: Some(fault), ..fate }, None);
                 Vec::new()
             }
             None => {
@@ -122,13 +122,13 @@ impl<B: Clone> Network<B> {
                 let what = if decision.delayed_by.is_some() { What::Delayed } else { What::Passed };
                 let copy = decision
                     .doubled_by
-                    .map(|fault| (frame.clone(), Fate { what: What::Doubled, fault: Some(fault), ..fate }));
-                let frames = [Some((frame, Fate { what, fault: decision.delayed_by, ..fate })), copy];
+                    .map(|fault| (frame.clone(), Transit { what: What::Doubled, fault: Some(fault), ..fate }));
+                let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..fate })), copy];
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
                 let leave = |(frame, fate)| {
                     let departure = match decision.set_aside_by {
                         _ if let Some(arrives_ns) = arrives_ns => {
-                            Departure { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, fate }
+                            ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, fate }
                         }
                         Some(fault) => link.set_aside(fault, seed, leaves_ns, frame, fate),
                         None => link.depart(seed, leaves_ns, frame, fate),
@@ -143,14 +143,14 @@ impl<B: Clone> Network<B> {
 
     /// A frame reaches its receiver, which may be down. Returns whether it is delivered, which is not the case if its
     /// connection was reset.
-    pub fn arrived(&self, now_ns: u64, frame: &Frame<B>, fate: Fate, is_up: bool) -> bool {
+    pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, fate: Transit, is_up: bool) -> bool {
         let link = &self.links[self.place((frame.from, frame.to))];
         if fate.resets != link.resets {
-            self.write_down(frame, Fate { what: What::Reset, fault: link.reset_by, ..fate }, None);
+            self.write_down(frame, Transit { what: What::Reset, fault: link.reset_by, ..fate }, None);
         } else if is_up {
             self.write_down(frame, fate, Some(now_ns));
         } else {
-            self.write_down(frame, Fate { what: What::Down, fault: None, ..fate }, None);
+            self.write_down(frame, Transit { what: What::Down, fault: None, ..fate }, None);
         }
         is_up && fate.resets == link.resets
     }
@@ -162,7 +162,7 @@ impl<B: Clone> Network<B> {
         (link.resets, link.reset_by) = (link.resets + 1, Some(id));
         let resets = link.resets;
         for held in std::mem::take(&mut link.held) {
-            let fate = Fate { in_ns: held.in_ns, what: What::Reset, fault: Some(id), resets };
+            let fate = Transit { in_ns: held.in_ns, what: What::Reset, fault: Some(id), resets };
             self.write_down(&held.frame, fate, None);
         }
     }
@@ -180,19 +180,19 @@ impl<B: Clone> Network<B> {
     }
 
     /// Ends a fault on this link. Returns its effects, and the held frames that leave now.
-    pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (Marks, Vec<Departure<B>>) {
+    pub fn lift(&mut self, link: (usize, usize), id: u32, now_ns: u64) -> (Marks, Vec<ScheduledArrival<B>>) {
         let (seed, place) = (self.seed, self.place(link));
         let link = &mut self.links[place];
         let marks = link.policy.remove(id).expect("a fault is lifted where it was applied");
         let (mut left, mut lost) = (Vec::new(), Vec::new());
         for held in std::mem::take(&mut link.held) {
             let (what, fault) = (What::Held, Some(held.fault));
-            let fate = Fate { in_ns: held.in_ns, what, fault, resets: link.resets };
+            let fate = Transit { in_ns: held.in_ns, what, fault, resets: link.resets };
             match link.policy.after(Gate::Lift(held.fault)) {
                 After::Stay => link.held.push(held),
                 After::Held(fault) => link.held.push(Held { fault, ..held }),
                 After::Go => left.push(link.depart(seed, now_ns, held.frame, fate)),
-                After::Lost => lost.push((held.frame, Fate { what: What::Dropped, ..fate })),
+                After::Lost => lost.push((held.frame, Transit { what: What::Dropped, ..fate })),
             }
         }
         lost.iter().for_each(|(frame, fate)| self.write_down(frame, *fate, None));
@@ -226,12 +226,12 @@ impl<B: Clone> Network<B> {
         from * self.nodes + to
     }
 
-    fn write_down(&self, frame: &Frame<B>, fate: Fate, out_ns: Option<u64>) {
+    fn write_down(&self, frame: &PeerFrame<B>, fate: Transit, out_ns: Option<u64>) {
         let Some(trace) = &self.trace else { return };
-        let Fate { in_ns, what, fault, resets: _ } = fate;
+        let Transit { in_ns, what, fault, resets: _ } = fate;
         let ends = &self.links[self.place((frame.from, frame.to))].ends;
         trace.add_frame(
-            &Passage { ends, in_ns, out_ns, what, fault, framing: Framing::Lines },
+            &Passage { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
             &frame.key,
             frame.bytes,
         );
@@ -245,7 +245,7 @@ impl<B> Link<B> {
     }
 
     /// A frame in its order.
-    fn depart(&mut self, seed: u64, leaves_ns: u64, frame: Frame<B>, fate: Fate) -> Departure<B> {
+    fn depart(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, fate: Transit) -> ScheduledArrival<B> {
         let last_ns = self.last_ns;
         let departure = self.leave(seed, leaves_ns, frame, fate);
         let at_ns = departure.at_ns.max(last_ns);
@@ -253,11 +253,18 @@ impl<B> Link<B> {
         for (_, fault) in self.aside.extract_if(.., |(aside_ns, _)| at_ns < *aside_ns) {
             self.policy.bite(fault, 1);
         }
-        Departure { at_ns, ..departure }
+        ScheduledArrival { at_ns, ..departure }
     }
 
     /// A frame outside the order, for which others need not wait.
-    fn set_aside(&mut self, fault: u32, seed: u64, leaves_ns: u64, frame: Frame<B>, fate: Fate) -> Departure<B> {
+    fn set_aside(
+        &mut self,
+        fault: u32,
+        seed: u64,
+        leaves_ns: u64,
+        frame: PeerFrame<B>,
+        fate: Transit,
+    ) -> ScheduledArrival<B> {
         let departure = self.leave(seed, leaves_ns, frame, fate);
         self.aside.retain(|(aside_ns, _)| *aside_ns > fate.in_ns);
         self.aside.push((departure.at_ns, fault));
@@ -265,19 +272,19 @@ impl<B> Link<B> {
     }
 
     /// Records how long a fault delays a frame, including its latency.
-    fn note_stay(&mut self, departure: &Departure<B>) {
+    fn note_stay(&mut self, departure: &ScheduledArrival<B>) {
         if let Some(fault) = departure.fate.fault {
             self.policy.kept(fault, departure.at_ns - departure.fate.in_ns, 1);
         }
     }
 
-    fn leave(&mut self, seed: u64, leaves_ns: u64, frame: Frame<B>, fate: Fate) -> Departure<B> {
+    fn leave(&mut self, seed: u64, leaves_ns: u64, frame: PeerFrame<B>, fate: Transit) -> ScheduledArrival<B> {
         let key = of_bytes(frame.key.as_bytes());
         let nth = self.occurrences.next(key);
         let ends = (frame.from as u64) << 32 | frame.to as u64;
         let draw = mix(seed, &[LATENCY, ends, key, u64::from(nth)]);
         let at_ns = leaves_ns.saturating_add(latency_ns(draw));
-        Departure { at_ns, tie: draw, frame, fate }
+        ScheduledArrival { at_ns, tie: draw, frame, fate }
     }
 }
 

@@ -12,8 +12,8 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::answer::{self, Introduction, Line};
-use super::cluster::End;
+use super::answer::{self, AnswerLine, Introduction};
+use super::cluster::NodeExit;
 use super::one_core;
 use crate::containment::Family;
 use crate::grounds::machine::{Waits, status_text};
@@ -34,7 +34,7 @@ const CHUNK: usize = 16 << 10;
 
 /// A running process, its input and its output.
 #[derive(Debug)]
-pub struct Process {
+pub struct LockstepProcess {
     child: Child,
     family: Family,
     stdin: ChildStdin,
@@ -54,12 +54,12 @@ pub struct Process {
 
 /// Whether to read on.
 #[derive(PartialEq, Eq)]
-enum Heard {
+enum LineMeaning {
     Idle,
     Other,
 }
 
-impl Process {
+impl LockstepProcess {
     /// Starts a process with pipes for stdin and stdout.
     ///
     /// # Errors
@@ -89,8 +89,8 @@ impl Process {
     /// Writes the next input and waits for the answer. `write` gets the input's number and writes the line without its LF.
     ///
     /// # Errors
-    /// The contract is broken. The process has ended then; what it had said before that is in [`Process::answer`].
-    pub fn ask(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) -> Result<(), End> {
+    /// The contract is broken. The process has ended then; what it had said before that is in [`LockstepProcess::answer`].
+    pub fn ask(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) -> Result<(), NodeExit> {
         self.inputs += 1;
         self.line.clear();
         write(&mut self.line, self.inputs);
@@ -116,7 +116,7 @@ impl Process {
     }
 
     /// The pipe must be empty before an input.
-    fn check_silence(&mut self) -> Result<(), End> {
+    fn check_silence(&mut self) -> Result<(), NodeExit> {
         match ready(self.stdout.as_fd(), PollFlags::POLLIN, Duration::ZERO) {
             true if self.read() == 0 => Err(self.gone()),
             true => {
@@ -128,7 +128,7 @@ impl Process {
         }
     }
 
-    fn exchange(&mut self) -> Result<(), End> {
+    fn exchange(&mut self) -> Result<(), NodeExit> {
         let mut deadline = Instant::now() + self.timeout();
         let last = deadline + self.timeout() * PUT_OFF;
         self.write(deadline)?;
@@ -147,7 +147,7 @@ impl Process {
             while let Some(length) = memchr::memchr(b'\n', &self.answer[searched..]) {
                 let begin = heard;
                 (heard, searched) = (searched + length + 1, searched + length + 1);
-                if self.hear(begin, heard)? == Heard::Idle {
+                if self.hear(begin, heard)? == LineMeaning::Idle {
                     return self.check_end(heard);
                 }
             }
@@ -155,7 +155,7 @@ impl Process {
             if searched > ANSWER_MAX {
                 // The answer is endless and useless.
                 self.answer.clear();
-                return Err(End::Flood { bytes: ANSWER_MAX as u64 });
+                return Err(NodeExit::Flood { bytes: ANSWER_MAX as u64 });
             }
         }
     }
@@ -174,7 +174,7 @@ impl Process {
     }
 
     /// Writes the input. If a node does not read it in time, it hangs.
-    fn write(&mut self, deadline: Instant) -> Result<(), End> {
+    fn write(&mut self, deadline: Instant) -> Result<(), NodeExit> {
         let mut written = 0;
         while written < self.line.len() {
             match self.stdin.write(&self.line[written..]) {
@@ -193,49 +193,52 @@ impl Process {
     }
 
     /// Checks one line of the answer against the rules. Only `init_ok` and `idle` matter here.
-    fn hear(&mut self, begin: usize, end: usize) -> Result<Heard, End> {
+    fn hear(&mut self, begin: usize, end: usize) -> Result<LineMeaning, NodeExit> {
         let line = &self.answer[begin..end];
         // A cheap test first, because hardly any other line has this word.
         if self.introduced && memchr::memmem::find(line, b"\"idle\"").is_none() {
-            return Ok(Heard::Other);
+            return Ok(LineMeaning::Other);
         }
         match answer::read(line, &[]) {
             // Later it may refuse `topology`.
-            Line::Init(_) if self.introduced => {}
-            Line::Init(Introduction::Virtual { observe }) => {
+            AnswerLine::Init(_) if self.introduced => {}
+            AnswerLine::Init(Introduction::Virtual { observe }) => {
                 (self.introduced, self.observe) = (true, observe);
             }
-            Line::Init(Introduction::Real) => return Err(End::Clockless),
+            AnswerLine::Init(Introduction::Real) => return Err(NodeExit::Clockless),
             // It waited for a service, in real time.
-            Line::Init(Introduction::Refused(_)) if begin > 0 => return Err(End::Clockless),
-            Line::Init(Introduction::Refused(why)) => return Err(End::Silent(why)),
-            Line::Idle { input, .. } if input != self.inputs => {
+            AnswerLine::Init(Introduction::Refused(_)) if begin > 0 => return Err(NodeExit::Clockless),
+            AnswerLine::Init(Introduction::Refused(why)) => return Err(NodeExit::Silent(why)),
+            AnswerLine::Idle { input, .. } if input != self.inputs => {
                 let asked = self.inputs;
-                return Err(End::Breach(format!("answered input {asked} with the idle of input {input}")));
+                return Err(NodeExit::Breach(format!("answered input {asked} with the idle of input {input}")));
             }
-            Line::Idle { .. } if !self.introduced => {
-                return Err(End::Silent("idle came before init_ok".to_owned()));
+            AnswerLine::Idle { .. } if !self.introduced => {
+                return Err(NodeExit::Silent("idle came before init_ok".to_owned()));
             }
-            Line::Idle { .. } => return Ok(Heard::Idle),
-            Line::NoIdle(why) => return Err(End::Breach(format!("wrote {why}: {}", first_line(line)))),
-            Line::Init(Introduction::Other) | Line::Frame { .. } | Line::Said(_) | Line::Call(..) => {}
+            AnswerLine::Idle { .. } => return Ok(LineMeaning::Idle),
+            AnswerLine::NoIdle(why) => return Err(NodeExit::Breach(format!("wrote {why}: {}", first_line(line)))),
+            AnswerLine::Init(Introduction::Other)
+            | AnswerLine::Frame { .. }
+            | AnswerLine::Said(_)
+            | AnswerLine::Call(..) => {}
         }
-        Ok(Heard::Other)
+        Ok(LineMeaning::Other)
     }
 
     /// Nothing may follow `idle`.
-    fn check_end(&mut self, end: usize) -> Result<(), End> {
+    fn check_end(&mut self, end: usize) -> Result<(), NodeExit> {
         let behind = self.answer.split_off(end);
         if behind.is_empty() { Ok(()) } else { Err(spoke(&behind, self.inputs)) }
     }
 
     /// Its time is over. Its children may hold its output open although it has exited.
-    fn hung(&mut self) -> End {
+    fn hung(&mut self) -> NodeExit {
         match self.child.try_wait() {
             Ok(Some(status)) => self.exited(status),
             // It calls a service before it replies to `init`, and waits for the answer in real time.
-            _ if !self.introduced && !self.answer.is_empty() => End::Clockless,
-            _ => End::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs(), self.inputs)),
+            _ if !self.introduced && !self.answer.is_empty() => NodeExit::Clockless,
+            _ => NodeExit::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs(), self.inputs)),
         }
     }
 
@@ -244,7 +247,7 @@ impl Process {
     }
 
     /// Its output has ended, usually because it exits.
-    fn gone(&mut self) -> End {
+    fn gone(&mut self) -> NodeExit {
         let begin = Instant::now();
         while begin.elapsed() < EXIT_TIMEOUT {
             if let Ok(Some(status)) = self.child.try_wait() {
@@ -252,11 +255,11 @@ impl Process {
             }
             std::thread::yield_now();
         }
-        End::Silent(format!("it closed its output before the idle of input {}", self.inputs))
+        NodeExit::Silent(format!("it closed its output before the idle of input {}", self.inputs))
     }
 
-    fn exited(&self, status: ExitStatus) -> End {
-        End::Exited { status: status_text(status), why: format!("no reply to input {}", self.inputs) }
+    fn exited(&self, status: ExitStatus) -> NodeExit {
+        NodeExit::Exited { status: status_text(status), why: format!("no reply to input {}", self.inputs) }
     }
 
     /// Reads the available output; 0 at its end.
@@ -281,7 +284,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for LockstepProcess {
     fn drop(&mut self) {
         self.end();
     }
@@ -302,8 +305,8 @@ fn ready(fd: BorrowedFd<'_>, flags: PollFlags, timeout: Duration) -> bool {
 }
 
 /// It wrote something without an input.
-fn spoke(text: &[u8], after: u64) -> End {
-    End::Breach(format!("wrote without an input, after idle {after}: {}", first_line(text)))
+fn spoke(text: &[u8], after: u64) -> NodeExit {
+    NodeExit::Breach(format!("wrote without an input, after idle {after}: {}", first_line(text)))
 }
 
 /// The beginning of a node's output, for a message.

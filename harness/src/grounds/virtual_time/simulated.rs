@@ -6,19 +6,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
 use serde_json::{Value, json};
-use temblor_node::bugs::Planted;
+use temblor_node::bugs::PlantedBugs;
 use temblor_node::id::NodeId;
 use temblor_node::indication::Indication;
-use temblor_node::journal::{self, Action, DamagedFile, Files};
-use temblor_node::layer::{Identity, Layer};
+use temblor_node::journal::{self, DamagedFile, FileChange, Files};
+use temblor_node::layer::{Layer, NodeIdentity};
 use temblor_node::node::{Asker, Effect, Node};
 use temblor_node::packet::{Key, Packet, Payload};
 use temblor_node::reply;
 use temblor_node::stack::Stack;
 
-use super::cluster::{Cluster, Emitted, End, Frame, Input, Reaction};
+use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 use crate::damage;
-use crate::run::order::{Life, Request};
+use crate::run::order::{Life, OutgoingRequest};
 use crate::run::said::{self, Reply, Said};
 
 /// The length of a frame without its body, names and key, in bytes: `{"src":"","dest":"","key":"","body":}` and the LF.
@@ -30,7 +30,7 @@ pub type Build = Box<dyn Fn() -> Vec<Box<dyn Layer>>>;
 /// Nodes as stacks of layers.
 pub struct Simulated {
     build: Build,
-    bugs: Planted,
+    bugs: PlantedBugs,
     ids: Vec<NodeId>,
     names: Vec<String>,
     nodes: Vec<Option<Node<Client>>>,
@@ -53,7 +53,7 @@ impl Simulated {
     ///
     /// # Errors
     /// A name that is none of temblor's own nodes' names.
-    pub fn new(names: &[String], build: Build, bugs: Planted) -> Result<Self, temblor_node::id::NotANode> {
+    pub fn new(names: &[String], build: Build, bugs: PlantedBugs) -> Result<Self, temblor_node::id::NotANode> {
         let ids: Result<Vec<NodeId>, _> = names.iter().map(|name| name.parse()).collect();
         let (nodes, disks) = (names.iter().map(|_| None).collect(), names.iter().map(|_| Disk::default()).collect());
         Ok(Self { build, bugs, ids: ids?, names: names.to_vec(), nodes, disks })
@@ -88,11 +88,11 @@ impl Simulated {
         }
     }
 
-    fn frame(&self, from: usize, to: NodeId, key: Key, body: Payload) -> Frame<Payload> {
+    fn frame(&self, from: usize, to: NodeId, key: Key, body: Payload) -> PeerFrame<Payload> {
         let to = self.ids.iter().position(|id| *id == to).expect("a stack sends to nodes of its cluster");
         let names = self.names[from].len() + self.names[to].len();
         let bytes = ENVELOPE + names + key.as_str().len() + body.raw().get().len();
-        Frame { from, to, key: key.as_str().into(), body, bytes }
+        PeerFrame { from, to, key: key.as_str().into(), body, bytes }
     }
 }
 
@@ -101,7 +101,7 @@ impl Cluster for Simulated {
 
     fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<Payload> {
         let Life { incarnation, seed } = life;
-        let identity = Identity { me: self.ids[node], nodes: self.ids.clone(), incarnation, seed, bugs: self.bugs };
+        let identity = NodeIdentity { me: self.ids[node], nodes: self.ids.clone(), incarnation, seed, bugs: self.bugs };
         let (opened, actions) = match Node::open(Stack::new(identity, (self.build)()), &self.disks[node].files) {
             Ok(opened) => opened,
             Err(damaged) => return failed(&damaged),
@@ -115,7 +115,7 @@ impl Cluster for Simulated {
 
     fn input(&mut self, node: usize, now_ns: u64, input: Input<Payload>) -> Reaction<Payload> {
         match input {
-            Input::Request(Request { client, msg_id, asked }) => {
+            Input::Request(OutgoingRequest { client, msg_id, asked }) => {
                 let body = asked.body(msg_id);
                 self.step(node, |node| node.request(now_ns, (client, msg_id), asked.kind(), &body))
             }
@@ -157,11 +157,11 @@ impl Cluster for Simulated {
 
 impl Disk {
     /// Carries out the actions of a step. Returns the report if something became durable.
-    fn carry_out(&mut self, actions: &[Action]) -> Option<Emitted<Payload>> {
+    fn carry_out(&mut self, actions: &[FileChange]) -> Option<Emitted<Payload>> {
         actions.iter().for_each(|action| journal::apply(&mut self.files, action));
-        let synced = actions.iter().rposition(|action| matches!(action, Action::Sync(..))).unwrap_or(0);
+        let synced = actions.iter().rposition(|action| matches!(action, FileChange::Sync(..))).unwrap_or(0);
         let removed = actions[..synced].iter().filter_map(|action| match action {
-            Action::Remove(file) => Some(file.clone()),
+            FileChange::Remove(file) => Some(file.clone()),
             _ => None,
         });
         self.removed = removed.collect();
@@ -171,7 +171,7 @@ impl Disk {
 
 /// Files that can't be explained by a crash end a node, as they end its process.
 fn failed(damaged: &DamagedFile) -> Reaction<Payload> {
-    Reaction::silence(Some(End::Exited { status: "code 1".to_owned(), why: damaged.to_string() }))
+    Reaction::silence(Some(NodeExit::Exited { status: "code 1".to_owned(), why: damaged.to_string() }))
 }
 
 fn reported(indication: Indication) -> Emitted<Payload> {
@@ -207,13 +207,13 @@ thread_local! {
 }
 
 /// Runs a node's step. A panic ends the node, as it would end its process, but not the run.
-fn caught<T>(step: impl FnOnce() -> T) -> Result<T, End> {
+fn caught<T>(step: impl FnOnce() -> T) -> Result<T, NodeExit> {
     static HOOK: Once = Once::new();
     HOOK.call_once(keep_panics_of_steps);
     IN_A_STEP.set(true);
     let done = catch_unwind(AssertUnwindSafe(step));
     IN_A_STEP.set(false);
-    done.map_err(|_| End::Exited { status: "code 101".to_owned(), why: LAST_PANIC.take() })
+    done.map_err(|_| NodeExit::Exited { status: "code 101".to_owned(), why: LAST_PANIC.take() })
 }
 
 /// The panic of a step becomes part of the node's log; any other is printed as usual.
@@ -228,12 +228,12 @@ fn keep_panics_of_steps() {
 
 #[cfg(test)]
 mod tests {
-    use temblor_node::bugs::Planted;
+    use temblor_node::bugs::PlantedBugs;
     use temblor_node::id::NodeId;
     use temblor_node::layer::{Context, Layer, To};
     use temblor_node::packet::Packet;
 
-    use super::{Cluster, End, Input, Life, Request, Simulated};
+    use super::{Cluster, Input, Life, NodeExit, OutgoingRequest, Simulated};
     use crate::asked::Asked;
 
     /// Keeps the last message in its file.
@@ -251,16 +251,16 @@ mod tests {
     #[test]
     fn a_node_that_finds_its_own_file_damaged_exits_before_anything_of_the_step_leaves() {
         let build = || vec![Box::new(Keeper) as Box<dyn Layer>];
-        let mut cluster = Simulated::new(&["n1".to_owned()], Box::new(build), Planted::default()).unwrap();
+        let mut cluster = Simulated::new(&["n1".to_owned()], Box::new(build), PlantedBugs::default()).unwrap();
         cluster.start(0, Life { incarnation: 1, seed: 0 }, 0);
         let ask = |cluster: &mut Simulated, msg_id| {
-            cluster.input(0, 0, Input::Request(Request { client: 1, msg_id, asked: Asked::Broadcast(msg_id) }))
+            cluster.input(0, 0, Input::Request(OutgoingRequest { client: 1, msg_id, asked: Asked::Broadcast(msg_id) }))
         };
         assert!(ask(&mut cluster, 1).end.is_none());
         cluster.disks[0].files.get_mut("stable.2.log").unwrap()[3] ^= 0x40;
         let answer = ask(&mut cluster, 2);
         assert!(answer.said.is_empty());
-        let Some(End::Exited { status, why }) = answer.end else { panic!("it goes on") };
+        let Some(NodeExit::Exited { status, why }) = answer.end else { panic!("it goes on") };
         assert_eq!((status.as_str(), why.contains("stable.2.log is damaged")), ("code 1", true), "{why}");
     }
 }

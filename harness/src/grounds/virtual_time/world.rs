@@ -9,9 +9,9 @@ use serde_json::Value;
 use temblor_workloads::plan::Plan;
 
 use super::agenda::Agenda;
-use super::cluster::{Cluster, Frame, Input, Reaction};
+use super::cluster::{Cluster, Input, PeerFrame, Reaction};
 use super::inputs::Trap;
-use super::network::{Fate, Network};
+use super::network::{Transit, VirtualNetwork};
 use crate::grounds::inflict;
 use crate::proxy::trace::Trace;
 use crate::run::conductor::Conductor;
@@ -24,7 +24,7 @@ pub struct World<'a, C: Cluster> {
     /// The conductor.
     pub conductor: Conductor<'a>,
     /// The links between the nodes.
-    pub network: Network<C::Body>,
+    pub network: VirtualNetwork<C::Body>,
     /// The virtual time, in ns.
     pub now_ns: u64,
     /// The number of inputs of all nodes.
@@ -84,9 +84,9 @@ pub(super) struct Chains {
 #[derive(Debug)]
 pub(super) enum Event<B> {
     /// A frame reaches its receiver.
-    Arrival(Frame<B>, Fate),
+    Arrival(PeerFrame<B>, Transit),
     /// A node's frame to itself arrives, in this chain of inputs.
-    Return(Box<(Frame<B>, Fate)>, u64),
+    Return(Box<(PeerFrame<B>, Transit)>, u64),
     /// A wake-up, unless it is obsolete.
     Wake(usize, u32),
     /// The service with this name replies to this life of a node.
@@ -114,7 +114,7 @@ impl<'a, C: Cluster> World<'a, C> {
     pub fn new(conductor: Conductor<'a>, plan: &'a Plan, trace: Option<Trace>, cluster: C) -> Self {
         Self {
             conductor,
-            network: Network::new(plan.seed, &plan.nodes, trace),
+            network: VirtualNetwork::new(plan.seed, &plan.nodes, trace),
             now_ns: 0,
             inputs: 0,
             notes: Vec::new(),

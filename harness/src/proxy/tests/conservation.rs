@@ -1,7 +1,7 @@
 //! Whatever faults come and go, no frame gets lost without a trace.
 
 use proptest::prelude::*;
-use temblor_workloads::plan::{Kind, Mode};
+use temblor_workloads::plan::{Kind, PartitionMode};
 use tokio::io::AsyncWriteExt;
 
 use super::{check, cut, delay, frames, rest};
@@ -17,8 +17,8 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let kind = prop_oneof![
-        Just(cut(Mode::Drop)),
-        Just(cut(Mode::Hold)),
+        Just(cut(PartitionMode::Drop)),
+        Just(cut(PartitionMode::Hold)),
         (0_u64..3_000).prop_map(delay),
         (0_u32..1_000_000).prop_map(|chance_ppm| Kind::Loss { chance_ppm, links: vec![] }),
         (0_u32..1_000_000).prop_map(|chance_ppm| Kind::Duplicate { chance_ppm, links: vec![] }),

@@ -4,19 +4,19 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::rc::Rc;
 
-use temblor_workloads::plan::Mode;
+use temblor_workloads::plan::PartitionMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{bitten, check, cut, expect, expect_reset, fill, frame, frames, rest};
-use crate::clock::Clock;
-use crate::proxy::{Awaited, Proxy, Settings};
+use crate::clock::RunClock;
+use crate::proxy::{Awaited, Proxy, ProxySettings};
 
 #[test]
 fn faults_are_lifted_at_once_on_a_link_whose_receiver_does_not_read() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         fill(rig, &mut sender).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         // None of these calls can wait: they are no futures, and nothing else runs meanwhile.
         assert_eq!(bitten(&rig.proxy.lift(1)), [(0, 1, 0)]);
         assert_eq!(rig.proxy.heal(), []);
@@ -34,7 +34,7 @@ fn a_partition_bites_although_the_receiver_does_not_read() {
     check(async |rig| {
         let (mut sender, _receiver) = rig.connect(0, 1).await;
         fill(rig, &mut sender).await;
-        rig.proxy.apply(1, &cut(Mode::Drop), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Drop), &[(0, 1)]);
         // Ends the frame that `fill` has begun, and the sender goes on as on a network that loses everything.
         for n in 0..300 {
             let sent = [b"\n".to_vec(), frame(&n.to_string()), vec![b'x'; 64 << 10]].concat();
@@ -50,7 +50,7 @@ fn a_reset_breaks_a_connection_whose_receiver_does_not_read() {
     check(async |rig| {
         let (mut sender, _receiver) = rig.connect(0, 1).await;
         fill(rig, &mut sender).await;
-        rig.proxy.apply(1, &cut(Mode::Reset), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Reset), &[(0, 1)]);
         expect_reset(&mut sender).await;
         let tally = rig.tally(0, 1);
         assert_eq!(tally.frames_in, tally.frames_out + tally.reset);
@@ -62,7 +62,7 @@ fn a_reset_breaks_a_connection_whose_receiver_does_not_read() {
 fn a_full_queue_of_held_frames_holds_the_sender_back_and_is_let_go() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         let whole = fill(rig, &mut sender).await;
         let tally = rig.tally(0, 1);
         assert_eq!((tally.frames_out, tally.frames_in), (0, tally.held));
@@ -114,7 +114,7 @@ fn a_watched_frame_is_reported_once_at_its_occurrence_whatever_becomes_of_it() {
             let awaited = Awaited { from: 0, to: 1, key, nth };
             rig.proxy.watch(awaited, move || seen.borrow_mut().push((key, nth)));
         }
-        rig.proxy.apply(1, &cut(Mode::Drop), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Drop), &[(0, 1)]);
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         for key in ["x", "a", "a", "b", "a", "a"] {
             sender.write_all(&frame(key)).await.unwrap();
@@ -131,7 +131,7 @@ fn who_is_told_of_a_frame_may_begin_a_fault_there_and_then() {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         let proxy = rig.proxy.clone();
         let awaited = Awaited { from: 0, to: 1, key: "a", nth: 1 };
-        rig.proxy.watch(awaited, move || proxy.apply(1, &cut(Mode::Drop), &[(0, 1)]));
+        rig.proxy.watch(awaited, move || proxy.apply(1, &cut(PartitionMode::Drop), &[(0, 1)]));
         sender.write_all(&frame("a")).await.unwrap();
         expect(&mut receiver, &frame("a")).await;
         sender.write_all(&frame("b")).await.unwrap();
@@ -153,9 +153,14 @@ fn a_trace_that_cannot_be_written_stops_no_frame_and_can_be_asked_for() {
     check(async |rig| {
         let trace = File::options().write(true).open("/dev/full").unwrap();
         let nodes = ["n1", "n2"].map(str::to_owned).to_vec();
-        let proxy =
-            Proxy::bind(Settings { nodes, seed: 7, trace, clock: Clock::start(), framing: super::Framing::Lines })
-                .unwrap();
+        let proxy = Proxy::bind(ProxySettings {
+            nodes,
+            seed: 7,
+            trace,
+            clock: RunClock::start(),
+            framing: super::FrameFormat::Lines,
+        })
+        .unwrap();
         let rig = super::Rig { proxy, clock: rig.clock, folder: tempfile::tempdir().unwrap() };
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         let many = frames(0, 2_000);

@@ -1,7 +1,7 @@
 //! What each fault does to frames, and what it leaves alone.
 
 use temblor_workloads::link::{ActiveFault, Frame, decide};
-use temblor_workloads::plan::{Kind, Mode};
+use temblor_workloads::plan::{Kind, PartitionMode};
 use tokio::io::AsyncWriteExt;
 
 use super::{bitten, check, cut, delay, expect, expect_reset, frame, frames, rest};
@@ -14,7 +14,7 @@ fn a_cut_that_drops_loses_whole_frames_of_one_direction_and_says_how_many() {
         let text = [frames(0, 3), b"{\"src\":\"n1\",".to_vec()].concat();
         sender.write_all(&text).await.unwrap();
         expect(&mut receiver, &frames(0, 3)).await;
-        rig.proxy.apply(1, &cut(Mode::Drop), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Drop), &[(0, 1)]);
         // The frame that is whole only now falls to the cut, and so do the next ones.
         sender.write_all(&[b"\"body\":1}\n".to_vec(), frames(3, 4)].concat()).await.unwrap();
         back.write_all(&frame("back")).await.unwrap();
@@ -32,7 +32,7 @@ fn a_cut_that_drops_loses_whole_frames_of_one_direction_and_says_how_many() {
 #[test]
 fn a_fault_is_attached_before_the_first_byte() {
     check(async |rig| {
-        rig.proxy.apply(1, &cut(Mode::Drop), &[(0, 1), (1, 0)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Drop), &[(0, 1), (1, 0)]);
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
         sender.write_all(&frames(0, 2)).await.unwrap();
         sender.shutdown().await.unwrap();
@@ -66,7 +66,7 @@ fn chance_strikes_the_frames_that_the_shared_decision_names() {
 fn a_cut_that_holds_lets_frames_go_in_their_order_when_it_is_lifted() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         for n in 0..20 {
             sender.write_all(&frames(n * 5, 5)).await.unwrap();
             rig.until((0, 1), |tally| tally.held == 5 * (n as u64 + 1)).await;
@@ -85,7 +85,7 @@ fn a_cut_that_holds_lets_frames_go_in_their_order_when_it_is_lifted() {
 fn held_frames_outlive_the_connection_that_they_came_on() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         sender.write_all(&frames(0, 3)).await.unwrap();
         drop(sender);
         rig.until((0, 1), |tally| tally.held == 3).await;
@@ -98,11 +98,11 @@ fn held_frames_outlive_the_connection_that_they_came_on() {
 fn what_one_partition_held_another_still_holds_or_takes() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         sender.write_all(&frames(0, 3)).await.unwrap();
         rig.until((0, 1), |tally| tally.held == 3).await;
-        rig.proxy.apply(2, &cut(Mode::Hold), &[(0, 1)]);
-        rig.proxy.apply(3, &cut(Mode::Drop), &[(0, 1)]);
+        rig.proxy.apply(2, &cut(PartitionMode::Hold), &[(0, 1)]);
+        rig.proxy.apply(3, &cut(PartitionMode::Drop), &[(0, 1)]);
         rig.proxy.lift(1);
         // One more frame, held by the second, shows that the connection has looked at the change.
         sender.write_all(&frames(3, 1)).await.unwrap();
@@ -123,7 +123,7 @@ fn a_cut_that_resets_breaks_what_is_open_and_what_is_opened_and_counts_the_frame
         let mut receiver = listener.accept().await.unwrap().0;
         sender.write_all(&frame("before")).await.unwrap();
         expect(&mut receiver, &frame("before")).await;
-        rig.proxy.apply(1, &cut(Mode::Reset), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Reset), &[(0, 1)]);
         expect_reset(&mut sender).await;
         expect_reset(&mut receiver).await;
         let mut again = rig.dial(0, 1).await;
@@ -144,7 +144,7 @@ fn a_reset_takes_what_is_written_and_not_read_yet() {
         let (mut sender, _receiver) = rig.connect(0, 1).await;
         // Both happen before the proxy runs again.
         assert_eq!(sender.try_write(&frames(0, 4)).unwrap(), frames(0, 4).len());
-        rig.proxy.apply(1, &cut(Mode::Reset), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Reset), &[(0, 1)]);
         expect_reset(&mut sender).await;
         assert_eq!(bitten(&rig.proxy.lift(1)), [(0, 1, 4)]);
     });
@@ -264,7 +264,7 @@ fn a_half_open_connection_ends_at_the_receiver_takes_what_the_sender_writes_and_
 fn what_waits_for_a_receiver_is_lost_when_its_connection_becomes_half_open() {
     check(async |rig| {
         let (mut sender, mut receiver) = rig.connect(0, 1).await;
-        rig.proxy.apply(1, &cut(Mode::Hold), &[(0, 1)]);
+        rig.proxy.apply(1, &cut(PartitionMode::Hold), &[(0, 1)]);
         sender.write_all(&frames(0, 3)).await.unwrap();
         rig.until((0, 1), |tally| tally.held == 3).await;
         rig.proxy.apply(2, &Kind::HalfOpen { links: vec![] }, &[(0, 1)]);

@@ -1,16 +1,16 @@
 //! HTTP between nodes: requests and responses share a connection, and each is under the faults of its own direction.
 
-use temblor_workloads::plan::Mode;
+use temblor_workloads::plan::PartitionMode;
 use tokio::io::AsyncWriteExt;
 
-use super::{Framing, Rig, bitten, check_framing, cut, delay, expect, expect_reset, rest};
+use super::{FrameFormat, Rig, bitten, check_framing, cut, delay, expect, expect_reset, rest};
 
 /// The server's position and the client's.
 const SERVER: usize = 0;
 const CLIENT: usize = 1;
 
 fn check(test: impl AsyncFnOnce(&Rig)) {
-    check_framing(Framing::Http, test);
+    check_framing(FrameFormat::Http, test);
 }
 
 fn message(start: &str, key: &str) -> Vec<u8> {
@@ -52,7 +52,7 @@ fn requests_go_one_way_and_their_responses_the_other_on_one_connection() {
 fn a_response_is_dropped_as_a_whole_and_its_client_hears_nothing() {
     check(async |rig| {
         let (mut client, mut server) = rig.connect(CLIENT, SERVER).await;
-        rig.proxy.apply(7, &cut(Mode::Drop), &[(SERVER, CLIENT)]);
+        rig.proxy.apply(7, &cut(PartitionMode::Drop), &[(SERVER, CLIENT)]);
         client.write_all(&request("charge/1")).await.unwrap();
         expect(&mut server, &request("charge/1")).await;
         let lost = response("charge/1");

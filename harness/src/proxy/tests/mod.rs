@@ -10,13 +10,13 @@ use std::fs::File;
 use std::time::Duration;
 
 use serde_json::Value;
-use temblor_workloads::plan::{Kind, Mode};
+use temblor_workloads::plan::{Kind, PartitionMode};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 
-use super::{Bite, Framing, Proxy, Settings, Tally};
-use crate::clock::Clock;
+use super::{FaultImpact, FrameFormat, LinkTotals, Proxy, ProxySettings};
+use crate::clock::RunClock;
 
 /// No test takes this long unless it hangs.
 const HANGS: Duration = Duration::from_secs(60);
@@ -24,22 +24,22 @@ const HANGS: Duration = Duration::from_secs(60);
 /// A network of three nodes, whose ends are in the hands of a test.
 struct Rig {
     proxy: Proxy,
-    clock: Clock,
+    clock: RunClock,
     folder: tempfile::TempDir,
 }
 
 /// Runs a test on a network of its own.
 fn check(test: impl AsyncFnOnce(&Rig)) {
-    check_framing(Framing::Lines, test);
+    check_framing(FrameFormat::Lines, test);
 }
 
-fn check_framing(framing: Framing, test: impl AsyncFnOnce(&Rig)) {
+fn check_framing(framing: FrameFormat, test: impl AsyncFnOnce(&Rig)) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        let (folder, clock) = (tempfile::tempdir().unwrap(), Clock::start());
+        let (folder, clock) = (tempfile::tempdir().unwrap(), RunClock::start());
         let trace = File::create_new(folder.path().join("messages.jsonl")).unwrap();
         let nodes = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
-        let proxy = Proxy::bind(Settings { nodes, seed: 7, trace, clock, framing }).unwrap();
+        let proxy = Proxy::bind(ProxySettings { nodes, seed: 7, trace, clock, framing }).unwrap();
         let rig = Rig { proxy, clock, folder };
         tokio::time::timeout(HANGS, test(&rig)).await.expect("the test hangs");
         assert!(!rig.proxy.has_panicked());
@@ -66,13 +66,13 @@ impl Rig {
         (sender, receiver)
     }
 
-    fn tally(&self, from: usize, to: usize) -> Tally {
+    fn tally(&self, from: usize, to: usize) -> LinkTotals {
         let all = self.proxy.counters();
         all.into_iter().find(|(a, b, _)| (*a, *b) == (from, to)).unwrap().2.tally
     }
 
     /// Lets the proxy work until `done` holds for the link from and to.
-    async fn until(&self, (from, to): (usize, usize), done: impl Fn(&Tally) -> bool) {
+    async fn until(&self, (from, to): (usize, usize), done: impl Fn(&LinkTotals) -> bool) {
         while !done(&self.tally(from, to)) {
             tokio::task::yield_now().await;
         }
@@ -137,7 +137,7 @@ async fn fill(rig: &Rig, sender: &mut TcpStream) -> u64 {
     whole
 }
 
-fn cut(mode: Mode) -> Kind {
+fn cut(mode: PartitionMode) -> Kind {
     Kind::Partition { shape: String::new(), mode, cut: vec![], around_leader: None }
 }
 
@@ -146,6 +146,6 @@ fn delay(delay_us: u64) -> Kind {
 }
 
 /// How many frames a fault bit on each of its links.
-fn bitten(bites: &[Bite]) -> Vec<(usize, usize, u64)> {
+fn bitten(bites: &[FaultImpact]) -> Vec<(usize, usize, u64)> {
     bites.iter().map(|bite| (bite.from, bite.to, bite.frames)).collect()
 }

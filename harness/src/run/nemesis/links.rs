@@ -14,11 +14,11 @@ use temblor_workloads::plan::{Kind, LEADER};
 use temblor_workloads::shapes::around;
 
 use super::{Active, What};
-use crate::proxy::{Bite, Summary};
+use crate::proxy::{FaultImpact, ResidenceSummary};
 use crate::run::conductor::Conductor;
 use crate::run::order::{Order, Places};
 use crate::run::recorder::Type;
-use crate::run::schedule::{Due, position};
+use crate::run::schedule::{ScheduleEntry, position};
 
 /// A cut that comes and goes.
 #[derive(Clone, Debug)]
@@ -76,7 +76,7 @@ impl Conductor<'_> {
         }
         let lasts_us = if flap.is_down { flap.up_us } else { flap.down_us };
         self.orders.push(flap.turn(id, self.now_ns));
-        self.schedule.push(self.now_ns.saturating_add(lasts_us.saturating_mul(1_000)), Due::Turn(id));
+        self.schedule.push(self.now_ns.saturating_add(lasts_us.saturating_mul(1_000)), ScheduleEntry::Turn(id));
     }
 
     /// Ends a flap; its links are restored.
@@ -91,7 +91,7 @@ impl Conductor<'_> {
     }
 
     /// Handles the effects of a fault.
-    pub(in crate::run) fn bitten(&mut self, id: u32, bites: &[Bite]) {
+    pub(in crate::run) fn bitten(&mut self, id: u32, bites: &[FaultImpact]) {
         match self.faults.get_mut(&id).map(|active| &mut active.what) {
             Some(What::Flap(flap)) => {
                 for bite in bites.iter().filter(|bite| bite.frames > 0) {
@@ -118,7 +118,7 @@ impl Conductor<'_> {
         self.conclude(id, has_bitten);
     }
 
-    fn conclude_links(&mut self, id: u32, bites: &[Bite]) {
+    fn conclude_links(&mut self, id: u32, bites: &[FaultImpact]) {
         let Some(f) = self.faults.get(&id).map(|active| active.f) else { return };
         let resets = f == "reset-connections";
         let effects: u64 = bites.iter().map(|bite| if resets { bite.connections } else { bite.frames }).sum();
@@ -134,8 +134,8 @@ impl Conductor<'_> {
     }
 
     /// The evidence for a fault of this name, by the keys of its op.
-    fn evidence(&self, f: &str, bites: &[Bite]) -> Vec<(&'static str, Value)> {
-        let shown = |wanted: fn(&Bite) -> u64| -> Value {
+    fn evidence(&self, f: &str, bites: &[FaultImpact]) -> Vec<(&'static str, Value)> {
+        let shown = |wanted: fn(&FaultImpact) -> u64| -> Value {
             let bitten = bites.iter().filter(|bite| wanted(bite) > 0);
             bitten.map(|bite| self.on((bite.from, bite.to), json!(wanted(bite)))).collect()
         };
@@ -150,8 +150,9 @@ impl Conductor<'_> {
     }
 
     /// The delays of frames: the median and the 99th percentile.
-    fn residence(&self, bites: &[Bite]) -> Value {
-        let quantiles = |stay: &Summary| json!({ "p50_us": stay.p50_ns / 1_000, "p99_us": stay.p99_ns / 1_000 });
+    fn residence(&self, bites: &[FaultImpact]) -> Value {
+        let quantiles =
+            |stay: &ResidenceSummary| json!({ "p50_us": stay.p50_ns / 1_000, "p99_us": stay.p99_ns / 1_000 });
         let kept = bites.iter().filter(|bite| bite.residence.frames > 0);
         kept.map(|bite| self.on((bite.from, bite.to), quantiles(&bite.residence))).collect()
     }

@@ -15,7 +15,7 @@ use temblor_workloads::plan::{Fault, Kind, LEADER, When};
 
 use super::conductor::Conductor;
 use super::recorder::Type;
-use super::schedule::{Due, position};
+use super::schedule::{ScheduleEntry, position};
 use links::Flap;
 use pauses::{Pause, Stutter};
 use reboots::Reboot;
@@ -52,7 +52,7 @@ impl Conductor<'_> {
         let fault = &self.task.plan.faults[at];
         let (id, kind) = (fault.id, &fault.fault);
         if self.is_awaited(fault) {
-            return self.schedule.push(self.now_ns + AWAITED_NS, Due::Fault(at));
+            return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Fault(at));
         }
         let begun = match kind {
             kind if kind.ends_lives() => self.reboot(id, kind, fault.for_us),
@@ -61,7 +61,7 @@ impl Conductor<'_> {
             kind => self.disturb(id, kind),
         };
         match (begun, fault.for_us) {
-            (Ok(()), Some(for_us)) => self.schedule.push(self.now_ns + for_us * 1_000, Due::Lift(id)),
+            (Ok(()), Some(for_us)) => self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id)),
             (Ok(()), None) => {}
             (Err(why), _) => {
                 let mut value = json!({ "id": id, "class": class_of(kind) });

@@ -12,7 +12,7 @@ use super::{Active, What};
 use crate::run::conductor::Conductor;
 use crate::run::order::{Order, Signalled};
 use crate::run::recorder::Type;
-use crate::run::schedule::Due;
+use crate::run::schedule::ScheduleEntry;
 use crate::words::counted;
 
 /// A node that is stopped until the fault ends.
@@ -168,7 +168,7 @@ impl Conductor<'_> {
                 if is_lifted {
                     self.turn_stutter(id);
                 } else {
-                    self.schedule.push(now_ns + lasts_us * 1_000, Due::Turn(id));
+                    self.schedule.push(now_ns + lasts_us * 1_000, ScheduleEntry::Turn(id));
                 }
             }
             _ => {}
@@ -198,7 +198,7 @@ impl Conductor<'_> {
                 if is_lifted {
                     self.conclude_stutter(id);
                 } else {
-                    self.schedule.push(now_ns + lasts_us * 1_000, Due::Turn(id));
+                    self.schedule.push(now_ns + lasts_us * 1_000, ScheduleEntry::Turn(id));
                 }
             }
             _ => {}

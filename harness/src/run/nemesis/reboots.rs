@@ -9,20 +9,20 @@ use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::Kind;
-use temblor_workloads::reboot::{Step, steps};
+use temblor_workloads::reboot::{RebootStep, steps};
 
 use super::{Active, What};
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
 use crate::run::order::{Order, Synced};
 use crate::run::recorder::Type;
-use crate::run::schedule::{Due, position};
+use crate::run::schedule::{ScheduleEntry, position};
 
 /// An active fault of this kind.
 #[derive(Clone, Debug)]
 pub(super) struct Reboot {
     kind: Kind,
-    steps: VecDeque<Step>,
+    steps: VecDeque<RebootStep>,
     /// Whether nodes that are still down restart when the fault ends.
     returns: bool,
     /// The nodes that are being killed, or whose files are being damaged.
@@ -229,25 +229,25 @@ impl Conductor<'_> {
         }
         while let Some(step) = reboot.steps.pop_front() {
             match step {
-                Step::Kill(node) => self.kill_for(id, f, position(self.task.plan, &node), reboot),
+                RebootStep::Kill(node) => self.kill_for(id, f, position(self.task.plan, &node), reboot),
                 step if !reboot.dying.is_empty() => {
                     reboot.steps.push_front(step);
                     return true;
                 }
-                Step::Start(node) => {
+                RebootStep::Start(node) => {
                     let node = position(self.task.plan, &node);
                     if reboot.down.remove(&node) {
                         self.start_again(id, node, reboot);
                     }
                 }
-                Step::Wait(us) => {
+                RebootStep::Wait(us) => {
                     reboot.rests_until_ns = self.now_ns + us * 1_000;
-                    self.schedule.push(reboot.rests_until_ns, Due::Turn(id));
+                    self.schedule.push(reboot.rests_until_ns, ScheduleEntry::Turn(id));
                     return true;
                 }
-                Step::AwaitWrite(node, wait_us, write) => {
+                RebootStep::AwaitWrite(node, wait_us, write) => {
                     reboot.awaits_since_ns = Some(self.now_ns);
-                    self.schedule.push(self.now_ns + wait_us * 1_000, Due::Turn(id));
+                    self.schedule.push(self.now_ns + wait_us * 1_000, ScheduleEntry::Turn(id));
                     let node = position(self.task.plan, &node);
                     self.orders.push(Order::AwaitWrite { fault: id, node, write, wait_us });
                     return true;
@@ -287,7 +287,7 @@ impl Conductor<'_> {
 }
 
 impl Reboot {
-    fn new(kind: &Kind, steps: VecDeque<Step>, returns: bool) -> Self {
+    fn new(kind: &Kind, steps: VecDeque<RebootStep>, returns: bool) -> Self {
         Self {
             kind: kind.clone(),
             steps,

@@ -11,7 +11,7 @@ use crate::consensus::ballot::Ballot;
 use crate::id::NodeId;
 use crate::indication::Indication;
 use crate::layer::{Context, To};
-use crate::replication::{Asked, Command};
+use crate::replication::{Command, CommandBody};
 
 impl MultiPaxos {
     /// Handles a leader's heartbeat, with the first slot that it has not performed.
@@ -32,7 +32,7 @@ impl MultiPaxos {
     }
 
     /// Handles the application's request to broadcast a message or to apply an operation.
-    pub(super) fn take(&mut self, asked: Asked, cx: &mut Context<'_>) {
+    pub(super) fn take(&mut self, asked: CommandBody, cx: &mut Context<'_>) {
         let request = self.replica.requests.take(asked.clone());
         cx.store(Record::Asked { request }.bytes());
         asked.taken(cx);
@@ -44,7 +44,7 @@ impl MultiPaxos {
     pub(super) fn pass_on_open(&mut self, cx: &mut Context<'_>) {
         let open = self.replica.requests.again(cx.me(), LIFE, PASSED_ON);
         if let Some(first) = open.first().filter(|_| cx.bug(Bug::RetryRenumbered)) {
-            self.replica.requests.take(Asked { message: first.message, operation: first.operation.clone() });
+            self.replica.requests.take(CommandBody { message: first.message, operation: first.operation.clone() });
         }
         self.pass_on(open, cx);
     }

@@ -55,7 +55,7 @@ use replica::Replica;
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, Nanos, To};
 use crate::packet::Packet;
-use crate::replication::Asked;
+use crate::replication::CommandBody;
 
 /// The interval of the active leader's heartbeats, in ns.
 const ALIVE_NS: Nanos = 50_000_000;
@@ -99,7 +99,7 @@ pub struct MultiPaxos {
 
 impl Layer for MultiPaxos {
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
-        if let Some(asked) = Asked::read(&packet, cx) {
+        if let Some(asked) = CommandBody::read(&packet, cx) {
             self.take(asked, cx);
         }
     }

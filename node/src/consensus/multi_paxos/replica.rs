@@ -15,7 +15,7 @@ use super::message::{Proposal, Slot};
 use crate::bugs::Bug;
 use crate::indication::Indication;
 use crate::layer::Context;
-use crate::replication::{Command, Deliveries, Requests};
+use crate::replication::{Command, Deliveries, OpenRequests};
 
 /// The number of performed decisions to keep for others; replicas that lack more get a snapshot.
 const KEPT: Slot = 256;
@@ -28,14 +28,14 @@ pub struct Replica {
     /// The state.
     pub deliveries: Deliveries,
     /// The requests to this node.
-    pub requests: Requests,
+    pub requests: OpenRequests,
     /// The known decisions.
     decisions: BTreeMap<Slot, Proposal>,
 }
 
 impl Default for Replica {
     fn default() -> Self {
-        let (deliveries, requests) = (Deliveries::default(), Requests::default());
+        let (deliveries, requests) = (Deliveries::default(), OpenRequests::default());
         Self { slot_out: 1, deliveries, requests, decisions: BTreeMap::new() }
     }
 }

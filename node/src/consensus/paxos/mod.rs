@@ -45,7 +45,7 @@ use crate::consensus::ballot::Ballot;
 use acceptor::Acceptor;
 use learner::Learner;
 use message::{Message, Proposal, Record};
-use proposer::{Promise, Proposer};
+use proposer::{PrepareReply, Proposer};
 
 use crate::choice;
 use crate::id::NodeId;
@@ -167,7 +167,7 @@ impl Paxos {
                 self.send(from, answer, cx);
             }
             (Message::Phase1b { ballot, accepted }, None) => {
-                self.promised(Promise { acceptor: from, ballot, accepted }, cx)
+                self.promised(PrepareReply { acceptor: from, ballot, accepted }, cx)
             }
             (Message::Phase2a { proposal }, None) => self.accept(from, proposal, cx),
             (Message::Phase2b { proposal }, None) => {
@@ -198,7 +198,7 @@ impl Paxos {
         self.proposals.first().copied().or(self.acceptor.accepted().map(|proposal| proposal.value))
     }
 
-    fn promised(&mut self, promise: Promise, cx: &mut Context<'_>) {
+    fn promised(&mut self, promise: PrepareReply, cx: &mut Context<'_>) {
         let own = self.value().expect("who began a ballot has a value");
         if let Some(request) = self.proposer.phase_2a(promise, own, cx) {
             self.send_all(request, cx);

@@ -54,7 +54,7 @@ impl Proposer {
 
     /// Handles a promise. Phase 2 (a), rule P2c: once a majority has promised, the proposal has "the value of the
     /// highest-numbered proposal among the responses", or the proposer's own if they report none.
-    pub fn phase_2a(&mut self, promise: Promise, own: u64, cx: &Context<'_>) -> Option<Message> {
+    pub fn phase_2a(&mut self, promise: PrepareReply, own: u64, cx: &Context<'_>) -> Option<Message> {
         let Phase::Phase1 { ballot, promises } = &mut self.phase else { return None };
         if promise.ballot != *ballot {
             return None;
@@ -103,7 +103,7 @@ impl Proposer {
 
 /// An acceptor's reply in phase 1.
 #[derive(Clone, Copy, Debug)]
-pub struct Promise {
+pub struct PrepareReply {
     /// Who answers.
     pub acceptor: NodeId,
     /// The requested number.

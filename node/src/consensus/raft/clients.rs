@@ -5,7 +5,7 @@ use super::message::Message;
 use super::{Raft, Role};
 use crate::bugs::Bug;
 use crate::layer::{Context, To};
-use crate::replication::{Asked, Command};
+use crate::replication::{Command, CommandBody};
 
 /// The numbers of a node's requests are on stable storage, so they continue after a crash.
 pub(super) const LIFE: u32 = 1;
@@ -14,7 +14,7 @@ const FORWARDED: usize = 64;
 
 impl Raft {
     /// Accepts the application's request to broadcast a message or to apply an operation, with or without a leader.
-    pub(super) fn take(&mut self, asked: Asked, cx: &mut Context<'_>) {
+    pub(super) fn take(&mut self, asked: CommandBody, cx: &mut Context<'_>) {
         if self.reads_in_a_hurry(&asked, cx) {
             return;
         }
@@ -54,7 +54,7 @@ impl Raft {
         let Role::Follower(Some(leader)) = self.role else { return };
         let mut again = self.requests.again(cx.me(), LIFE, FORWARDED);
         if let Some(first) = again.first().filter(|_| cx.bug(Bug::RetryWritesAgain)) {
-            let second = self.requests.take(Asked { message: first.message, operation: first.operation.clone() });
+            let second = self.requests.take(CommandBody { message: first.message, operation: first.operation.clone() });
             self.persist_request(second, cx);
             again.extend(self.requests.open(cx.me(), LIFE).next_back());
         }

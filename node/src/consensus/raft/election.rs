@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::log::Entry;
 use super::message::{Candidacy, Message};
-use super::{ELECTION, ELECTION_MIN_NS, ELECTION_SPREAD_NS, Elections, HEARTBEAT, HEARTBEAT_NS, Raft, Role, quorum};
+use super::{ELECTION, ELECTION_MIN_NS, ELECTION_SPREAD_NS, HEARTBEAT, HEARTBEAT_NS, Raft, RaftVariant, Role, quorum};
 use crate::bugs::Bug;
 use crate::choice;
 use crate::id::NodeId;
@@ -45,8 +45,8 @@ impl Raft {
         }
         self.suspicions += 1;
         match self.elections {
-            Elections::AtOnce => self.stand(cx),
-            Elections::WithPreVote => self.canvass(cx),
+            RaftVariant::AtOnce => self.stand(cx),
+            RaftVariant::WithPreVote => self.canvass(cx),
         }
     }
 

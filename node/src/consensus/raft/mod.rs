@@ -76,7 +76,7 @@ use crate::bugs::Bug;
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, Nanos, To};
 use crate::packet::Packet;
-use crate::replication::{Asked, Deliveries, Requests};
+use crate::replication::{CommandBody, Deliveries, OpenRequests};
 
 /// The shortest silence before a follower suspects its leader, in ns.
 pub const ELECTION_MIN_NS: Nanos = 150_000_000;
@@ -101,7 +101,7 @@ const RETRY: u32 = 2;
 
 /// Variants of Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Elections {
+pub enum RaftVariant {
     /// Figure 2: a node that suspects the leader begins a term.
     AtOnce,
     /// A node that suspects the leader first asks whether it would win (thesis, 9.6).
@@ -111,12 +111,12 @@ pub enum Elections {
 /// Raft at one node.
 #[derive(Debug)]
 pub struct Raft {
-    elections: Elections,
+    elections: RaftVariant,
     // Persistent state (figure 2), and the node's own requests.
     term: u64,
     vote: Option<NodeId>,
     log: Log,
-    requests: Requests,
+    requests: OpenRequests,
     // Volatile state.
     role: Role,
     commit_index: u64,
@@ -147,13 +147,13 @@ enum Role {
 
 impl Raft {
     /// A new node.
-    pub fn new(elections: Elections) -> Self {
+    pub fn new(elections: RaftVariant) -> Self {
         Self {
             elections,
             term: 0,
             vote: None,
             log: Log::default(),
-            requests: Requests::default(),
+            requests: OpenRequests::default(),
             role: Role::Follower(None),
             commit_index: 0,
             last_applied: 0,
@@ -167,7 +167,7 @@ impl Raft {
 
     /// The same, but reads skip the log: the leader answers them once a majority has confirmed it.
     pub fn with_reads_by_leader() -> Self {
-        let mut raft = Self::new(Elections::AtOnce);
+        let mut raft = Self::new(RaftVariant::AtOnce);
         raft.reads.by_leader = true;
         raft
     }
@@ -188,7 +188,7 @@ impl Layer for Raft {
     }
 
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
-        if let Some(asked) = Asked::read(&packet, cx) {
+        if let Some(asked) = CommandBody::read(&packet, cx) {
             self.take(asked, cx);
         }
     }

@@ -23,7 +23,7 @@ use crate::id::NodeId;
 use crate::layer::{Context, To};
 use crate::machines::Operation;
 use crate::packet::Key;
-use crate::replication::Asked;
+use crate::replication::CommandBody;
 
 /// A read, identified by the life of its node and the number of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,13 +65,13 @@ struct Round {
 
 impl Raft {
     /// Whether this is a read that skips the log.
-    pub(super) fn is_read(&self, asked: &Asked) -> bool {
+    pub(super) fn is_read(&self, asked: &CommandBody) -> bool {
         let reads = |operation: &Operation| self.state.machines().read(operation).is_some();
         self.reads.by_leader && asked.operation.as_deref().is_some_and(reads)
     }
 
     /// Handles the application's read.
-    pub(super) fn read(&mut self, asked: Asked, cx: &mut Context<'_>) {
+    pub(super) fn read(&mut self, asked: CommandBody, cx: &mut Context<'_>) {
         let read = ReadId(cx.identity.incarnation, asked.message);
         let operation = asked.operation.expect("a read is an operation");
         self.reads.open.insert(read, Open { operation, index: None });
@@ -147,7 +147,7 @@ impl Raft {
     }
 
     /// The wrong shortcut (planted bugs): answers a read from this node's current state.
-    pub(super) fn reads_in_a_hurry(&self, asked: &Asked, cx: &mut Context<'_>) -> bool {
+    pub(super) fn reads_in_a_hurry(&self, asked: &CommandBody, cx: &mut Context<'_>) -> bool {
         let hurried = match self.role {
             Role::Leader => cx.bug(Bug::ReadsAsDeposedLeader),
             Role::Follower(Some(_)) => cx.bug(Bug::ReadsAtFollower),

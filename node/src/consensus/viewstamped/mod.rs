@@ -67,7 +67,7 @@ use crate::id::NodeId;
 use crate::indication::Indication;
 use crate::layer::{Context, Layer, Nanos, To};
 use crate::packet::Packet;
-use crate::replication::{Asked, Deliveries, Requests};
+use crate::replication::{CommandBody, Deliveries, OpenRequests};
 
 /// The shortest silence before a replica suspects the primary, in ns.
 pub const SUSPECT_MIN_NS: Nanos = 150_000_000;
@@ -100,7 +100,7 @@ pub struct Viewstamped {
     commit: u64,
     /// The state of the service after `commit`.
     state: Deliveries,
-    requests: Requests,
+    requests: OpenRequests,
     /// The latest known life of each replica, in the order of the configuration.
     lives: Vec<u32>,
     /// Primary: the last known operation in each backup's log.
@@ -146,7 +146,7 @@ impl Layer for Viewstamped {
     }
 
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
-        if let Some(asked) = Asked::read(&packet, cx) {
+        if let Some(asked) = CommandBody::read(&packet, cx) {
             self.ask(asked, cx);
         }
     }

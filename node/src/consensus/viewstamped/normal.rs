@@ -8,7 +8,7 @@ use crate::bugs::Bug;
 use crate::choice;
 use crate::id::NodeId;
 use crate::layer::{Context, To};
-use crate::replication::{Asked, Command};
+use crate::replication::{Command, CommandBody};
 
 /// The most operations to resend at a time, oldest first; the others must wait for them anyway. A backup that lacks more gets
 /// the log.
@@ -17,7 +17,7 @@ const REPEATED: usize = 32;
 impl Viewstamped {
     /// Handles the application's request to broadcast a message or to apply an operation, which is open until it is delivered
     /// here.
-    pub(super) fn ask(&mut self, asked: Asked, cx: &mut Context<'_>) {
+    pub(super) fn ask(&mut self, asked: CommandBody, cx: &mut Context<'_>) {
         self.requests.take(asked);
         let command = self.requests.open(cx.me(), cx.identity.incarnation).next_back().expect("it is open");
         if self.status != Status::Normal {

@@ -5,7 +5,7 @@ use super::message::Message;
 use super::{LIFE, Phase, Zab, quorum};
 use crate::id::NodeId;
 use crate::layer::{Context, To};
-use crate::replication::{Asked, Command};
+use crate::replication::{Command, CommandBody};
 
 /// The most transactions to resend at a time, oldest first; the others must wait for them anyway. A follower that lacks more
 /// gets the history.
@@ -13,7 +13,7 @@ const REPEATED: usize = 32;
 
 impl Zab {
     /// Accepts the application's request to broadcast a message or to apply an operation, with or without a leader.
-    pub(super) fn take(&mut self, asked: Asked, cx: &mut Context<'_>) {
+    pub(super) fn take(&mut self, asked: CommandBody, cx: &mut Context<'_>) {
         let request = self.requests.take(asked.clone());
         self.persist_request(request, cx);
         asked.taken(cx);

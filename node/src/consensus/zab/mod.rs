@@ -68,7 +68,7 @@ use crate::choice;
 use crate::id::NodeId;
 use crate::layer::{Context, Layer, Nanos, To};
 use crate::packet::Packet;
-use crate::replication::{Asked, Deliveries, Requests};
+use crate::replication::{CommandBody, Deliveries, OpenRequests};
 
 /// The shortest silence before a node gives up its leader, or a leader its followers, in ns.
 pub const ELECTION_MIN_NS: Nanos = 150_000_000;
@@ -106,7 +106,7 @@ pub struct Zab {
     /// f.a: the epoch of the last leader whose initial history this node has adopted.
     current_epoch: u64,
     history: History,
-    requests: Requests,
+    requests: OpenRequests,
     // Volatile state.
     phase: Phase,
     /// The oracle's result: the leader that this node follows, or itself.
@@ -172,7 +172,7 @@ impl Layer for Zab {
     }
 
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
-        if let Some(asked) = Asked::read(&packet, cx) {
+        if let Some(asked) = CommandBody::read(&packet, cx) {
             self.take(asked, cx);
         }
     }

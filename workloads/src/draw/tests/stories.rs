@@ -57,7 +57,7 @@ fn where_one_value_is_decided_several_propose_at_once_and_faults_come_with_the_f
 #[test]
 fn answers_of_a_first_reign_arrive_in_a_second_one() {
     let held = |fault: &Fault| match &fault.fault {
-        Kind::Partition { shape, mode: Mode::Hold, cut, .. } => {
+        Kind::Partition { shape, mode: PartitionMode::Hold, cut, .. } => {
             // All lead to or from one node, and not both ways.
             let one_way = cut.iter().all(|(from, to)| !cut.contains(&(to.clone(), from.clone())));
             shape == "regimes" && one_way && fault.for_us > Some(300_000)
