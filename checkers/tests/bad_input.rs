@@ -15,10 +15,10 @@ pub const HEADER: &str = r#"{"index":0,"time":0,"process":"nemesis","type":"info
 
 /// Judges these bytes, and compares what a user would read.
 pub fn check(bytes: impl AsRef<[u8]>, expected: Expect) {
-    expected.assert_eq(&said(bytes.as_ref()));
+    expected.assert_eq(&response_to(bytes.as_ref()));
 }
 
-fn said(bytes: &[u8]) -> String {
+fn response_to(bytes: &[u8]) -> String {
     match judge(|| Ok(bytes), &Options::default()) {
         Ok(verdict) => {
             let end = if verdict.counts.cut_short { "cut short" } else { "drained" };
@@ -42,7 +42,7 @@ fn what_makes_no_sense_is_refused_with_its_line() {
     compare(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/bad_input.txt"), |case| {
         let lines = case.lines().filter(|line| !line.starts_with('#'));
         let lines = lines.map(|line| if line == "HEADER" { HEADER } else { line });
-        said(lines.map(|line| format!("{line}\n")).collect::<String>().as_bytes())
+        response_to(lines.map(|line| format!("{line}\n")).collect::<String>().as_bytes())
     });
 }
 

@@ -25,7 +25,7 @@ struct Story {
 
 impl Story {
     /// Writes the run's files.
-    fn tell(&self, folder: &Path) {
+    fn write_to(&self, folder: &Path) {
         let nodes: Vec<String> = (1..=self.nodes).map(|n| format!("\"n{n}\"")).collect();
         let header = format!(
             "\"type\":\"info\",\"f\":\"run\",\"value\":{{\"format\":1,\"system\":\"story\",\"nodes\":[{}],\"crashes\":\"stop\",\
@@ -48,7 +48,7 @@ impl Story {
 
     fn explained(&self, arguments: &[&str]) -> String {
         let folder = tempfile::tempdir().unwrap();
-        self.tell(folder.path());
+        self.write_to(folder.path());
         explain(folder.path(), arguments)
     }
 

@@ -15,7 +15,7 @@ const SYSTEMS: &[&str] = &["best-effort", "retransmit", "eager", "fifo", "fifo -
 /// What the node makes of a script, which it gets at once. After the last line its stdin ends.
 fn play(arguments: &str, script: &[&str]) -> Ended {
     let mut node = Process::start(arguments);
-    node.say(&script.join("\n"));
+    node.write_line(&script.join("\n"));
     node.close()
 }
 

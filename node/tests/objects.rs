@@ -77,10 +77,10 @@ fn whoever_is_asked_answers_of_one_store() {
         assert_eq!(network.write(1, 17), json!({ "type": "write_ok" }));
         assert_eq!(network.read(3), 17);
         let cas = |from: u64| json!({ "key": 4, "from": from, "to": 18 });
-        assert_eq!(network.tell(2, "cas", cas(16))["code"], 22);
-        assert_eq!(network.tell(2, "cas", cas(17)), json!({ "type": "cas_ok" }));
-        assert_eq!(network.tell(2, "cas", json!({ "key": 5, "from": 1, "to": 2 }))["code"], 20);
-        assert_eq!(network.tell(2, "cas", json!({ "key": 5 }))["code"], 12);
+        assert_eq!(network.ask_and_wait(2, "cas", cas(16))["code"], 22);
+        assert_eq!(network.ask_and_wait(2, "cas", cas(17)), json!({ "type": "cas_ok" }));
+        assert_eq!(network.ask_and_wait(2, "cas", json!({ "key": 5, "from": 1, "to": 2 }))["code"], 20);
+        assert_eq!(network.ask_and_wait(2, "cas", json!({ "key": 5 }))["code"], 12);
         assert_eq!(network.read(1), 18);
         assert!(network.nodes.values().all(|node| node.log.is_empty()), "operations are no deliveries");
     }
@@ -161,7 +161,9 @@ fn log(network: &mut Network) -> (&'static str, Value) {
 fn read_to_the_end(network: &mut Network) -> Vec<String> {
     for key in ["0", "1"] {
         let (mut from, mut read) = (0, BTreeSet::new());
-        while let Some(page) = network.tell(2, "poll", json!({ "offsets": { key: from } }))["msgs"][key].as_array() {
+        while let Some(page) =
+            network.ask_and_wait(2, "poll", json!({ "offsets": { key: from } }))["msgs"][key].as_array()
+        {
             let Some(last) = page.last() else { break };
             from = last[0].as_u64().unwrap() + 1;
             read.extend(page.iter().map(|pair| pair[1].as_u64().unwrap()));
@@ -190,9 +192,9 @@ fn a_log_has_one_message_at_an_offset_and_loses_none() {
 fn a_committed_offset_does_not_go_back() {
     let mut network = network("kafka", None, 3);
     let commit = |offset: u64| json!({ "offsets": { "4": offset } });
-    assert_eq!(network.tell(1, "commit_offsets", commit(7)), json!({ "type": "commit_offsets_ok" }));
-    assert_eq!(network.tell(2, "commit_offsets", commit(5)), json!({ "type": "commit_offsets_ok" }));
-    let listed = network.tell(3, "list_committed_offsets", json!({ "keys": ["4", "5"] }));
+    assert_eq!(network.ask_and_wait(1, "commit_offsets", commit(7)), json!({ "type": "commit_offsets_ok" }));
+    assert_eq!(network.ask_and_wait(2, "commit_offsets", commit(5)), json!({ "type": "commit_offsets_ok" }));
+    let listed = network.ask_and_wait(3, "list_committed_offsets", json!({ "keys": ["4", "5"] }));
     assert_eq!(listed, json!({ "type": "list_committed_offsets_ok", "offsets": { "4": 7 } }));
 }
 
@@ -212,7 +214,7 @@ fn a_lock_has_one_holder_at_a_time() {
             let mut network = busy("lock", ground, seed, lock);
             assert_eq!(of_locks(&network), Vec::<String>::new(), "{ground} {seed}");
             network.run_for(1_000 * MS);
-            let acquired = network.tell(2, "acquire", json!({ "key": 1, "lease_ms": 100 }));
+            let acquired = network.ask_and_wait(2, "acquire", json!({ "key": 1, "lease_ms": 100 }));
             assert_eq!(acquired["type"], "acquire_ok", "{ground} {seed}: every lease ends");
         }
     }
@@ -222,12 +224,12 @@ fn a_lock_has_one_holder_at_a_time() {
 fn a_lease_ends_by_itself_and_its_token_holds_no_longer() {
     let mut network = network("lock", None, 3);
     let acquire = json!({ "key": 1, "lease_ms": 400 });
-    assert_eq!(network.tell(1, "acquire", acquire.clone()), json!({ "type": "acquire_ok", "token": 1 }));
-    assert_eq!(network.tell(2, "acquire", acquire.clone())["code"], 11);
+    assert_eq!(network.ask_and_wait(1, "acquire", acquire.clone()), json!({ "type": "acquire_ok", "token": 1 }));
+    assert_eq!(network.ask_and_wait(2, "acquire", acquire.clone())["code"], 11);
     network.run_for(1_000 * MS);
-    assert_eq!(network.tell(2, "acquire", acquire)["token"], 2);
-    assert_eq!(network.tell(1, "release", json!({ "key": 1, "token": 1 }))["code"], 22);
-    assert_eq!(network.tell(2, "release", json!({ "key": 1, "token": 2 })), json!({ "type": "release_ok" }));
+    assert_eq!(network.ask_and_wait(2, "acquire", acquire)["token"], 2);
+    assert_eq!(network.ask_and_wait(1, "release", json!({ "key": 1, "token": 1 }))["code"], 22);
+    assert_eq!(network.ask_and_wait(2, "release", json!({ "key": 1, "token": 2 })), json!({ "type": "release_ok" }));
 }
 
 /// Twenty numbers are added here and there. What each node reads in the end.
@@ -238,7 +240,7 @@ fn added(mut network: Network, kind: &str) -> Vec<Value> {
     }
     network.heal();
     network.run_for(3_000 * MS);
-    (1..=3).map(|at| network.tell(at, "read", json!({}))["value"].clone()).collect()
+    (1..=3).map(|at| network.ask_and_wait(at, "read", json!({}))["value"].clone()).collect()
 }
 
 #[test]
@@ -260,18 +262,18 @@ fn over_gossip_a_node_that_every_rumour_missed_gets_the_state_in_the_end() {
     let mut network = network("g-set", Some("gossip"), 5);
     network.ask(1, "add", json!({ "element": 7 }));
     network.run_for(2_000 * MS);
-    assert!((1..=5).all(|at| network.tell(at, "read", json!({}))["value"] == json!([7])));
+    assert!((1..=5).all(|at| network.ask_and_wait(at, "read", json!({}))["value"] == json!([7])));
 }
 
 #[test]
 fn what_a_set_or_a_counter_has_acknowledged_outlives_a_crash_of_all_nodes_where_it_is_logged() {
     for (name, kind, value) in [("g-set", "element", json!([1, 2])), ("pn-counter", "delta", json!(3))] {
         let mut network = network(name, Some("durable-eager"), 3);
-        assert_eq!(network.tell(1, "add", json!({ kind: 1 })), json!({ "type": "add_ok" }));
+        assert_eq!(network.ask_and_wait(1, "add", json!({ kind: 1 })), json!({ "type": "add_ok" }));
         (1..=3).for_each(|at| network.kill_and_lose(at));
         (1..=3).for_each(|at| network.restart(at));
-        network.tell(1, "add", json!({ kind: 2 }));
+        network.ask_and_wait(1, "add", json!({ kind: 2 }));
         network.run_for(1_000 * MS);
-        (1..=3).for_each(|at| assert_eq!(network.tell(at, "read", json!({}))["value"], value, "{name}"));
+        (1..=3).for_each(|at| assert_eq!(network.ask_and_wait(at, "read", json!({}))["value"], value, "{name}"));
     }
 }

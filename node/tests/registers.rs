@@ -82,8 +82,8 @@ fn of_two_writers_that_are_apart_the_last_wins_everywhere() {
 #[test]
 fn a_minority_answers_nothing_and_a_compare_and_set_is_refused() {
     let mut network = network("kv", Some("quorums"), 3);
-    assert_eq!(network.tell(1, "cas", json!({ "key": 4, "from": 1, "to": 2 }))["code"], 10);
-    assert_eq!(network.tell(1, "write", json!({ "key": 4 }))["code"], 12);
+    assert_eq!(network.ask_and_wait(1, "cas", json!({ "key": 4, "from": 1, "to": 2 }))["code"], 10);
+    assert_eq!(network.ask_and_wait(1, "write", json!({ "key": 4 }))["code"], 12);
     network.cut(&between(&[1], &[2, 3]));
     assert_eq!((network.write(1, 17), network.read(1)), (Value::Null, Value::Null));
     assert_eq!(network.write(2, 18)["type"], "write_ok");

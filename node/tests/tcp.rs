@@ -55,15 +55,15 @@ fn started(arguments: &str, (me, all): (&str, &[&str]), peers: &[(&str, SocketAd
         "observe": ["broadcast", "deliver", "leader"],
         "transport": { "listen": "127.0.0.1:0", "peers": peers },
     });
-    node.say(&serde_json::json!({ "src": "c0", "dest": me, "body": body }).to_string());
-    let answer: Value = serde_json::from_str(&node.hear()).unwrap();
+    node.write_line(&serde_json::json!({ "src": "c0", "dest": me, "body": body }).to_string());
+    let answer: Value = serde_json::from_str(&node.read_line()).unwrap();
     assert_eq!(answer["body"]["observe"], serde_json::json!(["broadcast", "deliver", "leader"]));
     let listen = answer["body"]["listen"].as_str().unwrap();
     (node, TcpStream::connect(listen).unwrap())
 }
 
 fn broadcast(node: &mut Process, message: u64) {
-    node.say(&format!(
+    node.write_line(&format!(
         r#"{{"src":"c1","dest":"n1","body":{{"type":"broadcast","msg_id":{message},"message":{message}}}}}"#
     ));
 }
@@ -89,7 +89,7 @@ fn indications_leave_in_the_nodes_own_order_and_before_the_reply() {
     let ear = Ear::open();
     let (mut node, _to_node) = started("eager", ("n1", &["n1", "n2"]), &[("n2", ear.address())]);
     broadcast(&mut node, 17);
-    let heard = [node.hear(), node.hear(), node.hear()];
+    let heard = [node.read_line(), node.read_line(), node.read_line()];
     assert_eq!(
         heard,
         [
@@ -113,7 +113,7 @@ fn a_broken_connection_is_dialled_again_and_what_was_lost_is_sent_again() {
     drop(first);
     let second = ear.accept();
     assert_eq!(second.frame(), frame);
-    assert!(node.hear().contains("broadcast"));
+    assert!(node.read_line().contains("broadcast"));
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn frames_wait_for_a_peer_that_can_not_be_reached_yet() {
     let peers = [("n2", socket.local_addr().unwrap())];
     let (mut node, _to_node) = started("best-effort", ("n1", &["n1", "n2"]), &peers);
     broadcast(&mut node, 17);
-    assert!(node.hear().contains("broadcast"));
+    assert!(node.read_line().contains("broadcast"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let listener = runtime.block_on(async { socket.listen(16) }).unwrap().into_std().unwrap();
     listener.set_nonblocking(false).unwrap();
@@ -141,7 +141,7 @@ fn nonsense_from_a_peer_is_logged_and_the_rest_of_the_batch_is_heard() {
             b"nonsense\n{\"src\":\"n7\",\"body\":{}}\n{\"src\":\"n2\",\"body\":[]}\n{\"src\":\"n2\",\"dest\":\"n1\",\"body\":{\"type\":\"send\",\"m\":5}}\n",
         )
         .unwrap();
-    assert_eq!(node.hear(), r#"{"src":"n1","dest":"observer","body":{"type":"deliver","message":5}}"#);
+    assert_eq!(node.read_line(), r#"{"src":"n1","dest":"observer","body":{"type":"deliver","message":5}}"#);
     let ended = node.close();
     assert_eq!((ended.code, ended.stderr.lines().count()), (Some(0), 3), "{}", ended.stderr);
 }
@@ -176,7 +176,7 @@ fn two_nodes_deliver_what_either_broadcasts() {
     (0..100).for_each(|message| broadcast(&mut first, 2 * message));
     (0..100).for_each(|message| broadcast(&mut second, 2 * message + 1));
     for node in [&first, &second] {
-        let lines = std::iter::from_fn(|| Some(node.hear())).filter(|line| line.contains("\"deliver\""));
+        let lines = std::iter::from_fn(|| Some(node.read_line())).filter(|line| line.contains("\"deliver\""));
         let message = |line: String| serde_json::from_str::<Value>(&line).unwrap()["body"]["message"].as_u64().unwrap();
         let delivered: Vec<u64> = lines.map(message).take(200).collect();
         for sender in 0..2 {

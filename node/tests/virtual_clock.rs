@@ -14,7 +14,7 @@ const ACK: &str = r#"{"src":"n2","dest":"n1","now":30000000,"input":5,"body":{"t
 
 fn play(script: &[&str]) -> Ended {
     let mut node = Process::start("retransmit");
-    node.say(&script.join("\n"));
+    node.write_line(&script.join("\n"));
     node.close()
 }
 
@@ -45,10 +45,10 @@ fn the_same_inputs_give_the_same_bytes_at_any_pace() {
     let mut node = Process::start("retransmit");
     let mut one_by_one = String::new();
     for (at, input) in script.iter().enumerate() {
-        node.say(input);
+        node.write_line(input);
         let idle = format!("\"type\":\"idle\",\"input\":{}", at + 1);
         while !one_by_one.lines().last().is_some_and(|line| line.contains(&idle)) {
-            one_by_one += &(node.hear() + "\n");
+            one_by_one += &(node.read_line() + "\n");
         }
     }
     assert_eq!(one_by_one, at_once);

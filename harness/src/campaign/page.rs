@@ -11,7 +11,7 @@ use super::matrix::Matrix;
 use super::report::{closing, commands, details, headline};
 use super::summary::{CellSummary, Summary};
 use crate::mark::Mark;
-use crate::report::{self, document, told, word};
+use crate::report::{self, document, safe_text, word};
 
 /// The most distinct failures to show.
 const FAILURES: usize = 100;
@@ -38,7 +38,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             p class="verdict" {
                 svg width="28" height="28" viewBox="0 0 24 24" aria-hidden="true" { path d=(symbol) {} }
                 strong { (word) }
-                span class="system" { "campaign " (told(&summary.name)) }
+                span class="system" { "campaign " (safe_text(&summary.name)) }
             }
             h1 { (report::closing(&closing(summary))) }
         }
@@ -50,7 +50,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             (here(summary))
         }
     };
-    document(&format!("{word}: campaign {}", told(&summary.name)), &body)
+    document(&format!("{word}: campaign {}", safe_text(&summary.name)), &body)
 }
 
 fn failures(summary: &Summary, folder: &Path) -> Markup {
@@ -62,12 +62,12 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
                 ol class="failures" {
                     @for failure in summary.failures.iter().take(FAILURES) {
                         li {
-                            p { strong { (told(&headline(failure))) } }
-                            p class="faint" { (told(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } "." }
+                            p { strong { (safe_text(&headline(failure))) } }
+                            p class="faint" { (safe_text(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } "." }
                             @if let Some(below) = &failure.folder {
                                 @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
                             }
-                            @for command in commands(failure, folder) { p { code { (told(&command)) } } }
+                            @for command in commands(failure, folder) { p { code { (safe_text(&command)) } } }
                         }
                     }
                 }
@@ -81,7 +81,7 @@ fn earlier_failures(summary: &Summary) -> Markup {
     let lines = super::earlier::lines(&summary.regressions, &summary.failures);
     html! {
         @if !lines.is_empty() {
-            section { h2 { "Earlier failures" } ul { @for line in &lines { li { (told(line)) } } } }
+            section { h2 { "Earlier failures" } ul { @for line in &lines { li { (safe_text(line)) } } } }
         }
     }
 }
@@ -93,11 +93,11 @@ fn matrix(cells: &[CellSummary]) -> Markup {
     html! {
         div class="scroll" tabindex="0" role="region" aria-label="Matrix" {
             table class="matrix" {
-                thead { tr { th scope="col" { (if *is_turned { "Faults" } else { "System" }) } @for head in heads { th scope="col" { (told(head)) } } } }
+                thead { tr { th scope="col" { (if *is_turned { "Faults" } else { "System" }) } @for head in heads { th scope="col" { (safe_text(head)) } } } }
                 tbody {
                     @for row in rows {
                         tr {
-                            th scope="row" { (told(row)) }
+                            th scope="row" { (safe_text(row)) }
                             @for head in heads {
                                 @match matrix.at(row, head) { Some(cell) => (self::cell(cell)), None => td {} }
                             }
@@ -122,7 +122,7 @@ fn cell(cell: &CellSummary) -> Markup {
         "{}{}{}; faults that took effect: {}",
         runs.join(", "),
         if cell.why.is_empty() { "" } else { ": " },
-        told(&cell.why),
+        safe_text(&cell.why),
         if bites.is_empty() { "none".to_owned() } else { bites.join(", ") }
     );
     html! {
@@ -138,7 +138,7 @@ fn asides(summary: &Summary) -> Markup {
             }
         }
         @if !summary.left_out.is_empty() {
-            details { summary { (summary.left_out.len()) " combinations were skipped: outside a model" } ul { @for left in &summary.left_out { li { (told(left)) } } } }
+            details { summary { (summary.left_out.len()) " combinations were skipped: outside a model" } ul { @for left in &summary.left_out { li { (safe_text(left)) } } } }
         }
     }
 }
@@ -188,7 +188,7 @@ fn trends(all: &[Earlier]) -> Markup {
                     tbody {
                         @for (at, one) in all.iter().enumerate() {
                             tr class=(if one.violations > 0 { "wrong" } else { "" }) {
-                                th scope="row" { @if at + 1 == all.len() { (told(&one.folder)) } @else { a href=(format!("../{}/index.html", one.folder)) { (told(&one.folder)) } } }
+                                th scope="row" { @if at + 1 == all.len() { (safe_text(&one.folder)) } @else { a href=(format!("../{}/index.html", one.folder)) { (safe_text(&one.folder)) } } }
                                 td { (word(&one.outcome).1) }
                                 td class="n" { (bar(one.finished, most)) " " (one.finished) }
                                 td class="n" { (one.violations) }
@@ -216,9 +216,9 @@ fn here(summary: &Summary) -> Markup {
             h2 { "Where and when" }
             dl class="facts" {
                 div { dt { "Seed" } dd { (summary.seed) } }
-                div { dt { "temblor" } dd { (told(&here.temblor)) } }
-                @for session in &here.sessions { div { dt { "Session" } dd { (told(&session.date)) ", shard " (told(&session.shard)) ", " (told(&crate::machine::in_words(&session.machine))) } } }
-                @for (shard, runs) in &here.shards { div { dt { "Shard " (told(shard)) } dd { (runs) " runs" } } }
+                div { dt { "temblor" } dd { (safe_text(&here.temblor)) } }
+                @for session in &here.sessions { div { dt { "Session" } dd { (safe_text(&session.date)) ", shard " (safe_text(&session.shard)) ", " (safe_text(&crate::machine::in_words(&session.machine))) } } }
+                @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
                 @if here.again > 0 { div { dt { "Made again" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
             }
         }

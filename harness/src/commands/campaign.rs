@@ -80,7 +80,7 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     let _ = folder.remove(SCRATCH);
     let lines = journal::read(&folder.journal())?;
     let summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
-    let told = tell(&summary, folder, args.json);
+    let told = publish(&summary, folder, args.json);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let kept =
             seen_from(Path::new("."), &definition.regressions).unwrap_or_else(|_| definition.regressions.clone());
@@ -391,7 +391,7 @@ fn try_regressions(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line], s
 }
 
 /// Writes and prints the result of a campaign. If writing fails, that is the result.
-pub fn tell(summary: &Summary, folder: &CampaignFolder, json: bool) -> Option<anyhow::Error> {
+pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool) -> Option<anyhow::Error> {
     // People also read these files on terminals.
     let text = harmless(&report::text(summary, folder.path()));
     let failures = harmless(&report::failures(summary, folder.path()));

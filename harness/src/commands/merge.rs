@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::campaign::tell;
+use super::campaign::publish;
 use super::{complain, note};
 use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
@@ -64,7 +64,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
     for (shard, runs) in &summary.here.shards {
         note(&wrap(&format!("shard {shard}: {runs} runs"), 0));
     }
-    let failed = tell(&summary, &folder, args.json);
+    let failed = publish(&summary, &folder, args.json);
     failed.iter().for_each(complain);
     point_latest(&args.out, folder.path())?;
     Ok(if failed.is_some() { exit.worst(Exit::Failed) } else { exit })

@@ -45,7 +45,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
                 let property = trial.failure().map_or_else(String::new, |failure| format!("{}, ", failure.property));
                 let of = format!("{} in {clock}", counted(runs, "plan", "plans"));
                 answer(&format!("VIOLATION: {}: {property}seed {seed}, {of}\n", system.name()))?;
-                tell_plan(args, &format!("{}-{seed}", system.name().replace(' ', "-")), &plan)?;
+                save_plan(args, &format!("{}-{seed}", system.name().replace(' ', "-")), &plan)?;
                 return Ok(Exit::Violation);
             }
             Outcome::Clean => {}
@@ -68,7 +68,7 @@ fn undecided_text(undecided: &[(u64, String)]) -> String {
 }
 
 /// Saves the plan, or explains how to get it.
-fn tell_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan) -> Result<()> {
+fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan) -> Result<()> {
     let Some(folder) = &args.save else {
         let again = format!("--seed {} --save DIR finds it at once and keeps its plan", plan.seed);
         note(&wrap(&again, 0));

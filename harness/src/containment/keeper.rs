@@ -45,7 +45,7 @@ pub fn keep(mut line: KeeperEnd, held: &SignalGuard, controller: Controller<'_>)
             note("error: the run was stopped because something keeps suspending the harness, perhaps a node");
             return Ok(FAILED);
         }
-        match line.hear() {
+        match line.try_receive() {
             LifelineEvent::Nothing => {}
             // It is our child, and we have not waited for it, so the pid can't belong to another process.
             LifelineEvent::Signal(signal) => kill(pid, signal)?,

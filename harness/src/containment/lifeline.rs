@@ -77,7 +77,7 @@ impl KeeperEnd {
     }
 
     /// The next message, without waiting.
-    pub fn hear(&mut self) -> LifelineEvent {
+    pub fn try_receive(&mut self) -> LifelineEvent {
         let mut byte = [0];
         match self.0.read(&mut byte) {
             Ok(1..) => Signal::try_from(i32::from(byte[0])).map_or(LifelineEvent::Nothing, LifelineEvent::Signal),

@@ -24,7 +24,7 @@ impl Refusal {
     }
 
     /// The error of a machine that failed to set up.
-    pub fn heard(said: &str) -> Self {
+    pub fn from_output(said: &str) -> Self {
         let said = said.trim();
         Self(said.strip_prefix("error: ").unwrap_or(said).to_owned())
     }

@@ -22,7 +22,7 @@ pub fn examine() -> Result<(), Refusal> {
     command.arg("machine").stdin(Stdio::null()).stdout(Stdio::null());
     namespace.enclose(&mut command);
     let output = command.output().map_err(failed)?;
-    if output.status.success() { Ok(()) } else { Err(Refusal::heard(&String::from_utf8_lossy(&output.stderr))) }
+    if output.status.success() { Ok(()) } else { Err(Refusal::from_output(&String::from_utf8_lossy(&output.stderr))) }
 }
 
 /// The same inside a containment, as in a run, because the permission may come from there.
@@ -44,5 +44,5 @@ pub fn examine_contained() -> Result<(), Refusal> {
     });
     let mut said = String::new();
     let _ = here.read_to_string(&mut said);
-    if code == 0 { Ok(()) } else { Err(Refusal::heard(&said)) }
+    if code == 0 { Ok(()) } else { Err(Refusal::from_output(&said)) }
 }

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use temblor_checkers::verdict::Bar;
 
-use super::told;
+use super::safe_text;
 use crate::diagram::bars::{Placed, place};
 use crate::render::time_ms;
 
@@ -24,8 +24,8 @@ pub fn bars(bars: &[Bar], number: usize) -> Markup {
                     tbody {
                         @for (at, one) in placed.iter().enumerate() {
                             tr class=(if one.bar.is_wrong { "wrong" } else { "" }) {
-                                th scope="row" { (told(&one.bar.what)) }
-                                td { "client " (one.bar.client) " at " (told(&one.bar.node)) }
+                                th scope="row" { (safe_text(&one.bar.what)) }
+                                td { "client " (one.bar.client) " at " (safe_text(&one.bar.node)) }
                                 td class="n" { (time_ms(one.bar.begin_ns)) }
                                 td class="n" { (one.bar.end_ns.map_or("no reply".to_owned(), time_ms)) }
                                 @if at == 0 {

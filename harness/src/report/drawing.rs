@@ -6,7 +6,7 @@
 use maud::{Markup, html};
 
 use super::layout::{Layout, NAME_MAX, TOP, fault_name, label};
-use super::told;
+use super::safe_text;
 use crate::diagram::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
 use crate::render::time_ms;
 use crate::words::{clipped, columns, harmless};
@@ -35,7 +35,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
     let (most, least) = (width * GROWS, width * SHRINKS);
     let style = format!("width: min(100%, {most:.0}px); min-width: {least:.0}px; height: auto");
     html! {
-        svg class="witness" role="img" aria-label=(told(about)) style=(style) width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) {
+        svg class="witness" role="img" aria-label=(safe_text(about)) style=(style) width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) {
             defs {
                 pattern id=(hatch) width="8" height="8" patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
                     path d="M0 0V8" class="hatch" {}
@@ -72,7 +72,7 @@ fn column(row: &Row, at: usize, layout: &Layout) -> Markup {
             text class=(if row.wrong { "number wrong" } else { "number" }) x=(x) y="19.5" { (step) }
         }
         text class="time" x=(x) y=(bottom + 16.0) { (time_ms(row.time).trim_end_matches(" ms")) }
-        title { (time_ms(row.time)) ": " (told(&row.note)) }
+        title { (time_ms(row.time)) ": " (safe_text(&row.note)) }
     }
 }
 
@@ -89,7 +89,7 @@ fn lane(diagram: &Diagram, at: usize, layout: &Layout) -> Markup {
     path.push_str(&format!("M{from} {y}H{}", layout.end()));
     html! {
         path class="lane" d=(path) {}
-        text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (told(&diagram.lanes[at])) } }
+        text class="name" x="8" y=(y + 5.0) { (clipped(&harmless(&diagram.lanes[at]), NAME_MAX)) title { (safe_text(&diagram.lanes[at])) } }
     }
 }
 
@@ -166,9 +166,9 @@ fn arrow(arrow: &Arrow, layout: &Layout, number: usize) -> Markup {
     let (x, y) = (from.0 + dx * part + 8.0, from.1 + dy * part + 5.0);
     let told_by_mark = arrow.fate == Fate::Inferred;
     html! {
-        path class=(class) d=(format!("M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}")) marker-end=[head] { title { (told(&words)) } }
+        path class=(class) d=(format!("M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}")) marker-end=[head] { title { (safe_text(&words)) } }
         @if lost { path class="cross" d=(format!("M{:.1} {:.1}l10 10m0 -10l-10 10", x2 - 5.0, y2 - 5.0)) {} }
-        @if !told_by_mark { text class=(if arrow.why.is_empty() { "message" } else { "why" }) x=(format!("{x:.1}")) y=(format!("{y:.1}")) { (told(&words)) } }
+        @if !told_by_mark { text class=(if arrow.why.is_empty() { "message" } else { "why" }) x=(format!("{x:.1}")) y=(format!("{y:.1}")) { (safe_text(&words)) } }
     }
 }
 
@@ -182,7 +182,7 @@ fn label_side(diagram: &Diagram, (lane, row): (usize, usize)) -> f64 {
 fn mark(mark: &Mark, wrong: bool, (x, y): (f64, f64)) -> Markup {
     let wrong = wrong && mark.sort != Sort::Has;
     let class = format!("mark {}{}", name(mark.sort), if wrong { " wrong" } else { "" });
-    html! { path class=(class) d=(shape(mark.sort, x, y)) { title { (meaning(mark.sort)) " " (told(&mark.label)) } } }
+    html! { path class=(class) d=(shape(mark.sort, x, y)) { title { (meaning(mark.sort)) " " (safe_text(&mark.label)) } } }
 }
 
 /// The words at a mark: in the middle if they are short, else from the mark to the right, where there is room.
@@ -194,7 +194,7 @@ fn words(label: &str, wrong: bool, (x, y): (f64, f64)) -> Markup {
         (true, true) => "label long wrong",
     };
     let x = if columns(label) > SHORT { x - R } else { x };
-    html! { @if !label.is_empty() { text class=(class) x=(x) y=(y) { (told(label)) } } }
+    html! { @if !label.is_empty() { text class=(class) x=(x) y=(y) { (safe_text(label)) } } }
 }
 
 /// A shape for each kind of mark, so that nobody depends on colours.

@@ -32,17 +32,17 @@ use crate::words::{capitalised, clipped, harmless};
 const STYLE: &str = include_str!("style.css");
 
 /// The longest text from outside that is not cut, in columns.
-const TOLD_MAX: usize = 400;
+const SAFE_TEXT_MAX: usize = 400;
 
 /// Makes a text from outside safe to show.
-pub fn told(text: &str) -> String {
-    let start: String = text.chars().take(TOLD_MAX + 1).collect();
-    clipped(&harmless(&start), TOLD_MAX)
+pub fn safe_text(text: &str) -> String {
+    let start: String = text.chars().take(SAFE_TEXT_MAX + 1).collect();
+    clipped(&harmless(&start), SAFE_TEXT_MAX)
 }
 
 /// A folded text as one sentence.
 fn sentence(folded: &str) -> String {
-    capitalised(&told(&folded.split_whitespace().collect::<Vec<_>>().join(" ")))
+    capitalised(&safe_text(&folded.split_whitespace().collect::<Vec<_>>().join(" ")))
 }
 
 /// A closing line without its first word, which the page shows above it.

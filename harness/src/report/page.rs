@@ -7,7 +7,7 @@ use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, V
 use super::facts::Facts;
 use super::pulse::LatencySeries;
 use super::trace::Packed;
-use super::{bars, drawing, explorer, panels, told};
+use super::{bars, drawing, explorer, panels, safe_text};
 use crate::diagram::Diagram;
 use crate::logged::Logged;
 use crate::render;
@@ -57,7 +57,7 @@ impl Page<'_> {
                     meta http-equiv="Content-Security-Policy" content=(explorer::policy());
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="color-scheme" content="light dark";
-                    title { (word.1) ": " (told(&self.verdict.system)) }
+                    title { (word.1) ": " (safe_text(&self.verdict.system)) }
                     style { (PreEscaped(STYLE)) }
                 }
                 body {
@@ -98,17 +98,17 @@ impl Page<'_> {
                 p class="verdict" {
                     svg width="28" height="28" viewBox="0 0 24 24" aria-hidden="true" { path d=(symbol) {} }
                     strong { (word) }
-                    span class="system" { (told(&self.verdict.system)) }
+                    span class="system" { (safe_text(&self.verdict.system)) }
                 }
                 h1 { (self.sentence()) }
                 @if let Some(cause) = self.violations.first().and_then(|first| first.diagram.cause()) {
-                    p class="cause" { (told(&cause)) }
+                    p class="cause" { (safe_text(&cause)) }
                 } @else if !self.violations.is_empty() && self.verdict.counts.bites.is_empty() {
                     p class="cause" { "No fault took effect in this run." }
                 }
                 @if let Some(shrunk) = &self.facts.shrunk { p { (shrunk) } }
                 dl class="commands" {
-                    @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (told(command)) } } } }
+                    @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (safe_text(command)) } } } }
                 }
             }
         }
@@ -117,7 +117,7 @@ impl Page<'_> {
     /// The violation in a sentence that names nodes and messages.
     fn sentence(&self) -> String {
         match self.violations.first() {
-            Some(first) => format!("{}.", capitalised(&told(first.witness.sentence.trim_end_matches('.')))),
+            Some(first) => format!("{}.", capitalised(&safe_text(first.witness.sentence.trim_end_matches('.')))),
             None => super::closing(&render::closing(self.verdict)),
         }
     }
@@ -130,7 +130,7 @@ impl Page<'_> {
                     div class="scroll" tabindex="0" role="region" aria-label="Logs" {
                         table {
                             thead { tr { th scope="col" { "Time" } th scope="col" { "Node" } th scope="col" { "Line" } } }
-                            tbody { @for line in self.logged { tr { td class="n" { (line.time_ms) " ms" } td { (told(&line.node)) } td { (told(&line.text)) } } } }
+                            tbody { @for line in self.logged { tr { td class="n" { (line.time_ms) " ms" } td { (safe_text(&line.node)) } td { (safe_text(&line.text)) } } } }
                         }
                     }
                 }
@@ -159,7 +159,7 @@ impl Page<'_> {
         html! {
             section {
                 h2 { "Environment" }
-                dl class="facts" { @for (title, value) in &self.facts.rows { div { dt { (title) } dd { (told(value)) } } } }
+                dl class="facts" { @for (title, value) in &self.facts.rows { div { dt { (title) } dd { (safe_text(value)) } } } }
             }
         }
     }
@@ -191,7 +191,7 @@ impl DrawnViolation<'_> {
                 } @else {
                     details {
                         summary {
-                            h3 { (property) ": " (told(&witness.sentence)) }
+                            h3 { (property) ": " (safe_text(&witness.sentence)) }
                             @if witness.consequence_of.is_some() { span class="faint" { " a consequence" } }
                         }
                         (self.drawn(at))
@@ -206,7 +206,7 @@ impl DrawnViolation<'_> {
         let DrawnViolation { witness, diagram, .. } = self;
         html! {
             @if let Some(earlier) = &witness.consequence_of {
-                p class="faint" { "A consequence of an earlier violation: " (told(earlier)) "." }
+                p class="faint" { "A consequence of an earlier violation: " (safe_text(earlier)) "." }
             }
             (bars::bars(&witness.bars, at))
             figure {
@@ -216,7 +216,7 @@ impl DrawnViolation<'_> {
                     p class="faint" {
                         "Each column is one event. The order is that of time, but the distances are not to scale. Times are in ms."
                         @if !diagram.others.is_empty() {
-                            " Not drawn: " (told(&crate::words::listed(diagram.others.iter().map(String::as_str)))) "."
+                            " Not drawn: " (safe_text(&crate::words::listed(diagram.others.iter().map(String::as_str)))) "."
                         }
                     }
                 }
@@ -249,5 +249,5 @@ fn property(property: &PropertyVerdict) -> Markup {
     let (class, words) = property_words(property);
     // A broken property was exercised, whatever the count says.
     let chances = if property.exercised == 0 { String::new() } else { property.exercised.to_string() };
-    html! { tr class=(class) { th scope="row" { (property.property) } td { (told(&words)) } td class="n" { (chances) } } }
+    html! { tr class=(class) { th scope="row" { (property.property) } td { (safe_text(&words)) } td class="n" { (chances) } } }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use temblor_checkers::verdict::Witness;
 
-use super::told;
+use super::safe_text;
 use crate::diagram::{Arrangement, Diagram, Holders, Item, Order, OrderOf, Row, Table};
 use crate::render::time_ms;
 use crate::words::{counted, listed};
@@ -26,9 +26,9 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
                     tr class=(if is_wrong(diagram, at + 1) { "wrong" } else { "" }) {
                         th scope="row" { (at + 1) }
                         td class="n" { (time_ms(step.time)) }
-                        td { (told(&step.process)) }
-                        td { (told(&step.what)) }
-                        td { (told(&step.fact)) }
+                        td { (safe_text(&step.process)) }
+                        td { (safe_text(&step.what)) }
+                        td { (safe_text(&step.fact)) }
                         td class="n" { a href=(format!("#e={}", step.index + 1)) { (step.index + 1) } }
                     }
                 }
@@ -46,8 +46,8 @@ fn aside(shown: Option<(usize, &Row)>, diagram: &Diagram) -> Markup {
         tr class=(class) {
             td {}
             td class="n" { (time_ms(row.time)) }
-            td { (told(&who(at, row, diagram))) }
-            td colspan="2" { (told(&row.note)) }
+            td { (safe_text(&who(at, row, diagram))) }
+            td colspan="2" { (safe_text(&row.note)) }
             td {}
         }
     }
@@ -88,7 +88,7 @@ fn sequences(orders: &[&Order]) -> Markup {
             tbody {
                 @for order in orders {
                     tr {
-                        th scope="row" { (told(&order.node)) @if order.of == OrderOf::Broadcasts { " broadcast" } @else { " delivered" } }
+                        th scope="row" { (safe_text(&order.node)) @if order.of == OrderOf::Broadcasts { " broadcast" } @else { " delivered" } }
                         td { ol class="sequence" { (items(&order.items)) } }
                     }
                 }
@@ -131,7 +131,7 @@ fn positions(orders: &[&Order]) -> Markup {
     html! {
         table class="positions" tabindex="0" {
             caption { "Delivered as number …" }
-            thead { tr { th scope="col" { "Position" } @for order in orders { th scope="col" { (told(&order.node)) } } th scope="col" { span class="unseen" { "Remark" } } } }
+            thead { tr { th scope="col" { "Position" } @for order in orders { th scope="col" { (safe_text(&order.node)) } } th scope="col" { span class="unseen" { "Remark" } } } }
             tbody {
                 @for position in shown {
                     tr class=(if Some(position) == first { "wrong" } else { "" }) {
@@ -169,11 +169,11 @@ fn holders_of(holders: &Holders) -> Markup {
                 @for (title, names, class) in rows.iter().filter(|(_, names, _)| !names.is_empty()) {
                     tr class=(class) {
                         th scope="row" { (title) }
-                        td { (told(&listed(names.iter().map(String::as_str)))) }
+                        td { (safe_text(&listed(names.iter().map(String::as_str)))) }
                         td class="n" { (counted(names.len(), "node", "nodes")) }
                     }
                 }
-                @for tried in &holders.tried { tr { th scope="row" { "it was sent" } td colspan="2" { (told(tried)) } } }
+                @for tried in &holders.tried { tr { th scope="row" { "it was sent" } td colspan="2" { (safe_text(tried)) } } }
             }
         }
     }
@@ -188,18 +188,18 @@ fn table(table: &Table) -> Markup {
     let remarked = table.rows.iter().any(|row| !row.remark.is_empty());
     html! {
         table tabindex="0" {
-            caption { (told(&table.title)) }
+            caption { (safe_text(&table.title)) }
             thead { tr {
-                @for title in &table.head { th scope="col" { (told(title)) } }
+                @for title in &table.head { th scope="col" { (safe_text(title)) } }
                 @if remarked { th scope="col" { span class="unseen" { "Remark" } } }
             } }
             tbody {
                 @for row in &table.rows {
                     tr class=(if row.wrong { "wrong" } else { "" }) {
                         @for (at, cell) in row.cells.iter().enumerate() {
-                            @if at == 0 { th scope="row" { (told(cell)) } } @else { td { (told(cell)) } }
+                            @if at == 0 { th scope="row" { (safe_text(cell)) } } @else { td { (safe_text(cell)) } }
                         }
-                        @if remarked { td { (told(&row.remark)) } }
+                        @if remarked { td { (safe_text(&row.remark)) } }
                     }
                 }
             }

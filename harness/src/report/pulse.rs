@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use temblor_checkers::op::{Event, Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 
-use super::told;
+use super::safe_text;
 
 /// The number of slices.
 const SLICES: usize = 120;
@@ -149,7 +149,7 @@ impl LatencySeries {
                 text x="0" y="12" { (title) }
                 @for (name, from, to) in faults {
                     rect class="shade" x=(format!("{:.1}", x(*from))) y="20" width=(format!("{:.1}", (x(*to) - x(*from)).max(1.0))) height=(HEIGHT - 20.0) {
-                        title { (told(name)) ", " (from / 1_000_000) " to " (to / 1_000_000) " ms" }
+                        title { (safe_text(name)) ", " (from / 1_000_000) " to " (to / 1_000_000) " ms" }
                     }
                 }
                 path class="rail" d=(format!("M{LEFT} {}H{WIDTH}M{LEFT} {HEIGHT}H{WIDTH}", y(most))) {}

@@ -125,7 +125,7 @@ impl<'a> Conductor<'a> {
                 self.restarted(node);
             }
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
-            Event::Said { node, said } => self.hear(node, said),
+            Event::Said { node, said } => self.handle_output(node, said),
             Event::Misbehaved { node, misdeed } => self.misbehaved(node, misdeed),
             Event::Exited { node, status, why } => self.exited(node, &status, why),
             Event::Unsent { client, why } => self.unsent(client, why),

@@ -13,11 +13,11 @@ pub mod services;
 
 mod clients;
 mod ending;
-mod hearing;
 mod nemesis;
 mod node;
 mod objects;
 mod obligations;
+mod outputs;
 mod phases;
 mod reads;
 mod requests;

@@ -75,7 +75,7 @@ impl Obligations {
     }
 
     /// Records a report of `node`; a node that enters a later term does not lead any more.
-    pub fn heard(&mut self, node: usize, kind: &str, value: &Value) {
+    pub fn record_report(&mut self, node: usize, kind: &str, value: &Value) {
         if let ("term" | "follows", Some(term)) = (kind, value["term"].as_u64()) {
             self.leader = self.leader.filter(|(leader, led)| *leader != node || *led >= term);
         }
@@ -330,7 +330,8 @@ mod tests {
     #[test]
     fn a_leader_is_owed_until_one_leads_and_stays() {
         let mut owed = Obligations { owes_leader: true, ..Obligations::new(3) };
-        let enters = |owed: &mut Obligations, node, term: u64| owed.heard(node, "term", &json!({ "term": term }));
+        let enters =
+            |owed: &mut Obligations, node, term: u64| owed.record_report(node, "term", &json!({ "term": term }));
         assert_eq!((owed.met(), owed.unmet()), (false, 1));
         owed.led(0, 4);
         enters(&mut owed, 0, 4);

@@ -14,7 +14,7 @@ use crate::diagram::Diagram;
 use crate::difference::Difference;
 use crate::judging::History;
 use crate::render::is_worth_a_line;
-use crate::report::{DrawnViolation, Facts, document, property_words, told};
+use crate::report::{DrawnViolation, Facts, document, property_words, safe_text};
 use crate::violations::{diagram, violations};
 
 /// The most bytes of a history to compare.
@@ -69,10 +69,10 @@ impl Side {
         let first = violations(&self.verdict);
         html! {
             div {
-                h3 { (name) ": " a href=(format!("/run/{}", encoded(&self.path))) { (told(&self.path)) } }
+                h3 { (name) ": " a href=(format!("/run/{}", encoded(&self.path))) { (safe_text(&self.path)) } }
                 @match (&self.first, first.first()) {
                     (Some((property, diagram)), Some((_, witness))) => {
-                        p { strong { (told(&witness.sentence)) } }
+                        p { strong { (safe_text(&witness.sentence)) } }
                         (DrawnViolation { property, witness, diagram }.drawn(at))
                     }
                     _ => p { "No promise was broken." },
@@ -96,7 +96,7 @@ fn facts(a: &Side, b: &Side) -> Markup {
                 table {
                     thead { tr { th scope="col" { span class="unseen" { "Fact" } } th scope="col" { "a" } th scope="col" { "b" } } }
                     tbody {
-                        tr { th scope="row" { "Run" } td { (told(&a.path)) } td { (told(&b.path)) } }
+                        tr { th scope="row" { "Run" } td { (safe_text(&a.path)) } td { (safe_text(&b.path)) } }
                         @for title in titles { (row(title, a.fact(title), b.fact(title))) }
                     }
                 }
@@ -110,8 +110,8 @@ fn row(title: &str, a: &str, b: &str) -> Markup {
     html! {
         tr {
             th scope="row" { (title) @if a != b { " " span class="faint" { "(differs)" } } }
-            td class=(if a == b { "" } else { "doubtful" }) { (told(a)) }
-            td class=(if a == b { "" } else { "doubtful" }) { (told(b)) }
+            td class=(if a == b { "" } else { "doubtful" }) { (safe_text(a)) }
+            td class=(if a == b { "" } else { "doubtful" }) { (safe_text(b)) }
         }
     }
 }
@@ -147,7 +147,7 @@ fn parting(a: &Side, b: &Side) -> Markup {
                 None => p { "The histories are the same, byte for byte." },
                 Some(difference) => {
                     p { "At line " (difference.line) ". In virtual time one plan gives one history; on real processes no two runs are alike." }
-                    pre tabindex="0" { (told(&difference.to_string())) }
+                    pre tabindex="0" { (safe_text(&difference.to_string())) }
                 }
             }
         }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::paths::{Query, encoded};
 use crate::files::read_within;
-use crate::report::{document, told, word};
+use crate::report::{document, safe_text, word};
 use crate::results::history_of;
 
 /// The depth of a campaign's runs below the results folder: `campaign/runs/000017/shrunk`.
@@ -44,11 +44,11 @@ pub fn page(root: &Path, query: &Query) -> String {
     campaigns.sort_by(|a, b| b.cmp(a));
     let shown: Vec<&Run> = runs.iter().filter(|run| fits(run, query)).collect();
     let body = html! {
-        header { h1 { "Runs in " (told(&root.display().to_string())) } }
+        header { h1 { "Runs in " (safe_text(&root.display().to_string())) } }
         main {
             @if !campaigns.is_empty() {
                 section { h2 { "Campaigns" } ul {
-                    @for campaign in campaigns.iter().take(SHOWN) { li { a href=(format!("/files/{}/index.html", encoded(campaign))) { (told(campaign)) } } }
+                    @for campaign in campaigns.iter().take(SHOWN) { li { a href=(format!("/files/{}/index.html", encoded(campaign))) { (safe_text(campaign)) } } }
                 } }
             }
             section { h2 { "Runs" } (filters(&runs, query)) (table(&shown)) }
@@ -120,7 +120,7 @@ fn filters(runs: &[Run], query: &Query) -> Markup {
             (choice("algorithm", "Algorithm", &systems, query))
             (choice("fault", "Fault that took effect", &faults, query))
             (choice("verdict", "Verdict", &outcomes, query))
-            label { "Seed " input name="seed" inputmode="numeric" size="12" value=(query.get("seed").map(told).unwrap_or_default()); }
+            label { "Seed " input name="seed" inputmode="numeric" size="12" value=(query.get("seed").map(safe_text).unwrap_or_default()); }
             button { "Filter" }
             a href="/" { "All" }
         }
@@ -132,7 +132,7 @@ fn choice(name: &str, title: &str, values: &BTreeSet<&str>, query: &Query) -> Ma
         label { (title) " "
             select name=(name) {
                 option value="" { "any" }
-                @for value in values { option value=(value) selected[query.get(name) == Some(*value)] { (told(value)) } }
+                @for value in values { option value=(value) selected[query.get(name) == Some(*value)] { (safe_text(value)) } }
             }
         }
     }
@@ -156,16 +156,16 @@ fn table(runs: &[&Run]) -> Markup {
 
 fn row(run: &Run, at: usize) -> Markup {
     let path = encoded(&run.path);
-    let label = |which: &str| format!("{which}: {}", told(&run.path));
+    let label = |which: &str| format!("{which}: {}", safe_text(&run.path));
     html! {
         tr class=(if run.outcome == "violation" { "wrong" } else { "" }) {
             td { input type="radio" name="a" value=(run.path) checked[at == 0] aria-label=(label("a")); }
             td { input type="radio" name="b" value=(run.path) checked[at == 1] aria-label=(label("b")); }
-            th scope="row" { a href=(format!("/run/{path}")) { (told(&run.path)) } }
-            td { (told(&run.system)) @if let Some(bug) = &run.bug { ", bug " (told(bug)) } }
-            td { (word(&run.outcome).1) @if !run.broken.is_empty() { ": " (told(&run.broken.join(", "))) } }
-            td { (told(&run.faults.join(", "))) }
-            td { (told(&run.executor)) }
+            th scope="row" { a href=(format!("/run/{path}")) { (safe_text(&run.path)) } }
+            td { (safe_text(&run.system)) @if let Some(bug) = &run.bug { ", bug " (safe_text(bug)) } }
+            td { (word(&run.outcome).1) @if !run.broken.is_empty() { ": " (safe_text(&run.broken.join(", "))) } }
+            td { (safe_text(&run.faults.join(", "))) }
+            td { (safe_text(&run.executor)) }
             td class="n" { (run.seed) }
             td { a href=(format!("/zip/{path}")) { "zip" } }
         }

@@ -176,7 +176,7 @@ fn ctrl_c(setting: Setting) {
     let run = Run::start(command.env("TEMBLOR_CONTAINMENT", setting.mode), &token);
     assert_eq!(run.line(), "ready");
     write(&terminal, b"\x03").unwrap();
-    heard_once(run, "SIGINT");
+    received_once(run, "SIGINT");
 }
 
 fn open_terminal() -> PtyMaster {
@@ -189,13 +189,13 @@ fn open_terminal() -> PtyMaster {
 fn group_signal(setting: Setting) {
     let run = up(setting, "listen", &[]);
     run.signal_group(Signal::SIGHUP);
-    heard_once(run, "SIGHUP");
+    received_once(run, "SIGHUP");
 }
 
 fn interrupt_then_term(setting: Setting) {
     let run = up(setting, "listen", &[]);
     run.signal(run.outer(), Signal::SIGINT);
-    heard_once(run, "SIGINT");
+    received_once(run, "SIGINT");
 }
 
 fn nohup(setting: Setting) {
@@ -208,11 +208,11 @@ fn nohup(setting: Setting) {
     assert_eq!(run.line(), "ready");
     run.signal(run.outer(), Signal::SIGHUP);
     run.signal(run.outer(), Signal::SIGINT);
-    heard_once(run, "SIGINT");
+    received_once(run, "SIGINT");
 }
 
 /// The controller hears this signal first, then the SIGTERM that is sent now, and nothing else.
-fn heard_once(run: Run, signal: &str) {
+fn received_once(run: Run, signal: &str) {
     assert_eq!(run.line(), signal);
     run.signal(run.outer(), Signal::SIGTERM);
     let End { code, lines, errors } = run.end();

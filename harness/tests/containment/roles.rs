@@ -25,7 +25,7 @@ pub fn play() -> Option<ExitCode> {
     let [_, role, token, words @ ..] = arguments.as_slice() else { return None };
     let code = match role.as_str() {
         "role:outer" => outer(token, words),
-        "role:probe" => tell_probe(words),
+        "role:probe" => print_probe(words),
         "role:node" => node(token),
         "role:launcher" => launch(token),
         "role:daemon" => daemon(),
@@ -49,12 +49,12 @@ fn outer(token: &str, words: &[String]) -> u8 {
     }
 }
 
-fn tell_probe(world: &[String]) -> u8 {
+fn print_probe(world: &[String]) -> u8 {
     world.iter().for_each(|word| change_world(word));
     let found = probe();
-    say(&format!("{:?}", found.best()));
-    say(&found.namespace.map_or_else(|reason| reason, |()| "a namespace works".to_owned()));
-    say(&found.guardian.map_or_else(|reason| reason, |()| "a guardian works".to_owned()));
+    print_line(&format!("{:?}", found.best()));
+    print_line(&found.namespace.map_or_else(|reason| reason, |()| "a namespace works".to_owned()));
+    print_line(&found.guardian.map_or_else(|reason| reason, |()| "a guardian works".to_owned()));
     0
 }
 
@@ -106,7 +106,7 @@ fn conduct(token: &str, action: &str) -> u8 {
         listened.thread_block().unwrap();
     }
     let nodes: Vec<Child> = (0..NODES).map(|_| start_node(token, action == "tied")).collect();
-    say("ready");
+    print_line("ready");
     match action {
         "success" => 0,
         "error" => 3,
@@ -114,7 +114,7 @@ fn conduct(token: &str, action: &str) -> u8 {
         "sleep" | "tied" => sleep_forever(),
         "paused" => pause_nodes(&nodes),
         "listen" => listen(listened),
-        "tell" => tell(),
+        "tell" => print_identity(),
         other => panic!("a controller does not know how to {other}"),
     }
 }
@@ -139,7 +139,7 @@ fn start_node(token: &str, tied: bool) -> Child {
 fn listen(listened: SigSet) -> u8 {
     loop {
         let signal = listened.wait().unwrap();
-        say(signal.as_str());
+        print_line(signal.as_str());
         if signal == Signal::SIGTERM {
             return 3;
         }
@@ -151,21 +151,21 @@ fn pause_nodes(nodes: &[Child]) -> ! {
     for node in nodes {
         kill(Pid::from_raw(node.id().cast_signed()), Signal::SIGSTOP).unwrap();
     }
-    say("paused");
+    print_line("paused");
     sleep_forever()
 }
 
 /// Tells who the controller is: its pid outside, its user and its group.
-fn tell() -> ! {
-    say(&outer_pid(getpid()).unwrap().to_string());
-    say(&format!("{} {}", geteuid(), getegid()));
+fn print_identity() -> ! {
+    print_line(&outer_pid(getpid()).unwrap().to_string());
+    print_line(&format!("{} {}", geteuid(), getegid()));
     sleep_forever()
 }
 
 fn node(token: &str) -> u8 {
     let mut launcher = spawn_and_hear(&mut again("launcher", token));
     launcher.wait().unwrap();
-    say("up");
+    print_line("up");
     sleep_forever()
 }
 
@@ -178,7 +178,7 @@ fn launch(token: &str) -> u8 {
 }
 
 fn daemon() -> u8 {
-    say("up");
+    print_line("up");
     sleep_forever()
 }
 
@@ -204,7 +204,7 @@ fn spawn_and_hear(command: &mut Command) -> Child {
     child
 }
 
-fn say(text: &str) {
+fn print_line(text: &str) {
     let mut stdout = io::stdout();
     writeln!(stdout, "{text}").and_then(|()| stdout.flush()).unwrap();
 }

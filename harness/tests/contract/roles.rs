@@ -38,7 +38,7 @@ pub const ROLES: &[Role] = &[
     ("takes-no-clock", Node::answer),
     ("refuses-init", Node::answer),
     ("skips-init", Node::answer),
-    ("tells-its-pid", tells_its_pid),
+    ("tells-its-pid", reports_its_pid),
 ];
 
 /// A node under a virtual clock.
@@ -79,10 +79,10 @@ impl Node {
         let observe = ["broadcast", "deliver"];
         let taken = json!({ "type": "init_ok", "in_reply_to": 1, "observe": observe, "clock": "virtual" });
         match role {
-            "takes-no-clock" => self.say("c0", &json!({ "type": "init_ok", "in_reply_to": 1, "observe": observe })),
-            "refuses-init" => self.say("c0", &json!({ "type": "error", "code": 13, "text": "out of order today" })),
+            "takes-no-clock" => self.send("c0", &json!({ "type": "init_ok", "in_reply_to": 1, "observe": observe })),
+            "refuses-init" => self.send("c0", &json!({ "type": "error", "code": 13, "text": "out of order today" })),
             "skips-init" => {}
-            _ => self.say("c0", &taken),
+            _ => self.send("c0", &taken),
         }
         if role != "takes-no-clock" {
             self.idle(&init["input"], &Value::Null);
@@ -98,15 +98,15 @@ impl Node {
     fn serve(&self, input: &Value) {
         let (body, src) = (&input["body"], input["src"].as_str().expect("inputs have a source"));
         if body["type"] == "broadcast" {
-            self.say("observer", body);
-            self.peers.iter().for_each(|peer| self.say(peer, &json!({ "type": "send", "message": body["message"] })));
-            self.say(src, &json!({ "type": "broadcast_ok", "in_reply_to": body["msg_id"] }));
+            self.send("observer", body);
+            self.peers.iter().for_each(|peer| self.send(peer, &json!({ "type": "send", "message": body["message"] })));
+            self.send(src, &json!({ "type": "broadcast_ok", "in_reply_to": body["msg_id"] }));
         }
-        self.say("observer", &json!({ "type": "deliver", "message": body["message"] }));
+        self.send("observer", &json!({ "type": "deliver", "message": body["message"] }));
     }
 
     fn idle(&self, input: &Value, wake: &Value) {
-        self.say("observer", &json!({ "type": "idle", "input": input, "wake": wake }));
+        self.send("observer", &json!({ "type": "idle", "input": input, "wake": wake }));
     }
 
     fn answer_and_say(&self, input: &Value, what: &str) {
@@ -117,7 +117,7 @@ impl Node {
     }
 
     fn answer_after(&self, input: &Value, body: &Value) {
-        self.say("observer", body);
+        self.send("observer", body);
         self.answer(input);
     }
 
@@ -125,7 +125,7 @@ impl Node {
         for_ever(&[self.line("observer", &json!({ "type": "idle", "input": 2, "wake": null }))])
     }
 
-    fn say(&self, dest: &str, body: &Value) {
+    fn send(&self, dest: &str, body: &Value) {
         write(self.line(dest, body).as_bytes());
     }
 
@@ -141,7 +141,7 @@ fn prints_prose(node: &Node, input: &Value) {
 
 /// Each frame to itself is two more.
 fn spins(node: &Node, input: &Value) {
-    (0..2).for_each(|_| node.say(&node.name, &json!({ "type": "again" })));
+    (0..2).for_each(|_| node.send(&node.name, &json!({ "type": "again" })));
     node.idle(&input["input"], &Value::Null);
 }
 
@@ -149,13 +149,13 @@ fn spins(node: &Node, input: &Value) {
 fn mixes_up_replies(node: &Node, input: &Value) {
     let (src, msg_id) = (input["src"].as_str().expect("inputs have a source"), &input["body"]["msg_id"]);
     if msg_id.is_u64() {
-        node.say(src, &json!({ "type": "charge_ok", "in_reply_to": msg_id }));
+        node.send(src, &json!({ "type": "charge_ok", "in_reply_to": msg_id }));
     }
     node.idle(&input["input"], &Value::Null);
 }
 
 /// Its pid is another one every time.
-fn tells_its_pid(node: &Node, input: &Value) {
+fn reports_its_pid(node: &Node, input: &Value) {
     node.answer_after(input, &json!({ "type": "term", "pid": std::process::id() }));
 }
 

@@ -24,7 +24,7 @@ fn the_first_violation_is_in_full_and_the_others_are_folded_unless_all_are_wante
 #[test]
 fn the_locale_decides_about_unicode() {
     let folder = tempfile::tempdir().unwrap();
-    duplicates().tell(folder.path());
+    duplicates().write_to(folder.path());
     let shown = |locale: &str| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_temblor"));
         command.arg("explain").arg(folder.path()).env("LC_ALL", locale).output().unwrap().stdout
@@ -36,12 +36,12 @@ fn the_locale_decides_about_unicode() {
 #[test]
 fn names_that_a_terminal_would_obey_do_no_harm() {
     let folder = tempfile::tempdir().unwrap();
-    duplicates().tell(folder.path());
+    duplicates().write_to(folder.path());
     let path = folder.path().join("history.jsonl");
     for name in
         ["\\u001b[2J", "\\u202e", "\u{6f22}\u{5b57}\u{6f22}\u{5b57}\u{6f22}\u{5b57}\u{6f22}\u{5b57}", &"x".repeat(250)]
     {
-        duplicates().tell(folder.path());
+        duplicates().write_to(folder.path());
         let history = fs::read_to_string(&path).unwrap().replace("\"n2\"", &format!("\"{name}\""));
         fs::write(&path, history).unwrap();
         for style in [&[][..], &["--ascii"][..]] {
@@ -54,7 +54,7 @@ fn names_that_a_terminal_would_obey_do_no_harm() {
 #[test]
 fn a_trace_that_is_damaged_is_read_as_far_as_it_goes() {
     let folder = tempfile::tempdir().unwrap();
-    duplicates().tell(folder.path());
+    duplicates().write_to(folder.path());
     let without = explain(folder.path(), &[]);
     fs::write(folder.path().join("messages.jsonl"), b"{\"in\":\n\xff\xfe\n{\"in\":1,\"key\":\"send/1\"}").unwrap();
     assert_eq!(explain(folder.path(), &[]), without);

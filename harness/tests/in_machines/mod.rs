@@ -56,15 +56,15 @@ fn cases() -> impl Iterator<Item = Case> {
 
 /// Why there can be no machines here.
 pub fn refusal() -> Option<String> {
-    said("nothing").err()
+    run_role("nothing").err()
 }
 
 fn pass(case: &str) {
-    said(case).unwrap_or_else(|said| panic!("{said}"));
+    run_role(case).unwrap_or_else(|said| panic!("{said}"));
 }
 
 /// Starts this program again in a role; gives what it said if it failed.
-fn said(role: &str) -> Result<(), String> {
+fn run_role(role: &str) -> Result<(), String> {
     let program = env::current_exe().expect("this program has a path");
     let output = Command::new(program).arg(format!("in-machines:{role}")).output().expect("it can be started");
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }

@@ -153,12 +153,12 @@ fn aborts_later() {
 }
 
 fn prints_prose() {
-    Node::introduced().serve_all(|_, _| say(b"all is well\n"));
+    Node::introduced().serve_all(|_, _| write_stdout(b"all is well\n"));
 }
 
 fn prints_half_a_line() {
     Node::introduced().next();
-    say(br#"{"src":"n1","dest":"obser"#);
+    write_stdout(br#"{"src":"n1","dest":"obser"#);
 }
 
 fn claims_a_start() {
@@ -171,7 +171,7 @@ fn delivers_too_much() {
 }
 
 fn prints_binary() {
-    Node::introduced().serve_all(|_, _| say(b"\0\xff\xfe\x1b[2J\xc3\n"));
+    Node::introduced().serve_all(|_, _| write_stdout(b"\0\xff\xfe\x1b[2J\xc3\n"));
 }
 
 fn floods_lines() {
@@ -379,10 +379,10 @@ fn next(requests: &mut Lines<StdinLock<'static>>) -> Option<Value> {
 
 fn send(name: &str, dest: &str, body: &Value) {
     let line = json!({ "src": name, "dest": dest, "body": body }).to_string() + "\n";
-    say(line.as_bytes());
+    write_stdout(line.as_bytes());
 }
 
-fn say(bytes: &[u8]) {
+fn write_stdout(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     // Who is not heard any more is about to be ended.
     let _ = stdout.write_all(bytes).and_then(|()| stdout.flush());

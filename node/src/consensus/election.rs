@@ -32,7 +32,7 @@
 //! | a time-out suspects the leader; the term rises | `stand` | `a_silence_of_an_election_time_out_makes_a_candidate_...` |
 //! | a node votes once a term, crashes or not | `vote`, `store` | `whatever_happens_a_term_has_one_leader_...` |
 //! | a quorum elects | `voted` | `less_than_a_quorum_elects_nobody` |
-//! | leaders of different terms may live at one time | `enter`, `heard_leader` | `two_leaders_of_different_terms_live_at_one_time_...` |
+//! | leaders of different terms may live at one time | `enter`, `on_leader` | `two_leaders_of_different_terms_live_at_one_time_...` |
 //! | a leader that is heard is not suspected | `beat`, `await_leader` | `a_leader_that_is_heard_is_not_suspected` |
 
 use std::collections::BTreeSet;
@@ -154,7 +154,7 @@ impl Layer for Election {
         match message {
             Message::RequestVote { .. } => self.vote(from, current, cx),
             Message::Vote { granted, .. } if current && granted => self.voted(from, cx),
-            Message::Heartbeat { .. } => self.heard_leader(from, current, cx),
+            Message::Heartbeat { .. } => self.on_leader(from, current, cx),
             Message::Vote { .. } | Message::Heard { .. } => {}
         }
     }
@@ -233,7 +233,7 @@ impl Election {
     }
 
     /// Follows a leader of this term; tells a leader of an earlier term about the later one.
-    fn heard_leader(&mut self, leader: NodeId, current: bool, cx: &mut Context<'_>) {
+    fn on_leader(&mut self, leader: NodeId, current: bool, cx: &mut Context<'_>) {
         if current && !matches!(self.role, Role::Leader) {
             if !matches!(self.role, Role::Follower(Some(_))) {
                 cx.indicate(Indication::Follows { term: self.stable.term, leader });

@@ -46,7 +46,7 @@ impl Network {
     }
 
     /// Asks, and waits for the answer, for two seconds at most.
-    pub fn tell(&mut self, node: u32, kind: &str, body: Value) -> Value {
+    pub fn ask_and_wait(&mut self, node: u32, kind: &str, body: Value) -> Value {
         let number = self.ask(node, kind, body);
         for _ in 0..2_000 {
             match &self.calls[number].answered {
@@ -59,12 +59,12 @@ impl Network {
 
     /// A client writes a key, and waits.
     pub fn write(&mut self, node: u32, value: u64) -> Value {
-        self.tell(node, "write", json!({ "key": 4, "value": value }))
+        self.ask_and_wait(node, "write", json!({ "key": 4, "value": value }))
     }
 
     /// A client reads a key, and waits.
     pub fn read(&mut self, node: u32) -> Value {
-        self.tell(node, "read", json!({ "key": 4 }))["value"].clone()
+        self.ask_and_wait(node, "read", json!({ "key": 4 }))["value"].clone()
     }
 }
 

@@ -37,14 +37,14 @@ impl Process {
     }
 
     /// Writes a line to its stdin.
-    pub fn say(&mut self, line: &str) {
+    pub fn write_line(&mut self, line: &str) {
         let stdin = self.stdin.as_mut().unwrap();
         // A node that has ended does not read; what it said tells why.
         let _ = stdin.write_all(format!("{line}\n").as_bytes());
     }
 
     /// The next line of its stdout.
-    pub fn hear(&self) -> String {
+    pub fn read_line(&self) -> String {
         self.lines.recv_timeout(DEADLINE).expect("the node has something to say")
     }
 

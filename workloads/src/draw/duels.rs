@@ -58,7 +58,7 @@ impl Draft<'_> {
         }
         if self.one_in(2) {
             self.draw_moods(horizon);
-        } else if self.one_in(3) && self.tell_rivals() {
+        } else if self.one_in(3) && self.add_rivals() {
             // The cuts are all there.
         } else if self.has("partition") {
             for _ in 0..self.chance.random_range(0..6) {

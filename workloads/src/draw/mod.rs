@@ -228,7 +228,7 @@ impl Draft<'_> {
         if self.decides_once() {
             self.disturb_duel();
         }
-        if !(self.tell_any() || self.decides_once() && self.one_in(2)) {
+        if !(self.maybe_add_stories() || self.decides_once() && self.one_in(2)) {
             self.fill_lanes();
         }
         self.draw_weather();
@@ -237,14 +237,14 @@ impl Draft<'_> {
     }
 
     /// Tells stories, or does not: where leaders are elected, mostly how they follow each other.
-    fn tell_any(&mut self) -> bool {
+    fn maybe_add_stories(&mut self) -> bool {
         let chance = self.chance.random_range(0..12);
         match (self.elects(), chance) {
-            (true, 0..=1) => self.tell_in_turn() || self.tell_regimes(),
-            (true, 2..=6) => self.tell_regimes(),
-            (true, 7..=8) => self.tell_rivals(),
-            (false, 0..=1) if self.recovers() => self.tell_regimes(),
-            (true, 9) | (false, 0..=5) => self.tell_stories(),
+            (true, 0..=1) => self.add_in_turn() || self.add_regimes(),
+            (true, 2..=6) => self.add_regimes(),
+            (true, 7..=8) => self.add_rivals(),
+            (false, 0..=1) if self.recovers() => self.add_regimes(),
+            (true, 9) | (false, 0..=5) => self.add_stories(),
             _ => false,
         }
     }

@@ -55,7 +55,7 @@ impl Draft<'_> {
         let patience = self.patience_us();
         let mut at = self.log_uniform(1, patience * 2) - 1;
         if self.elects() && !self.one_in(3) {
-            let told = self.tell_episode(template, at);
+            let told = self.add_episode(template, at);
             if told.is_some() && self.one_in(2) {
                 return;
             }
@@ -95,7 +95,7 @@ impl Draft<'_> {
     }
 
     /// One of the episodes for which the plan has time; gives when it ends, us.
-    fn tell_episode(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    fn add_episode(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let mut episodes = EPISODES.to_vec();
         episodes.shuffle(&mut self.chance);
         episodes.into_iter().find_map(|episode| match episode {

@@ -112,7 +112,7 @@ struct Cast {
 
 impl Draft<'_> {
     /// Tells some stories one after the other; `false` if the faults to choose from allow none.
-    pub(super) fn tell_stories(&mut self) -> bool {
+    pub(super) fn add_stories(&mut self) -> bool {
         if !self.has("partition") || self.wishes.rate == 0 || self.plan.length_us < RUN_MIN_US {
             return false;
         }
@@ -124,13 +124,13 @@ impl Draft<'_> {
                 TEMPLATES.iter().filter(|template| self.is_possible(template.story, begin)).collect();
             if !possible.is_empty() {
                 let template = possible[self.chance.random_range(0..possible.len())];
-                self.tell(template, begin);
+                self.add_story(template, begin);
             }
         }
         self.plan.faults.len() > before
     }
 
-    fn tell(&mut self, template: &Template, begin: u64) {
+    fn add_story(&mut self, template: &Template, begin: u64) {
         match template.story {
             Story::Orphan | Story::RelayRace => self.orphan(template, begin),
             Story::Unheard => self.unheard(template, begin),
@@ -325,43 +325,43 @@ impl Draft<'_> {
     }
 
     /// The story of Raft's figure 8, if leaders are elected and the plan has time for it.
-    pub(super) fn tell_in_turn(&mut self) -> bool {
+    pub(super) fn add_in_turn(&mut self) -> bool {
         let elects = self.setting.leader && self.recovers() && self.may_lose() && self.has("partition");
         let room = self.plan.length_us >= 5 * REIGN_US && self.wishes.rate > 0 && self.plan.nodes.len() > 2;
         let told = elects && room;
         if told {
             let latest = self.plan.length_us - 9 * REIGN_US / 2;
             let begin = self.chance.random_range(0..=latest);
-            self.tell_whole(Story::InTurn, begin);
+            self.add_whole_story(Story::InTurn, begin);
         }
         told
     }
 
     /// Tells how leaders follow each other, if partitions are to be had and the plan has time for it.
-    pub(super) fn tell_regimes(&mut self) -> bool {
+    pub(super) fn add_regimes(&mut self) -> bool {
         let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.patience_us();
         let told = self.has("partition") && room;
         if told {
-            self.tell_whole(Story::Regimes, 0);
+            self.add_whole_story(Story::Regimes, 0);
         }
         told
     }
 
     /// Tells how two candidates compete, if partitions are to be had.
-    pub(super) fn tell_rivals(&mut self) -> bool {
+    pub(super) fn add_rivals(&mut self) -> bool {
         let told = self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
         if told {
             let latest = if self.decides_once() { 0 } else { self.plan.length_us / 4 };
             let begin = self.chance.random_range(0..=latest);
-            self.tell_whole(Story::Rivals, begin);
+            self.add_whole_story(Story::Rivals, begin);
         }
         told
     }
 
     /// Tells a story that takes the whole plan.
-    fn tell_whole(&mut self, story: Story, begin: u64) {
+    fn add_whole_story(&mut self, story: Story, begin: u64) {
         let template = TEMPLATES.iter().find(|template| template.story == story);
-        self.tell(template.expect("it stands in the table"), begin);
+        self.add_story(template.expect("it stands in the table"), begin);
     }
 
     /// Whoever is the hub of a star is elected: of the others, none hears a quorum. First everybody hears the one hub, then each

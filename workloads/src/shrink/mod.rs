@@ -75,8 +75,8 @@ pub fn shrink(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
     shrinker.attempt_once(calm);
     leaps::leap(&mut shrinker, LEAPS);
     shrinker.take_away();
-    shrinker.say_times();
-    shrinker.say_frames();
+    shrinker.try_fixed_times();
+    shrinker.try_single_frames();
     shrinker.try_more_seeds();
     while pairs::entries(&shrinker.best) >= ENTRIES_MANY && leaps::hop(&mut shrinker, HOPS) {
         shrinker.take_away();
@@ -156,7 +156,7 @@ impl Shrinker<'_> {
 
     /// Replaces reactions and events by times. An event tells the reader more than a time, so we keep this form only if it is
     /// smaller.
-    fn say_times(&mut self) {
+    fn try_fixed_times(&mut self) {
         let Some(moments) = self.oracle.moments(&self.best) else { return };
         for timed in moments::timed(&self.best, &moments) {
             if self.prefer(timed) {
@@ -167,7 +167,7 @@ impl Shrinker<'_> {
 
     /// Replaces link faults by their effects on single frames, most of which turn out not to matter. We keep this form only if
     /// it is smaller: one cut tells the reader more than the ten frames that it blocked.
-    fn say_frames(&mut self) {
+    fn try_single_frames(&mut self) {
         if let Some(concrete) = self.oracle.concrete(&self.best) {
             self.prefer(concrete);
         }

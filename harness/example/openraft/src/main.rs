@@ -47,7 +47,7 @@ async fn main() {
     let raft = Raft::new(number, Arc::new(config), Peers, log, store.clone()).await.expect("the node can start");
     // All nodes say the same, and only the first start counts.
     let _ = raft.initialize(members.clone()).await;
-    tokio::spawn(tell_of_terms(raft.clone()));
+    tokio::spawn(log_terms(raft.clone()));
     let server = Arc::new(Server { raft, store, number, members, stale: rest == ["stale"] });
     serve(address, move |request| {
         let server = server.clone();
@@ -57,7 +57,7 @@ async fn main() {
 }
 
 /// Logs each term in which this node leads.
-async fn tell_of_terms(raft: Raft<Types>) {
+async fn log_terms(raft: Raft<Types>) {
     let (mut metrics, mut told) = (raft.metrics(), 0);
     while metrics.changed().await.is_ok() {
         let (state, term) = (metrics.borrow().state, metrics.borrow().current_term);

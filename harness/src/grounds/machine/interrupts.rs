@@ -49,7 +49,7 @@ impl Interrupts {
         let heard = match HEARD.get() {
             Some(heard) => heard.clone(),
             None => {
-                let heard = hear()?;
+                let heard = spawn_listener()?;
                 HEARD.get_or_init(|| heard).clone()
             }
         };
@@ -84,7 +84,7 @@ impl Interrupts {
 }
 
 /// Starts the listening thread, which lives as long as the process.
-fn hear() -> io::Result<watch::Receiver<InterruptState>> {
+fn spawn_listener() -> io::Result<watch::Receiver<InterruptState>> {
     let runtime = Builder::new_current_thread().enable_io().build()?;
     // Signals are caught from here on, even before the thread runs.
     let streams = {

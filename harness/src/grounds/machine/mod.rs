@@ -6,8 +6,8 @@
 mod berth;
 mod child;
 mod descriptors;
+mod dispatch;
 mod events;
-mod hearing;
 mod interrupts;
 mod network;
 mod orders;
@@ -220,7 +220,7 @@ impl Machine<'_> {
         let mut facts = self.facts();
         self.end_processes().await;
         let traced = self.network.trace_failure();
-        let troubles = [self.tell_troubles(), self.network.shortcoming().into_iter().collect()].concat();
+        let troubles = [self.describe_troubles(), self.network.shortcoming().into_iter().collect()].concat();
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
@@ -258,7 +258,7 @@ impl Machine<'_> {
     }
 
     /// The misbehaviour of nodes, with the details for debugging.
-    fn tell_troubles(&self) -> Vec<String> {
+    fn describe_troubles(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let mut told: Vec<&String> = Vec::new();
         for (node, trouble) in &self.troubles {

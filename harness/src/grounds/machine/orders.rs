@@ -37,28 +37,28 @@ impl Machine<'_> {
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
                 let restless = self.stills.get(&fault).map_or(0, Still::restless);
-                self.tell(order::Event::Inspected { fault, restless });
+                self.notify(order::Event::Inspected { fault, restless });
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
             Order::Disturb { fault, kind, links } => self.network.apply(fault, &kind, &links),
             Order::Calm { fault, .. } => {
                 let bites = self.network.lift(fault);
-                self.tell(order::Event::Bitten { fault, bites });
+                self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Reset { fault, links } => {
                 let bites = self.network.reset(fault, &links);
-                self.tell(order::Event::Bitten { fault, bites });
+                self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Damage { fault, node, kind, mut synced } => {
                 let mut disk = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
                 let files = inflict(&kind, &mut disk, &mut synced);
-                self.tell(order::Event::Damaged { fault, node, files, synced: synced.bytes });
+                self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
             }
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::Forget(fault) => {
                 let has_sprung = self.traps.take(fault);
                 let event = if has_sprung { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) };
-                self.tell(event);
+                self.notify(event);
             }
             Order::LookOut(anchors) => self.look_out(&anchors),
             Order::Explain { node, what } => self.troubles.push((node, what)),
@@ -72,12 +72,12 @@ impl Machine<'_> {
                 let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
                 // A small crowd is normal, so half of the time counts.
                 let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
-                self.tell(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
+                self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
             }
         }
     }
 
-    pub(super) fn tell(&mut self, event: order::Event) {
+    pub(super) fn notify(&mut self, event: order::Event) {
         self.conductor.react(self.clock.now_ns(), event);
     }
 
@@ -94,13 +94,13 @@ impl Machine<'_> {
                 let pid = crate::containment::outer_pid(process.pid).unwrap_or(process.pid);
                 self.seats[node].begin(process, pid.as_raw(), self.clock.now_ns());
                 self.read_logs(node);
-                self.tell(order::Event::Started(node));
+                self.notify(order::Event::Started(node));
                 self.conductor.flush();
                 // The queue of a new process is empty.
                 let _ = self.seats[node].send(self.introduction(node, life));
             }
             Err(error) => {
-                self.tell(order::Event::NotStarted { node, why: format!("{}: {error}", self.setup.launch) });
+                self.notify(order::Event::NotStarted { node, why: format!("{}: {error}", self.setup.launch) });
             }
         }
     }
@@ -153,7 +153,7 @@ impl Machine<'_> {
         let (name, body) = (serde_json::json!(self.setup.plan.nodes[node]), asked.body(msg_id));
         let line = format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n");
         if !self.seats[node].send(line.into_bytes()) {
-            self.tell(order::Event::Unsent { client, why: "the node does not read its input" });
+            self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
         }
     }
 

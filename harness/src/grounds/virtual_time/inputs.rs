@@ -33,13 +33,13 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let seat = &mut self.seats[node];
         (seat.is_up, seat.is_stopped, seat.is_interrupted, seat.incarnation) = (true, false, false, life.incarnation);
-        self.tell(order::Event::Started(node));
+        self.notify(order::Event::Started(node));
         let answer = self.cluster.start(node, life, self.now_ns);
         let is_ready = answer.end.is_none();
         self.react(node, answer);
         if is_ready {
             let reports_syncs = self.cluster.reports_syncs(node);
-            self.tell(order::Event::Ready { node, reports_syncs });
+            self.notify(order::Event::Ready { node, reports_syncs });
         }
     }
 
@@ -56,7 +56,7 @@ impl<C: Cluster> World<'_, C> {
         (seat.is_up, seat.wake, seat.unsaid) = (false, None, None);
         seat.inbox.clear();
         self.traps.retain(|trap| trap.node != node);
-        self.tell(order::Event::Exited { node, status, why });
+        self.notify(order::Event::Exited { node, status, why });
     }
 
     /// Handles a node that exited or must be ended.
@@ -73,7 +73,7 @@ impl<C: Cluster> World<'_, C> {
             }
             NodeExit::NotStarted(why) => {
                 self.seats[node].is_up = false;
-                return self.tell(order::Event::NotStarted { node, why });
+                return self.notify(order::Event::NotStarted { node, why });
             }
             NodeExit::Silent(reason) => Misdeed::Silent(reason),
             NodeExit::Flood { bytes } => Misdeed::Flood(bytes),
@@ -83,7 +83,7 @@ impl<C: Cluster> World<'_, C> {
             }
             NodeExit::Breach(reason) => Misdeed::Breach(reason),
         };
-        self.tell(order::Event::Misbehaved { node, misdeed });
+        self.notify(order::Event::Misbehaved { node, misdeed });
         self.obey();
     }
 
@@ -182,7 +182,7 @@ impl<C: Cluster> World<'_, C> {
     /// Kills a node for the faults that waited for its write.
     fn spring(&mut self, sprung: Vec<u32>) {
         self.traps.retain(|trap| !sprung.contains(&trap.fault));
-        sprung.into_iter().for_each(|fault| self.tell(order::Event::Wrote(fault)));
+        sprung.into_iter().for_each(|fault| self.notify(order::Event::Wrote(fault)));
         self.obey();
     }
 
@@ -257,7 +257,7 @@ impl<C: Cluster> World<'_, C> {
     fn emit(&mut self, node: usize, output: Emitted<C::Body>) {
         match output {
             Emitted::Frame(frame) => self.send(node, frame),
-            Emitted::Said(said) => self.tell(order::Event::Said { node, said }),
+            Emitted::Said(said) => self.notify(order::Event::Said { node, said }),
             Emitted::Call(service, body) => {
                 if let Some(reply) = self.services.answer(service, node, &body) {
                     let (at_ns, incarnation) = (self.now_ns + SERVICE_NS, self.seats[node].incarnation);

@@ -48,7 +48,7 @@ impl<C: Cluster> World<'_, C> {
             self.hurry(*link);
             bites.push(FaultImpact::new(*link, &marks));
         }
-        self.tell(order::Event::Bitten { fault: id, bites });
+        self.notify(order::Event::Bitten { fault: id, bites });
     }
 
     /// Only frames on their way over open connections are lost.
@@ -57,7 +57,7 @@ impl<C: Cluster> World<'_, C> {
         open.iter().for_each(|link| self.network.reset(*link, id));
         let bites =
             open.iter().map(|link| FaultImpact::new(*link, &Marks { connections: 1, ..Marks::default() })).collect();
-        self.tell(order::Event::Bitten { fault: id, bites });
+        self.notify(order::Event::Bitten { fault: id, bites });
     }
 
     /// The number of a link's connections: one while both ends are running.

@@ -94,7 +94,7 @@ impl Lockstep {
             line.extend_from_slice(rest);
             line.push(b'}');
         });
-        Reaction { end: asked.err(), ..heard(node, &self.names, process.answer()) }
+        Reaction { end: asked.err(), ..parse_answer(node, &self.names, process.answer()) }
     }
 }
 
@@ -177,7 +177,7 @@ impl Cluster for Lockstep {
 }
 
 /// Parses a node's answer.
-fn heard(node: usize, names: &[String], bytes: &[u8]) -> Reaction<RawBody> {
+fn parse_answer(node: usize, names: &[String], bytes: &[u8]) -> Reaction<RawBody> {
     let mut answer = Reaction::silence(None);
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         match answer::read(line, names) {

@@ -147,7 +147,7 @@ impl LockstepProcess {
             while let Some(length) = memchr::memchr(b'\n', &self.answer[searched..]) {
                 let begin = heard;
                 (heard, searched) = (searched + length + 1, searched + length + 1);
-                if self.hear(begin, heard)? == LineMeaning::Idle {
+                if self.check_line(begin, heard)? == LineMeaning::Idle {
                     return self.check_end(heard);
                 }
             }
@@ -193,7 +193,7 @@ impl LockstepProcess {
     }
 
     /// Checks one line of the answer against the rules. Only `init_ok` and `idle` matter here.
-    fn hear(&mut self, begin: usize, end: usize) -> Result<LineMeaning, NodeExit> {
+    fn check_line(&mut self, begin: usize, end: usize) -> Result<LineMeaning, NodeExit> {
         let line = &self.answer[begin..end];
         // A cheap test first, because hardly any other line has this word.
         if self.introduced && memchr::memmem::find(line, b"\"idle\"").is_none() {

@@ -179,12 +179,12 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
                 self.seats[node].is_stopped = true;
-                self.tell(order::Event::Stopped(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
+                self.notify(order::Event::Stopped(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
             }
             // It was certainly stopped.
-            Order::Inspect { fault } => self.tell(order::Event::Inspected { fault, restless: 0 }),
+            Order::Inspect { fault } => self.notify(order::Event::Inspected { fault, restless: 0 }),
             Order::Continue { fault, node } => {
-                self.tell(order::Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
+                self.notify(order::Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
                 self.seats[node].is_stopped = false;
                 self.resume(node);
             }
@@ -193,12 +193,12 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::Reset { fault, links } => self.reset(fault, &links),
             Order::Damage { fault, node, kind, mut synced } => {
                 let files = inflict(&kind, &mut *self.cluster.disk(node), &mut synced);
-                self.tell(order::Event::Damaged { fault, node, files, synced: synced.bytes });
+                self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
             }
             Order::AwaitWrite { fault, node, write, .. } => self.traps.push(Trap { fault, node, write }),
             Order::Forget(fault) => {
                 self.traps.retain(|trap| trap.fault != fault);
-                self.tell(order::Event::Forgotten(fault));
+                self.notify(order::Event::Forgotten(fault));
             }
             Order::LookOut(anchors) => self.watches = anchors.into_iter().enumerate().collect(),
             Order::Explain { node, what } => {
@@ -207,11 +207,11 @@ impl<'a, C: Cluster> World<'a, C> {
             }
             Order::Watch => {}
             // In virtual time, nothing is late.
-            Order::Weigh => self.tell(order::Event::Weighed(Lateness::default())),
+            Order::Weigh => self.notify(order::Event::Weighed(Lateness::default())),
         }
     }
 
-    pub(super) fn tell(&mut self, event: order::Event) {
+    pub(super) fn notify(&mut self, event: order::Event) {
         self.conductor.react(self.now_ns, event);
     }
 }

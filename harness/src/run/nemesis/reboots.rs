@@ -195,7 +195,7 @@ impl Conductor<'_> {
         let rests = self.take_steps(id, active.f, reboot);
         let is_quiet = !rests && reboot.dying.is_empty();
         if is_quiet && reboot.kind.leaves_down() {
-            self.tell(active.f, reboot, &mut active.value);
+            self.complete_reboot_op(active.f, reboot, &mut active.value);
         }
         if is_quiet && reboot.is_lifted {
             let down = std::mem::take(&mut reboot.down).into_iter();
@@ -204,7 +204,7 @@ impl Conductor<'_> {
         }
         let is_over = is_quiet && reboot.starting.is_empty();
         if is_over {
-            self.tell(active.f, reboot, &mut active.value);
+            self.complete_reboot_op(active.f, reboot, &mut active.value);
         }
         let stays = reboot.returns && reboot.kind.leaves_down() && !reboot.is_lifted;
         if is_over && !stays {
@@ -215,7 +215,7 @@ impl Conductor<'_> {
     }
 
     /// Completes the fault's op, once.
-    fn tell(&mut self, f: &str, reboot: &mut Reboot, value: &mut Value) {
+    fn complete_reboot_op(&mut self, f: &str, reboot: &mut Reboot, value: &mut Value) {
         if !std::mem::replace(&mut reboot.is_told, true) {
             let has_bitten = reboot.add_evidence(f, value);
             self.recorder.nemesis(if has_bitten { Type::Ok } else { Type::Info }, f, &*value);

@@ -31,7 +31,7 @@
 //! | ballots are unique | `Leader::next_ballot` | `a_ballot_is_never_used_in_two_lives` |
 //! | replica: propose | `MultiPaxos::pass_on`, `propose` | `a_request_is_passed_on_until_..` |
 //! | replica: perform (R1 to R4) | `Replica::decide` | `a_replica_performs_decisions_slot_by_slot_..` |
-//! | a stable leader | `MultiPaxos::watch`, `tell_alive`, `alive` | `a_leader_that_is_heard_stays`, `a_leader_that_is_silent_..` |
+//! | a stable leader | `MultiPaxos::watch`, `send_heartbeats`, `alive` | `a_leader_that_is_heard_stays`, `a_leader_that_is_silent_..` |
 //! | no-ops | `Scout::proposals` | `a_scout_fills_a_hole_with_a_no_op` |
 //! | garbage collection | `MultiPaxos::write_snapshot`, `p1b` | `a_scout_catches_up_before_..`, `after_all_have_crashed_..` |
 //! | catch-up | `MultiPaxos::help`, `caught_up` | `a_replica_that_missed_decisions_..`, `.._too_much_..` |
@@ -118,7 +118,7 @@ impl Layer for MultiPaxos {
 
     fn timeout(&mut self, timer: u32, cx: &mut Context<'_>) {
         match (timer, &self.leader.role) {
-            (ALIVE, Role::Active(_)) => self.tell_alive(cx),
+            (ALIVE, Role::Active(_)) => self.send_heartbeats(cx),
             (SUSPECT, Role::Passive) => self.scout(cx),
             (RETRY, _) => self.retry(cx),
             _ => {}

@@ -59,7 +59,7 @@ impl MultiPaxos {
         self.leader.role = Role::Active(reign);
         self.followed = Some(ballot);
         cx.indicate(Indication::Leader { term: ballot.term() });
-        self.tell_alive(cx);
+        self.send_heartbeats(cx);
         pvalues.into_iter().for_each(|pvalue| self.send_all(Message::P2a { pvalue }, cx));
         let own: Vec<Command> = self.replica.requests.open(cx.me(), LIFE).take(PASSED_ON).collect();
         self.propose(&own, cx);
@@ -97,7 +97,7 @@ impl MultiPaxos {
     }
 
     /// Sends heartbeats.
-    pub(super) fn tell_alive(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn send_heartbeats(&mut self, cx: &mut Context<'_>) {
         if let Some(reign) = self.leader.reign() {
             let alive = Message::Alive { ballot: reign.ballot, slot: self.replica.slot_out };
             cx.send(To::Others, alive.packet());

@@ -84,7 +84,7 @@ impl Raft {
     }
 
     /// The lectures' third round trip: immediately tells all nodes with an entry that it is committed.
-    pub(super) fn tell(&mut self, to: NodeId, cx: &mut Context<'_>) {
+    pub(super) fn send_commit(&mut self, to: NodeId, cx: &mut Context<'_>) {
         let progress = &self.followers[&to];
         let told = self.commit_index.min(progress.match_index);
         if told <= progress.told {
@@ -111,7 +111,7 @@ impl Raft {
         self.followers.entry(from).and_modify(|progress| progress.matches(matched));
         self.advance_commit(cx);
         self.push(from, cx);
-        cx.others().for_each(|node| self.tell(node, cx));
+        cx.others().for_each(|node| self.send_commit(node, cx));
     }
 
     /// Figure 2, leaders: after a failure, `next_index` decreases. A reply to an older frame changes nothing. (5.3)

@@ -26,22 +26,22 @@ impl Machine<'_> {
     pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {
             ControllerEvent::Output { node, lines } => {
-                lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.hear(node, line));
+                lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.handle_line(node, line));
             }
             // After a kill, an incomplete line is normal.
             ControllerEvent::Torn { node, .. } if self.seats[node].is_killed || self.traps.have_killed(node) => {}
-            ControllerEvent::Torn { node, line } => self.hear(node, &line),
+            ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
             ControllerEvent::Flood { node, bytes } => {
-                self.tell(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
+                self.notify(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
             }
             ControllerEvent::Exited { node, status } => {
                 // The signal may have been faster than the event about the node's write.
                 for fault in self.traps.take_all(node) {
-                    self.tell(order::Event::Wrote(fault));
+                    self.notify(order::Event::Wrote(fault));
                 }
                 (self.seats[node].life, self.seats[node].shim) = (None, None);
                 self.network.down(node);
-                self.tell(order::Event::Exited { node, status: status_text(status), why: None });
+                self.notify(order::Event::Exited { node, status: status_text(status), why: None });
             }
             ControllerEvent::Unplaced { node } => {
                 if self.seats[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
@@ -51,27 +51,27 @@ impl Machine<'_> {
             }
             ControllerEvent::Stopped { signalled, still } => {
                 self.stills.extend(still.map(|still| (signalled.fault, still)));
-                self.tell(order::Event::Stopped(signalled));
+                self.notify(order::Event::Stopped(signalled));
             }
-            ControllerEvent::Continued(signalled) => self.tell(order::Event::Continued(signalled)),
+            ControllerEvent::Continued(signalled) => self.notify(order::Event::Continued(signalled)),
             ControllerEvent::Wrote { fault } => {
                 if self.traps.take(fault) {
-                    self.tell(order::Event::Wrote(fault));
+                    self.notify(order::Event::Wrote(fault));
                 }
             }
             ControllerEvent::Leads { node, term } => {
                 // A leader that names no term leads the next one.
                 let term = term.unwrap_or(self.term + 1);
                 self.term = self.term.max(term);
-                self.tell(order::Event::Said { node, said: Said::Indication(Indication::Leader(term)) });
+                self.notify(order::Event::Said { node, said: Said::Indication(Indication::Leader(term)) });
             }
-            ControllerEvent::Woken => self.tell(order::Event::Halted(HALTED)),
-            ControllerEvent::Frame(anchor) => self.tell(order::Event::Seen(anchor)),
+            ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
+            ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
         }
     }
 
     /// One line of a node's output.
-    fn hear(&mut self, node: usize, line: &[u8]) {
+    fn handle_line(&mut self, node: usize, line: &[u8]) {
         let line = line.trim_ascii();
         if line.is_empty() {
             return;
@@ -100,7 +100,7 @@ impl Machine<'_> {
             },
         };
         if let Some(said) = said.unwrap_or_else(|why| Some(said::nonsense(line, why))) {
-            self.tell(order::Event::Said { node, said });
+            self.notify(order::Event::Said { node, said });
         }
     }
 
@@ -108,7 +108,7 @@ impl Machine<'_> {
     fn introduced(&mut self, node: usize, body: &Body<'_>) {
         if body.kind == "error" {
             let (code, text) = (body.code.unwrap_or(0), body.text.as_deref().unwrap_or("no text"));
-            self.tell(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
+            self.notify(order::Event::Refused { node, why: format!("refused init (code {code}: {text})") });
         }
         if body.kind != "init_ok" {
             return;
@@ -123,7 +123,7 @@ impl Machine<'_> {
         if listen.is_none() && self.place(node) {
             self.seats[node].placing = Some(reports_syncs);
         } else {
-            self.tell(order::Event::Ready { node, reports_syncs });
+            self.notify(order::Event::Ready { node, reports_syncs });
         }
     }
 
@@ -147,7 +147,7 @@ impl Machine<'_> {
     /// The node knows its neighbours, or has had its time.
     fn placed(&mut self, node: usize) {
         if let Some(reports_syncs) = self.seats[node].placing.take() {
-            self.tell(order::Event::Ready { node, reports_syncs });
+            self.notify(order::Event::Ready { node, reports_syncs });
         }
     }
 

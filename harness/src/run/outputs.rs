@@ -12,7 +12,7 @@ const NONSENSE_SHOWN: u64 = 10;
 
 impl Conductor<'_> {
     /// Handles a message from a node.
-    pub(super) fn hear(&mut self, node: usize, said: Said) {
+    pub(super) fn handle_output(&mut self, node: usize, said: Said) {
         let name = self.name(node);
         match said {
             Said::Indication(Indication::Broadcast(message)) => {
@@ -31,7 +31,7 @@ impl Conductor<'_> {
             }
             Said::Indication(Indication::Other(kind, value)) => {
                 self.recorder.node(name, &kind, &value);
-                self.obligations.heard(node, &kind, &value);
+                self.obligations.record_report(node, &kind, &value);
                 if let ("synced", Some((file, bytes))) = (kind.as_str(), synced(&value)) {
                     self.nodes[node].synced.insert(file.to_owned(), bytes);
                 }
