@@ -88,13 +88,13 @@ fn op(said: &Said, (index, time): (u64, u64), names: &Names) -> Op {
         What::Deliver(message, pos) => Event::Deliver { message, pos },
         What::Start(incarnation) => Event::Start { incarnation },
         What::Request(at, message) | What::RequestWithError(at, message) => Event::Request { node: node(at), message },
-        What::Register(at, key, access) => register((node(at), key), access, kind),
+        What::Register(at, key, access) => register(node(at), key, access, kind),
     };
     Op { index, time, process, kind, event }
 }
 
 /// What an op about a register means; of one that failed, what the refusal says.
-fn register((node, key): (Node, u32), access: Access, kind: Kind) -> Event {
+fn register(node: Node, key: u32, access: Access, kind: Kind) -> Event {
     let held = |value: Option<u64>| value.unwrap_or(NULL);
     match (access, kind) {
         (Access::Code(20), Kind::Fail) => Event::Read { node, key, value: NULL },

@@ -24,7 +24,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn with_the_bug(bug: &BugEntry) -> Result<(), Failed> {
-    let (code, verdict) = run(bug, (&["--bug", bug.name], 1))?;
+    let (code, verdict) = run(bug, &["--bug", bug.name], 1)?;
     let invalid = promised(&verdict, |judgement| judgement == "invalid");
     if code == Some(1) && invalid.contains(&bug.property) {
         return Ok(());
@@ -33,7 +33,7 @@ fn with_the_bug(bug: &BugEntry) -> Result<(), Failed> {
 }
 
 fn without_it(bug: &BugEntry) -> Result<(), Failed> {
-    let (code, verdict) = run(bug, (&[], 0))?;
+    let (code, verdict) = run(bug, &[], 0)?;
     let doubtful = promised(&verdict, |judgement| judgement != "valid");
     if code == Some(0) && doubtful.is_empty() {
         return Ok(());
@@ -52,7 +52,7 @@ fn promised(verdict: &Value, such: impl Fn(&str) -> bool) -> Vec<&str> {
 }
 
 /// Runs the demonstration with more arguments until it ends with this exit code, if it does so in time.
-fn run(bug: &BugEntry, (more, code): (&[&str], i32)) -> Result<(Option<i32>, Value), Failed> {
+fn run(bug: &BugEntry, more: &[&str], code: i32) -> Result<(Option<i32>, Value), Failed> {
     in_time(|| once(bug, more), |ended| ended.as_ref().ok()?.0, code)
 }
 

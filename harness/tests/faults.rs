@@ -28,7 +28,7 @@ fn run(algorithm: &str, faults: &[Value]) -> Ran {
 fn run_at(pace: u64, algorithm: &str, faults: &[Value]) -> Ran {
     let operation = |at: u64| json!({ "when": { "at_us": at * EVERY_US * pace }, "node": "n1", "broadcast": at + 1 });
     let operations: Vec<Value> = (0..40).map(operation).collect();
-    let faults: Vec<Value> = faults.iter().zip(1..).map(|(fault, id)| entry((id, pace), fault)).collect();
+    let faults: Vec<Value> = faults.iter().zip(1..).map(|(fault, id)| entry(id, pace, fault)).collect();
     let requested = faults[0]["fault"].as_object().and_then(|fault| fault.keys().next().cloned());
     let plan = json!({ "format": 1, "algorithm": algorithm, "seed": 7, "nodes": ["n1", "n2", "n3"],
                        "length_us": 450_000 * pace, "requested": [requested], "operations": operations, "faults": faults });
@@ -39,7 +39,7 @@ fn run_at(pace: u64, algorithm: &str, faults: &[Value]) -> Ran {
     (ended.code, history)
 }
 
-fn entry((id, pace): (u32, u64), fault: &Value) -> Value {
+fn entry(id: u32, pace: u64, fault: &Value) -> Value {
     let mut entry = json!({ "id": id, "when": { "at_us": BEGIN_US * pace }, "for_us": FOR_US * pace, "fault": fault });
     if fault.get("kill").is_some() || fault.get("reset-connections").is_some() {
         entry.as_object_mut().expect("it is an object").remove("for_us");

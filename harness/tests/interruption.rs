@@ -30,7 +30,7 @@ fn started(temblor: &Temblor, words: &str, (word, count): (&str, usize)) -> Runn
 }
 
 /// A run, an interrupt when it has written `word` so often, and its end.
-fn interrupted(temblor: &Temblor, words: &str, (at, signal): ((&str, usize), Signal)) -> Ended {
+fn interrupted(temblor: &Temblor, words: &str, at: (&str, usize), signal: Signal) -> Ended {
     let running = started(temblor, words, at);
     running.signal(signal);
     let ended = running.end();
@@ -88,7 +88,7 @@ fn is_cut_short(temblor: &Temblor) {
 fn the_first_interrupt_heals_drains_and_judges() {
     for signal in [SIGINT, SIGTERM, Signal::SIGHUP] {
         let temblor = Temblor::new();
-        let ended = interrupted(&temblor, LONG, ((DELIVER, 20), signal)).expect(3);
+        let ended = interrupted(&temblor, LONG, (DELIVER, 20), signal).expect(3);
         assert!(ended.said().contains(&format!("interrupted by {signal}")), "{}", ended.err);
         assert!(ended.out.contains("INCONCLUSIVE") && ended.out.contains("interrupted"), "{}", ended.out);
         assert!([INTERRUPTED, HEALED, DRAINED].iter().all(|word| in_history(&temblor, word)));
@@ -103,7 +103,7 @@ fn a_run_in_virtual_time_is_written_as_it_happens_and_interrupted_like_any_other
     let endless = "run raft --nodes 9 --nemesis none --seed 4 --rate 1 --time-limit 36000s";
     for executor in ["sim", "lockstep"] {
         let temblor = Temblor::new();
-        let ended = interrupted(&temblor, &format!("{endless} -x {executor}"), ((DELIVER, 20), SIGINT)).expect(3);
+        let ended = interrupted(&temblor, &format!("{endless} -x {executor}"), (DELIVER, 20), SIGINT).expect(3);
         assert!(ended.said().contains("interrupted by SIGINT"), "{}", ended.err);
         assert!([INTERRUPTED, HEALED, DRAINED].iter().all(|word| in_history(&temblor, word)), "{executor}");
         temblor.run("check results/latest").expect(3);
@@ -115,7 +115,7 @@ fn an_interrupt_while_nodes_start_ends_the_run() {
     let temblor = Temblor::new();
     // `tail` reads its input to the end and answers nothing.
     let words = "run best-effort --nodes 2 --nemesis none --bin /usr/bin/tail -- -n 0 -f /dev/null";
-    let ended = interrupted(&temblor, words, ((START, 2), SIGINT));
+    let ended = interrupted(&temblor, words, (START, 2), SIGINT);
     // Nothing was asked of any node: there is nothing to judge.
     let ended = ended.expect(4);
     assert!(ended.said().contains("interrupted by SIGINT"), "{}", ended.err);
@@ -127,7 +127,7 @@ fn an_interrupt_while_nodes_start_ends_the_run() {
 fn an_interrupt_during_the_drain_ends_it() {
     for signal in [SIGINT, SIGTERM] {
         let temblor = Temblor::new();
-        let ended = interrupted(&temblor, SLOW_DRAIN, ((HEALED, 1), signal)).expect(3);
+        let ended = interrupted(&temblor, SLOW_DRAIN, (HEALED, 1), signal).expect(3);
         assert!(ended.said().contains(&format!("interrupted by {signal}")), "{}", ended.err);
         assert!(in_history(&temblor, INTERRUPTED));
         temblor.run("check results/latest").expect(3);
@@ -172,7 +172,7 @@ fn controller(temblor: &Temblor) -> Pid {
 fn a_violation_before_the_interrupt_is_a_violation() {
     let temblor = Temblor::new();
     let words = "run best-effort --bug wrong-number --nodes 3 --nemesis none --seed 4 --time-limit 60s";
-    let ended = interrupted(&temblor, words, ((DELIVER, 60), SIGINT)).expect(1);
+    let ended = interrupted(&temblor, words, (DELIVER, 60), SIGINT).expect(1);
     assert!(ended.out.contains("VIOLATION of no-creation"), "{}", ended.out);
     temblor.run("check results/latest").expect(1);
 }
@@ -180,7 +180,7 @@ fn a_violation_before_the_interrupt_is_a_violation() {
 #[test]
 fn an_interrupt_ends_the_runs_that_were_to_follow() {
     let temblor = Temblor::new();
-    let ended = interrupted(&temblor, &format!("{LONG} --runs 1000"), ((DELIVER, 20), SIGINT)).expect(3);
+    let ended = interrupted(&temblor, &format!("{LONG} --runs 1000"), (DELIVER, 20), SIGINT).expect(3);
     assert!(ended.out.contains("1 of 1000 runs"), "{}", ended.out);
     assert_eq!(temblor.run_folders("results").len(), 1);
 }

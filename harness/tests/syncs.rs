@@ -34,8 +34,9 @@ const EXECUTORS: [&str; 2] = ["lockstep", "processes"];
 pub fn trials() -> Vec<Trial> {
     let all = SYSTEMS.iter().flat_map(|system| EXECUTORS.map(|executor| (system, executor)));
     let trials = all.map(|(system, executor)| {
-        let case = || reports_are_what_was_done(*system, executor);
-        unless(|| obstacle("strace", &["-o", "/dev/null", "true"]), format!("{} in {executor}", system.0), case)
+        let (name, lazily) = *system;
+        let case = move || reports_are_what_was_done(name, lazily, executor);
+        unless(|| obstacle("strace", &["-o", "/dev/null", "true"]), format!("{name} in {executor}"), case)
     });
     trials.collect()
 }
@@ -52,7 +53,7 @@ enum Act {
     Leave(Vec<Synced>),
 }
 
-fn reports_are_what_was_done((system, lazily): (&str, bool), executor: &str) {
+fn reports_are_what_was_done(system: &str, lazily: bool, executor: &str) {
     let temblor = Temblor::new();
     let traces = temblor.file("traces");
     fs::create_dir(&traces).unwrap();
@@ -70,7 +71,7 @@ fn reports_are_what_was_done((system, lazily): (&str, bool), executor: &str) {
         let done: Vec<&Synced> = acts.iter().filter_map(synced).collect();
         let reported: Vec<Synced> = ops.iter().filter_map(|op| reported(op, name)).collect();
         assert_eq!(reported.iter().collect::<Vec<_>>(), done, "{name}: what it reported, and what it did");
-        is_in_order(name, (&acts, lazily));
+        is_in_order(name, &acts, lazily);
         syncs += done.len();
     }
     assert!(syncs > 0, "nobody synced anything");
@@ -87,7 +88,7 @@ fn reported(op: &Value, name: &str) -> Option<Synced> {
 }
 
 /// Nothing leaves between a write and the sync behind it, unless what is written may be lost; and a report comes after its sync and before the next one.
-fn is_in_order(name: &str, (acts, lazily): (&[Act], bool)) {
+fn is_in_order(name: &str, acts: &[Act], lazily: bool) {
     let mut unsynced = false;
     let mut to_report: Option<&Synced> = None;
     for (at, act) in acts.iter().enumerate() {

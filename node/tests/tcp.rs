@@ -46,7 +46,7 @@ impl Connection {
 }
 
 /// A node that has answered `init`, and where it listens.
-fn started(arguments: &str, (me, all): (&str, &[&str]), peers: &[(&str, SocketAddr)]) -> (Process, TcpStream) {
+fn started(arguments: &str, me: &str, all: &[&str], peers: &[(&str, SocketAddr)]) -> (Process, TcpStream) {
     let mut node = Process::start(arguments);
     let peers: serde_json::Map<String, Value> =
         peers.iter().map(|(peer, address)| ((*peer).to_owned(), address.to_string().into())).collect();
@@ -71,7 +71,7 @@ fn broadcast(node: &mut Process, message: u64) {
 #[test]
 fn a_frame_carries_its_key_before_its_body_and_is_acknowledged_on_the_way_back() {
     let ear = Ear::open();
-    let (mut node, mut to_node) = started("fifo", ("n1", &["n1", "n2"]), &[("n2", ear.address())]);
+    let (mut node, mut to_node) = started("fifo", "n1", &["n1", "n2"], &[("n2", ear.address())]);
     broadcast(&mut node, 17);
     let mut from_node = ear.accept();
     assert_eq!(
@@ -87,7 +87,7 @@ fn a_frame_carries_its_key_before_its_body_and_is_acknowledged_on_the_way_back()
 #[test]
 fn indications_leave_in_the_nodes_own_order_and_before_the_reply() {
     let ear = Ear::open();
-    let (mut node, _to_node) = started("eager", ("n1", &["n1", "n2"]), &[("n2", ear.address())]);
+    let (mut node, _to_node) = started("eager", "n1", &["n1", "n2"], &[("n2", ear.address())]);
     broadcast(&mut node, 17);
     let heard = [node.read_line(), node.read_line(), node.read_line()];
     assert_eq!(
@@ -105,7 +105,7 @@ fn indications_leave_in_the_nodes_own_order_and_before_the_reply() {
 #[test]
 fn a_broken_connection_is_dialled_again_and_what_was_lost_is_sent_again() {
     let ear = Ear::open();
-    let (mut node, _to_node) = started("retransmit", ("n1", &["n1", "n2"]), &[("n2", ear.address())]);
+    let (mut node, _to_node) = started("retransmit", "n1", &["n1", "n2"], &[("n2", ear.address())]);
     broadcast(&mut node, 17);
     let first = ear.accept();
     let frame = first.frame();
@@ -122,7 +122,7 @@ fn frames_wait_for_a_peer_that_can_not_be_reached_yet() {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let peers = [("n2", socket.local_addr().unwrap())];
-    let (mut node, _to_node) = started("best-effort", ("n1", &["n1", "n2"]), &peers);
+    let (mut node, _to_node) = started("best-effort", "n1", &["n1", "n2"], &peers);
     broadcast(&mut node, 17);
     assert!(node.read_line().contains("broadcast"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -135,7 +135,7 @@ fn frames_wait_for_a_peer_that_can_not_be_reached_yet() {
 #[test]
 fn nonsense_from_a_peer_is_logged_and_the_rest_of_the_batch_is_heard() {
     let ear = Ear::open();
-    let (node, mut to_node) = started("best-effort", ("n1", &["n1", "n2"]), &[("n2", ear.address())]);
+    let (node, mut to_node) = started("best-effort", "n1", &["n1", "n2"], &[("n2", ear.address())]);
     to_node
         .write_all(
             b"nonsense\n{\"src\":\"n7\",\"body\":{}}\n{\"src\":\"n2\",\"body\":[]}\n{\"src\":\"n2\",\"dest\":\"n1\",\"body\":{\"type\":\"send\",\"m\":5}}\n",
@@ -150,7 +150,7 @@ fn nonsense_from_a_peer_is_logged_and_the_rest_of_the_batch_is_heard() {
 fn a_panic_in_a_layer_ends_the_process() {
     let ear = Ear::open();
     let peers = [("n2", ear.address())];
-    let (mut node, mut to_node) = started("retransmit --bug dies-of-second-ack", ("n1", &["n1", "n2"]), &peers);
+    let (mut node, mut to_node) = started("retransmit --bug dies-of-second-ack", "n1", &["n1", "n2"], &peers);
     broadcast(&mut node, 17);
     let from_node = ear.accept();
     from_node.frame();
@@ -165,8 +165,8 @@ fn a_panic_in_a_layer_ends_the_process() {
 fn two_nodes_deliver_what_either_broadcasts() {
     let (ear_1, ear_2) = (Ear::open(), Ear::open());
     let all = ["n1", "n2"];
-    let (mut first, to_first) = started("fifo", ("n1", &all), &[("n2", ear_1.address())]);
-    let (mut second, to_second) = started("fifo", ("n2", &all), &[("n1", ear_2.address())]);
+    let (mut first, to_first) = started("fifo", "n1", &all, &[("n2", ear_1.address())]);
+    let (mut second, to_second) = started("fifo", "n2", &all, &[("n1", ear_2.address())]);
     for (ear, mut to) in [(ear_1, to_second), (ear_2, to_first)] {
         std::thread::spawn(move || {
             let (mut from, _) = ear.listener.accept()?;

@@ -126,7 +126,7 @@ fn request(f: &str, value: Value, context: &mut Context) -> Result<Event, String
         _ if value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some() => return register(f, value, context),
         _ => {
             let object = OBJECTS.iter().find(|(name, _)| *name == f && context.header.is_some());
-            object.map_or(Ok(()), |object| is_request(object, &value, context))?;
+            object.map_or(Ok(()), |(f, needs)| is_request(f, needs, &value, context))?;
             return Ok(other(f.to_owned(), value));
         }
     }
@@ -164,7 +164,7 @@ fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, Strin
 }
 
 /// Checks a client's request to a set, counter, log or lock. Replies of nodes may contain anything.
-fn is_request((f, needs): &(&str, &[&str]), value: &Value, context: &mut Context) -> Result<(), String> {
+fn is_request(f: &str, needs: &[&str], value: &Value, context: &mut Context) -> Result<(), String> {
     let node = value.get("node").and_then(Value::as_str).filter(|_| needs.iter().any(|key| value.get(key).is_some()));
     let needed = || format!("a client's {f} needs a node and {}; found {}", needs.join(" or "), json(value));
     context.node(node.ok_or_else(needed)?).map(drop)

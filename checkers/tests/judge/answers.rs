@@ -43,6 +43,6 @@ proptest! {
         let starts = (1..=3).map(|n| format!("n{n} starts"));
         let end = if drained { "nemesis ok drained" } else { "nemesis info drained" };
         let lines: Vec<String> = starts.chain(lines).chain([end.to_owned()]).collect();
-        agrees_with_twins(&lines, &(header, options))?;
+        agrees_with_twins(&lines, &header, &options)?;
     }
 }

@@ -22,6 +22,16 @@ pub struct Turn {
     pub numbers: [i64; 4],
 }
 
+/// A random run of clients.
+#[derive(Clone, Debug)]
+pub struct ClientRun {
+    turns: Vec<Turn>,
+    /// Whether crashed nodes come back.
+    recovers: bool,
+    /// Whether the drain completes.
+    drained: bool,
+}
+
 /// A request of this turn: its `f` and its value.
 pub type Ask = fn(&Turn) -> (&'static str, Value);
 /// The answer to a request: what is added to its value.
@@ -47,7 +57,7 @@ fn fault(turn: &Turn) -> String {
 }
 
 /// The lines of these turns.
-pub fn lines(turns: &[Turn], (ask, answer): (Ask, Answer)) -> Vec<String> {
+pub fn lines(turns: &[Turn], ask: Ask, answer: Answer) -> Vec<String> {
     let mut open: [Option<(&'static str, Value)>; 3] = [None, None, None];
     let mut numbers = [0, 1, 2];
     let mut lines = Vec::new();
@@ -81,12 +91,14 @@ pub fn lines(turns: &[Turn], (ask, answer): (Ask, Answer)) -> Vec<String> {
 }
 
 /// Random turns, and whether nodes come back, and how the history ends.
-pub fn runs() -> impl Strategy<Value = (Vec<Turn>, bool, bool)> {
+pub fn runs() -> impl Strategy<Value = ClientRun> {
     (prop::collection::vec(turn(), 0..40), any::<bool>(), prop::bool::weighted(0.9))
+        .prop_map(|(turns, recovers, drained)| ClientRun { turns, recovers, drained })
 }
 
 /// Judges a run by every checker and by every twin.
-pub fn agree((turns, recovers, drained): &(Vec<Turn>, bool, bool), object: (Ask, Answer)) -> Result<(), TestCaseError> {
+pub fn agree(run: &ClientRun, ask: Ask, answer: Answer) -> Result<(), TestCaseError> {
+    let ClientRun { turns, recovers, drained } = run;
     let names: Vec<&str> = TWINS.iter().map(|(name, _)| *name).collect();
     let (crashes, ok) = match recovers {
         true => (Crashes::Recover, Acknowledges::Delivered),
@@ -94,7 +106,7 @@ pub fn agree((turns, recovers, drained): &(Vec<Turn>, bool, bool), object: (Ask,
     };
     let header = Header { crashes, ok, ..header(3, &names) };
     let end = if *drained { "nemesis ok drained" } else { "nemesis info drained" };
-    let lines = (1..=3).map(|n| format!("n{n} starts")).chain(lines(turns, object)).chain([end.to_owned()]);
+    let lines = (1..=3).map(|n| format!("n{n} starts")).chain(lines(turns, ask, answer)).chain([end.to_owned()]);
     let lines: Vec<String> = lines.flat_map(|line| line.lines().map(str::to_owned).collect::<Vec<_>>()).collect();
-    agrees_with_twins(&lines, &(header, Options::default()))
+    agrees_with_twins(&lines, &header, &Options::default())
 }

@@ -24,6 +24,6 @@ proptest! {
 
     #[test]
     fn on_any_requests_for_locks_every_checker_agrees_with_its_twin(run in runs()) {
-        agree(&run, (ask, answer))?;
+        agree(&run, ask, answer)?;
     }
 }

@@ -55,10 +55,10 @@ fn lives(wrong: impl Strategy<Value = Option<u64>> + Clone) -> impl Strategy<Val
 }
 
 /// The lines of these lives, a step at a time: each snapshot as the node reports it, or spelled out as the deliveries that it stands for.
-fn lines_of((lives, order): &([Vec<Life>; 2], Vec<usize>), is_spelled_out: bool) -> Vec<String> {
+fn lines_of(lives: &[Vec<Life>; 2], order: &[usize], is_spelled_out: bool) -> Vec<String> {
     let first = (1..=MESSAGES).map(|m| format!("n1 delivers m{m} @{m}")).collect();
     let others = (2..).zip(lives).map(|(node, lives)| {
-        let of_life = |(nth, life): (usize, &Life)| of_life(node, (nth, life), is_spelled_out);
+        let of_life = |(nth, life): (usize, &Life)| of_life(node, nth, life, is_spelled_out);
         lives.iter().enumerate().flat_map(of_life).collect()
     });
     let mut waiting: Vec<std::collections::VecDeque<String>> = [first].into_iter().chain(others).collect();
@@ -73,7 +73,7 @@ fn lines_of((lives, order): &([Vec<Life>; 2], Vec<usize>), is_spelled_out: bool)
 }
 
 /// The steps of a life, each of one line or more.
-fn of_life(node: u8, (nth, life): (usize, &Life), is_spelled_out: bool) -> Vec<String> {
+fn of_life(node: u8, nth: usize, life: &Life, is_spelled_out: bool) -> Vec<String> {
     let mut lines = Vec::new();
     if nth > 0 {
         let kill = format!("nemesis invoke kill {{\"class\":\"kill\",\"node\":\"n{node}\"}}");
@@ -107,13 +107,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_life_may_go_on_from_an_earlier_snapshot_than_the_life_before(lives in lives(Just(None))) {
-        prop_assert_eq!(violated(&lines_of(&lives, false)), Vec::<String>::new());
+    fn a_life_may_go_on_from_an_earlier_snapshot_than_the_life_before((lives, order) in lives(Just(None))) {
+        prop_assert_eq!(violated(&lines_of(&lives, &order, false)), Vec::<String>::new());
     }
 
     #[test]
-    fn a_snapshot_is_judged_like_the_deliveries_that_it_stands_for(lives in lives(prop::option::weighted(0.2, 1..=MESSAGES))) {
-        let (short, long) = (violated(&lines_of(&lives, false)), violated(&lines_of(&lives, true)));
+    fn a_snapshot_is_judged_like_the_deliveries_that_it_stands_for((lives, order) in lives(prop::option::weighted(0.2, 1..=MESSAGES))) {
+        let (short, long) = (violated(&lines_of(&lives, &order, false)), violated(&lines_of(&lives, &order, true)));
         prop_assert_eq!(short.is_empty(), long.is_empty(), "{:?} {:?}", short, long);
     }
 

@@ -32,6 +32,6 @@ proptest! {
         let options = Options::default();
         let starts = (1..=3).map(|n| format!("n{n} starts"));
         let lines: Vec<String> = starts.chain(lines).chain(["nemesis ok drained".to_owned()]).collect();
-        agrees_with_twins(&lines, &(header, options))?;
+        agrees_with_twins(&lines, &header, &options)?;
     }
 }

@@ -195,7 +195,7 @@ fn reports_again(name: &str, past: &Past) -> bool {
         && past.nodes().into_iter().any(|p| past.messages().iter().any(|m| again(p, *m)))
 }
 
-pub fn agrees_with_twins(lines: &[String], (header, options): &(Header, Options)) -> Result<(), TestCaseError> {
+pub fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -> Result<(), TestCaseError> {
     let ops = ops(&lines.join("\n"));
     let verdict = judge(Some(header), &ops, options);
     keeps_the_inclusions(&verdict, header, &ops)?;
@@ -327,7 +327,8 @@ proptest! {
         lines in prop::collection::vec(line(), 0..40), end in end(), terms in terms(),
     ) {
         let lines: Vec<String> = lines.into_iter().chain([end.to_owned()]).collect();
-        agrees_with_twins(&lines, &terms)?;
+        let (header, options) = &terms;
+        agrees_with_twins(&lines, header, options)?;
     }
 
     #[test]
@@ -335,7 +336,8 @@ proptest! {
         run in correct_run(), changes in prop::collection::vec(change(), 0..6), end in end(), terms in terms(),
     ) {
         let lines: Vec<String> = spoil(run, &changes).into_iter().chain([end.to_owned()]).collect();
-        agrees_with_twins(&lines, &terms)?;
+        let (header, options) = &terms;
+        agrees_with_twins(&lines, header, options)?;
     }
 
     #[test]
@@ -384,14 +386,14 @@ proptest! {
     fn no_op_makes_the_judge_panic(
         picks in prop::collection::vec((0..4u8, 0..5u8, any::<u16>(), any::<u64>(), 0..20usize), 0..30),
     ) {
-        let op = |(at, (kind, process, node, number, f)): (usize, (u8, u8, u16, u64, usize))| wild(at, (kind, process), (node, number, f));
+        let op = |(at, (kind, process, node, number, f)): (usize, (u8, u8, u16, u64, usize))| wild(at, kind, process, node, number, f);
         let ops: Vec<Op> = picks.into_iter().enumerate().map(op).collect();
         judge(Some(&header(4, &[])), &ops, &Options::default());
     }
 }
 
 /// An op in which everything is possible, whatever the format says.
-fn wild(at: usize, (kind, process): (u8, u8), (node, number, f): (u16, u64, usize)) -> Op {
+fn wild(at: usize, kind: u8, process: u8, node: u16, number: u64, f: usize) -> Op {
     const OBJECT: &str = r#"{"node":"n1","element":1,"value":[1,1,null],"key":"4","msg":2,"offset":-9223372036854775808,
         "offsets":{"4":-9223372036854775808},"msgs":{"4":[[9223372036854775807,2],[3],7]},"lease_ms":18446744073709551615,"token":1}"#;
     const STRANGE: &str = r#"{"node":"n2","delta":9223372036854775807,"value":1e300,"key":{},"msgs":[],"offsets":{"4":1.5,"":9},"token":"x"}"#;
@@ -417,7 +419,7 @@ fn wild(at: usize, (kind, process): (u8, u8), (node, number, f): (u16, u64, usiz
         "acquire",
         "release",
     ];
-    let node = temblor_checkers::op::Node(if node % 3 == 0 { node } else { node % 4 });
+    let node = temblor_checkers::op::Node(if node.is_multiple_of(3) { node } else { node % 4 });
     let known = temblor_checkers::op::Node(node.0 % 4);
     let values = [
         "null",

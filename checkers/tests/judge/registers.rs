@@ -37,7 +37,7 @@ proptest! {
         let refusals = if observes { Refusals::Observe } else { Refusals::Ignore };
         let header = Header { refusals, ..header(3, &names) };
         let lines: Vec<String> = lines.into_iter().chain(["nemesis ok drained".to_owned()]).collect();
-        agrees_with_twins(&lines, &(header, Options::default()))?;
+        agrees_with_twins(&lines, &header, &Options::default())?;
     }
 
     #[test]

@@ -108,7 +108,8 @@ proptest! {
 
     #[test]
     fn on_any_lines_about_logs_every_checker_agrees_with_its_twin(lines in prop::collection::vec(line(), 0..30)) {
-        agrees_with_twins(&drained(lines), &terms())?;
+        let (header, options) = terms();
+        agrees_with_twins(&drained(lines), &header, &options)?;
     }
 
     #[test]
@@ -127,7 +128,8 @@ proptest! {
                 break;
             }
         }
-        agrees_with_twins(&drained(lines), &terms())?;
+        let (header, options) = terms();
+        agrees_with_twins(&drained(lines), &header, &options)?;
     }
 
     #[test]

@@ -75,7 +75,7 @@ proptest! {
 
     #[test]
     fn on_any_requests_for_a_set_every_checker_agrees_with_its_twin(run in runs()) {
-        agree(&run, (ask, answer))?;
+        agree(&run, ask, answer)?;
     }
 
     #[test]

@@ -107,7 +107,7 @@ pub fn history(aim: &Aim, dice: &mut Dice) -> (Object, Vec<TimedOperation>) {
     }
     operations
         .retain(|operation| operation.returned() || !matches!(operation.action, Action::Read(_) | Action::Differs(_)));
-    falsify(&mut operations, (aim, dice), run.texts.len() as u32);
+    falsify(&mut operations, aim, dice, run.texts.len() as u32);
     if !aim.refusals {
         operations.retain(|operation| !matches!(operation.action, Action::Differs(_)));
     }
@@ -187,7 +187,7 @@ impl Run {
 }
 
 /// Some of what was seen was something else.
-fn falsify(operations: &mut [TimedOperation], (aim, dice): (&Aim, &mut Dice), texts: u32) {
+fn falsify(operations: &mut [TimedOperation], aim: &Aim, dice: &mut Dice, texts: u32) {
     let values = 1 + if texts > 0 {
         texts - 1
     } else if aim.values == 0 {

@@ -98,7 +98,7 @@ fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>) -> Resu
     })?;
     let runs = counted(ran, "run", "runs");
     let text = match &failure {
-        Some(failure) => returned(&failure.property, (back, alike), &runs),
+        Some(failure) => returned(&failure.property, back, alike, &runs),
         None => format!("the run had no violation, and neither had {} of {runs} on real processes", ran - other),
     };
     answer(&format!("{}\n", render::wrap(&text, 0)))?;
@@ -125,7 +125,7 @@ fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>) -> Resu
 }
 
 /// How often a violation returned, and how often its promise was broken in another way.
-fn returned(property: &str, (back, alike): (u64, u64), runs: &str) -> String {
+fn returned(property: &str, back: u64, alike: u64, runs: &str) -> String {
     let otherwise = format!("{} broke the promise in another way", counted(alike, "run", "runs"));
     match (back, alike) {
         (_, 0) => format!("the violation of {property} returned in {back} of {runs} on real processes"),
@@ -201,15 +201,14 @@ mod tests {
 
     #[test]
     fn another_violation_of_the_same_promise_is_not_the_old_one() {
-        let told = |counts| returned("linearizable", counts, "5 runs");
-        assert_eq!(told((2, 0)), "the violation of linearizable returned in 2 of 5 runs on real processes");
+        let text = |back, alike| returned("linearizable", back, alike, "5 runs");
+        assert_eq!(text(2, 0), "the violation of linearizable returned in 2 of 5 runs on real processes");
         assert_eq!(
-            told((0, 2)),
+            text(0, 2),
             "the old violation of linearizable did not return in 5 runs on real processes; 2 runs broke the promise in another way:"
         );
         assert!(
-            told((1, 1))
-                .ends_with("returned in 1 of 5 runs on real processes; 1 run broke the promise in another way:")
+            text(1, 1).ends_with("returned in 1 of 5 runs on real processes; 1 run broke the promise in another way:")
         );
     }
 }

@@ -126,7 +126,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     let mut shown: Option<FinishedRun> = None;
     for at in 0..plans.count() {
         let plan = plans.plan(subject.system, at)?;
-        let run = run_one(args, subject, &program, &plan, (&interrupts, at == 0 || !in_brief)).await?;
+        let run = run_one(args, subject, &program, &plan, &interrupts, at == 0 || !in_brief).await?;
         if in_brief {
             answer(&brief(&plan, &run.verdict))?;
         } else {
@@ -201,7 +201,7 @@ pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &FinishedRun
         let interrupts = Interrupts::listen().context("failed to listen for signals")?;
         let mut exit = Exit::Clean;
         for nth in 1..=times {
-            let run = run_one(args, subject, &program, &plans.plan(&system, 0)?, (&interrupts, true)).await?;
+            let run = run_one(args, subject, &program, &plans.plan(&system, 0)?, &interrupts, true).await?;
             run.notes.iter().for_each(|text| note(text));
             exit = exit.worst(run.exit);
             each(nth, &run);
@@ -231,7 +231,8 @@ async fn run_one(
     subject: Subject<'_>,
     program: &Value,
     plan: &Plan,
-    (interrupts, is_announced): (&Interrupts, bool),
+    interrupts: &Interrupts,
+    is_announced: bool,
 ) -> Result<FinishedRun> {
     let Subject { system, launch } = subject;
     let foreign = args.foreign();

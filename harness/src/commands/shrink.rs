@@ -71,13 +71,13 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     };
     // From here on, an interrupt only ends the search.
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let smallest = smallest(args, &past, plan, (&trials, &interrupts), &failure)?;
+    let smallest = smallest(args, &past, plan, &trials, &interrupts, &failure)?;
     if interrupts.count() > 0 {
         let plan = past.folder.join(SHRUNK);
         note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
         return Ok(Exit::Inconclusive);
     }
-    show(args, &past, &smallest, (&failure, executor))
+    show(args, &past, &smallest, &failure, executor)
 }
 
 /// A plan that fails in the same way: the run's own, or in virtual time its frame-by-frame version.
@@ -110,7 +110,8 @@ fn smallest(
     args: &ShrinkArgs,
     past: &PastRun,
     plan: Plan,
-    (trials, interrupts): (&Trials<'_>, &Interrupts),
+    trials: &Trials<'_>,
+    interrupts: &Interrupts,
     failure: &Failure,
 ) -> Result<Plan> {
     let is_real = trials.executor() == Executor::Processes;
@@ -161,7 +162,7 @@ fn keep(path: &Path, plan: &Plan) -> Result<()> {
 }
 
 /// Runs the smallest plan and explains the violation.
-fn show(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, (failure, executor): (&Failure, Executor)) -> Result<Exit> {
+fn show(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, failure: &Failure, executor: Executor) -> Result<Exit> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
     let replay = ReplayArgs {
         run: args.run.clone(),

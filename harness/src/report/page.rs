@@ -48,7 +48,7 @@ pub struct Page<'a> {
 impl Page<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
-        let word = self.word();
+        let (_, word, _) = self.word();
         let markup = html! {
             (DOCTYPE)
             html lang="en" {
@@ -57,11 +57,11 @@ impl Page<'_> {
                     meta http-equiv="Content-Security-Policy" content=(explorer::policy());
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="color-scheme" content="light dark";
-                    title { (word.1) ": " (safe_text(&self.verdict.system)) }
+                    title { (word) ": " (safe_text(&self.verdict.system)) }
                     style { (PreEscaped(STYLE)) }
                 }
                 body {
-                    (self.header(word))
+                    (self.header())
                     main {
                         @for (at, violation) in self.violations.iter().enumerate() {
                             @if at == 1 { h2 { "Other violations after this one" } }
@@ -92,7 +92,8 @@ impl Page<'_> {
         })
     }
 
-    fn header(&self, (class, word, symbol): (&str, &str, &str)) -> Markup {
+    fn header(&self) -> Markup {
+        let (class, word, symbol) = self.word();
         html! {
             header class=(class) {
                 p class="verdict" {

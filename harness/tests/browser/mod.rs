@@ -57,7 +57,8 @@ pub fn trials() -> Vec<Trial> {
     let trial = |(name, case, fragment): &'static (&str, &str, &str)| {
         let page = Arc::clone(pages.entry(name).or_default());
         unless(absent, format!("{name}: {case}"), move || {
-            let looked = look(name, page.get_or_init(|| made(name)), (case, fragment));
+            let (temblor, file) = page.get_or_init(|| made(name));
+            let looked = look(name, temblor, file, case, fragment);
             looked.unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default()));
         })
     };
@@ -82,13 +83,13 @@ fn made(page: &str) -> (Temblor, PathBuf) {
     let temblor = Temblor::new();
     let file = match page {
         "mermaid" => here().join("../renderings"),
-        "total order" => shown(&temblor, ("total-lamport", "waits-for-all-but-one")),
-        "consensus" => shown(&temblor, ("raft", "elects-any-log")),
-        "payments" => shown(&temblor, ("rpc", "charges-declined-card")),
+        "total order" => shown(&temblor, "total-lamport", "waits-for-all-but-one"),
+        "consensus" => shown(&temblor, "raft", "elects-any-log"),
+        "payments" => shown(&temblor, "rpc", "charges-declined-card"),
         "hostile" => hostile::page(&temblor),
         "campaign" => campaign(&temblor),
         "site" | "comparison" => {
-            shown(&temblor, ("total-lamport", "waits-for-all-but-one"));
+            shown(&temblor, "total-lamport", "waits-for-all-but-one");
             clean(&temblor)
         }
         _ => clean(&temblor),
@@ -96,11 +97,11 @@ fn made(page: &str) -> (Temblor, PathBuf) {
     (temblor, file)
 }
 
-fn look(name: &str, (temblor, file): &(Temblor, PathBuf), case: (&str, &str)) -> Result<(), Failed> {
+fn look(name: &str, temblor: &Temblor, file: &Path, case: &str, fragment: &str) -> Result<(), Failed> {
     match name {
         "mermaid" => drawn_by_mermaid(file),
-        "site" | "comparison" => served(temblor, name, case),
-        _ => opened(&file.display().to_string(), case),
+        "site" | "comparison" => served(temblor, name, case, fragment),
+        _ => opened(&file.display().to_string(), case, fragment),
     }
 }
 
@@ -112,13 +113,13 @@ fn drawn_by_mermaid(renderings: &Path) -> Result<(), Failed> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned().into()) }
 }
 
-fn opened(address: &str, (case, fragment): (&str, &str)) -> Result<(), Failed> {
+fn opened(address: &str, case: &str, fragment: &str) -> Result<(), Failed> {
     let output = Command::new("node").arg(here().join("page.mjs")).args([case, address, fragment]).output()?;
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned().into()) }
 }
 
 /// The page of a planted bug's demonstration, which is written without being asked for.
-fn shown(temblor: &Temblor, (system, bug): (&str, &str)) -> PathBuf {
+fn shown(temblor: &Temblor, system: &str, bug: &str) -> PathBuf {
     let plan = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../workloads/demonstrations/{bug}.json"));
     temblor.run(&format!("run {system} --bug {bug} -x sim --plan {}", plan.display())).expect(1);
     temblor.file("results/latest/report.html")
@@ -136,7 +137,7 @@ fn campaign(temblor: &Temblor) -> PathBuf {
 }
 
 /// The first page of a server, or two runs compared.
-fn served(temblor: &Temblor, page: &str, case: (&str, &str)) -> Result<(), Failed> {
+fn served(temblor: &Temblor, page: &str, case: &str, fragment: &str) -> Result<(), Failed> {
     let serving = temblor.serve("");
     let names: Vec<String> = temblor
         .run_folders("results")
@@ -144,7 +145,7 @@ fn served(temblor: &Temblor, page: &str, case: (&str, &str)) -> Result<(), Faile
         .map(|run| run.file_name().unwrap_or_default().to_string_lossy().into_owned())
         .collect();
     let query = if page == "site" { String::new() } else { format!("compare?a={}&b={}", names[0], names[1]) };
-    opened(&format!("{}/{query}", serving.url), case)
+    opened(&format!("{}/{query}", serving.url), case, fragment)
 }
 
 /// The page of a run with nothing wrong.

@@ -132,7 +132,7 @@ fn probe(setting: Setting) -> End {
 }
 
 /// An outer whose controller does `action`.
-fn outer(setting: Setting, (token, action): (&str, &str), more: &[&str]) -> Command {
+fn outer(setting: Setting, token: &str, action: &str, more: &[&str]) -> Command {
     let mut command = program();
     command.args(["role:outer", token, action]).args(setting.world).args(more);
     command.env("TEMBLOR_CONTAINMENT", setting.mode).process_group(0);
@@ -142,7 +142,7 @@ fn outer(setting: Setting, (token, action): (&str, &str), more: &[&str]) -> Comm
 /// A run of which everything is up.
 fn up(setting: Setting, action: &str, more: &[&str]) -> Run {
     let token = token();
-    let run = Run::start(&mut outer(setting, (&token, action), more), &token);
+    let run = Run::start(&mut outer(setting, &token, action, more), &token);
     assert_eq!(run.line(), "ready");
     run
 }
@@ -200,7 +200,7 @@ fn interrupt_then_term(setting: Setting) {
 
 fn nohup(setting: Setting) {
     let token = token();
-    let inner = outer(setting, (&token, "listen"), &[]);
+    let inner = outer(setting, &token, "listen", &[]);
     let mut command = Command::new("sh");
     command.args(["-c", "trap '' HUP; exec \"$0\" \"$@\""]).arg(inner.get_program()).args(inner.get_args());
     command.env("TEMBLOR_CONTAINMENT", setting.mode).process_group(0);
@@ -269,7 +269,7 @@ fn half_refused_is_an_error(setting: Setting) {
 
 fn refuses(setting: Setting, more: &[&str], beginning: &str) {
     let token = token();
-    let End { code, lines, errors } = Run::start(&mut outer(setting, (&token, "success"), more), &token).end();
+    let End { code, lines, errors } = Run::start(&mut outer(setting, &token, "success", more), &token).end();
     assert_eq!((code, lines.as_slice()), (Some(5), [].as_slice()));
     assert!(errors.starts_with(beginning), "{errors}");
 }
@@ -285,7 +285,7 @@ fn probed(setting: Setting) {
 fn unknown_mode(setting: Setting) {
     let token = token();
     let setting = Setting { mode: "docker", ..setting };
-    let end = Run::start(&mut outer(setting, (&token, "success"), &[]), &token).end();
+    let end = Run::start(&mut outer(setting, &token, "success", &[]), &token).end();
     assert_eq!(end.code, Some(2));
     assert!(end.errors.contains("must be auto, namespace, guardian or none"), "{}", end.errors);
 }
@@ -293,7 +293,7 @@ fn unknown_mode(setting: Setting) {
 /// A shell starts a process in the background and then becomes the outer, which so has a child that is not its own.
 fn strangers(setting: Setting) {
     let (ours, theirs) = (token(), token());
-    let inner = outer(setting, (&ours, "sleep"), &[]);
+    let inner = outer(setting, &ours, "sleep", &[]);
     let script = format!("\"$0\" role:daemon {theirs} >/dev/null 2>&1 & exec \"$0\" \"$@\"");
     let mut command = Command::new("sh");
     command.args(["-c", &script]).arg(inner.get_program()).args(inner.get_args());

@@ -23,7 +23,7 @@ pub const CASES: [Case; 3] = [
 ];
 
 /// Starts a machine with one daemon and an adapter, each a line for a shell.
-fn start(stage: &Stage, folder: &Path, (daemon, adapter): (&str, &str)) -> (Child, Family) {
+fn start(stage: &Stage, folder: &Path, daemon: &str, adapter: &str) -> (Child, Family) {
     let program = |name: &str, line: &str| Program {
         name: name.to_owned(),
         command: ["sh", "-c", line].map(str::to_owned).to_vec(),
@@ -51,7 +51,7 @@ fn is_a_machine() {
     let (stage, folder) = (Stage::set(2), tempfile::tempdir().unwrap());
     let adapter = "cat file; hostname; grep n2 /etc/hosts; ls /dev/shm | wc -l; id -u | grep -c '^0$'; id -un; echo $$";
     let (child, _) =
-        start(&stage, folder.path(), ("exec sleep 1000", &format!("cd {}; {adapter}", folder.path().display())));
+        start(&stage, folder.path(), "exec sleep 1000", &format!("cd {}; {adapter}", folder.path().display()));
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     let lines: Vec<&str> = said.lines().collect();
@@ -67,7 +67,7 @@ fn reaches_everybody() {
     let stray =
         "setsid sh -c 'prlimit --pid $$ --rttime=1000000:; (while true; do date +%N > beat; sleep 0.01; done) & ' &";
     let (mut child, family) =
-        start(&stage, folder.path(), (&format!("{stray} exec sleep 1000"), "echo up; exec sleep 1000"));
+        start(&stage, folder.path(), &format!("{stray} exec sleep 1000"), "echo up; exec sleep 1000");
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();
     let beat = || fs::read_to_string(folder.path().join("beat")).unwrap_or_default();
     while beat().is_empty() {
@@ -99,7 +99,7 @@ fn reaches_everybody() {
 
 fn last_words() {
     let (stage, folder) = (Stage::set(2), tempfile::tempdir().unwrap());
-    let (child, _) = start(&stage, folder.path(), ("echo out of luck; exit 7", "exec sleep 1000"));
+    let (child, _) = start(&stage, folder.path(), "echo out of luck; exit 7", "exec sleep 1000");
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(said, "daemon exited by itself with exit code 7; its last lines:\nout of luck\n");

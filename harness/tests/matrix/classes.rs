@@ -55,8 +55,8 @@ fn classes() -> impl Iterator<Item = &'static str> {
 fn keeps_its_promises(row: &Row, class: &str) -> Result<(), Failed> {
     let mut wrong = String::new();
     for pace in PACES {
-        let run = Observed::run(row, &day((row, class), *pace))?;
-        wrong = differences((row, class), &run);
+        let run = Observed::run(row, &day(row, class, *pace))?;
+        wrong = differences(row, class, &run);
         if wrong.is_empty() {
             return Ok(());
         }
@@ -73,7 +73,7 @@ fn is_kept(judged: &PropertyVerdict) -> bool {
 }
 
 /// What a run came to, where the matrix says otherwise.
-fn differences((row, class): (&Row, &str), run: &Observed) -> String {
+fn differences(row: &Row, class: &str, run: &Observed) -> String {
     let mut wrong = String::new();
     if run.code != Some(0) {
         wrong.push_str(&format!("exit {:?}, {:?}\n", run.code, run.verdict.outcome));
@@ -116,7 +116,7 @@ fn leaves_out(row: &Row) -> Result<(), Failed> {
 }
 
 /// The plan of half a second with all faults of a class that the system's model allows.
-fn day((row, class): (&Row, &str), pace: u64) -> Plan {
+fn day(row: &Row, class: &str, pace: u64) -> Plan {
     let setting = row.system().setting(nodes());
     // What is promised while a sender lives is to be in force: the node that is killed sends nothing.
     let senders = if class == "kill" { 2 } else { 3 };
@@ -143,7 +143,7 @@ fn day((row, class): (&Row, &str), pace: u64) -> Plan {
         nodes: setting.nodes,
         length_us: LENGTH_US * pace,
         requested,
-        operations: (0..REQUESTS).map(|at| request(at, (senders, pace))).collect(),
+        operations: (0..REQUESTS).map(|at| request(at, senders, pace)).collect(),
         faults,
         rules: (0..REQUESTS).step_by(2).map(|at| answer(at, senders)).collect(),
         ..Plan::default()
@@ -161,7 +161,7 @@ fn of_class(row: &Row, class: &str) -> Vec<Fault> {
     faults().into_iter().filter(fits).collect()
 }
 
-fn request(at: u64, (senders, pace): (u64, u64)) -> Operation {
+fn request(at: u64, senders: u64, pace: u64) -> Operation {
     Operation::broadcast(When::AtUs(at * EVERY_US * pace), node(at % senders), at + 1)
 }
 

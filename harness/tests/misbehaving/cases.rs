@@ -83,7 +83,7 @@ fn try_out(case: &Case) -> Result<(), Failed> {
     let verdict = one_verdict(&ended);
     assert_eq!(broken(&verdict), case.broken, "{verdict:#}");
     check_history(&temblor, case, &verdict);
-    check_words(&temblor, case, (&ended, &node));
+    check_words(&temblor, case, &ended, &node);
     check_log(&temblor, case);
     Ok(())
 }
@@ -99,7 +99,7 @@ fn check_history(temblor: &Temblor, case: &Case, verdict: &Value) {
 }
 
 /// stderr and `explain` name the node, what it did, how it was started, and what it last said.
-fn check_words(temblor: &Temblor, case: &Case, (ended, node): (&Ended, &Path)) {
+fn check_words(temblor: &Temblor, case: &Case, ended: &Ended, node: &Path) {
     let explained = temblor.run("explain results/latest").expect(0);
     let command = format!("{} role {}", node.display(), case.role);
     let last_words = format!("{} {LAST_WORDS}", case.role);

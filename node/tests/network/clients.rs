@@ -79,7 +79,7 @@ pub fn linearizable(network: &Network) -> Result<(), String> {
         let calls: Vec<&Call> = calls.into_iter().filter(|call| !(call.is_open() && call.kind == "read")).collect();
         assert!(calls.len() <= 128, "too many calls for brute force");
         let mut tried = HashSet::new();
-        if !goes_on(&calls, (0, &Value::Null), &mut tried) {
+        if !goes_on(&calls, 0, &Value::Null, &mut tried) {
             let calls: Vec<String> = calls.iter().map(|call| format!("{call:?}")).collect();
             return Err(format!("linearizable: key {key}\n{}", calls.join("\n")));
         }
@@ -88,7 +88,7 @@ pub fn linearizable(network: &Network) -> Result<(), String> {
 }
 
 /// Whether those that are not in `done` fit behind a state.
-fn goes_on(calls: &[&Call], (done, state): (u128, &Value), tried: &mut HashSet<(u128, String)>) -> bool {
+fn goes_on(calls: &[&Call], done: u128, state: &Value, tried: &mut HashSet<(u128, String)>) -> bool {
     let left = || (0..calls.len()).filter(|at| done & 1 << at == 0);
     if left().all(|at| calls[at].is_open()) {
         return true;
@@ -99,7 +99,7 @@ fn goes_on(calls: &[&Call], (done, state): (u128, &Value), tried: &mut HashSet<(
     let first_end = left().filter(|at| !calls[*at].is_open()).map(|at| calls[at].answered.as_ref().unwrap().0).min();
     let next: Vec<usize> = left().filter(|at| first_end.is_none_or(|end| calls[*at].invoked <= end)).collect();
     next.into_iter()
-        .any(|at| after(calls[at], state).is_some_and(|state| goes_on(calls, (done | 1 << at, &state), tried)))
+        .any(|at| after(calls[at], state).is_some_and(|state| goes_on(calls, done | 1 << at, &state, tried)))
 }
 
 /// The register after a call; none where the call's answer does not fit.

@@ -54,7 +54,8 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
 /// Chooses from the first frames of a run, so many, oldest first. `wanted` are steps to show in any case.
 pub fn choose(
     acts: &Acts,
-    (frames, told): (&[DescribedFrame], usize),
+    frames: &[DescribedFrame],
+    told: usize,
     stamps: &Stamps,
     wanted: &[&str],
 ) -> Vec<DrawnMessage> {

@@ -73,7 +73,7 @@ pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<
     let told = known.partition_point(|(frame, _)| frame.sent <= until);
     messages::add_timeouts(&mut acts, &known[..told]);
     let stamps = stamps::count(&mut acts, &known[..told]);
-    let mut sent = messages::choose(&acts, (&known, told), &stamps, focus.steps);
+    let mut sent = messages::choose(&acts, &known, told, &stamps, focus.steps);
     if sent.len() > SENT_MAX {
         sent.retain(|sent| sent.act.is_some());
     }
