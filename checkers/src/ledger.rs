@@ -57,7 +57,7 @@ pub struct StreamPosition {
     pub after: u32,
 }
 
-/// What the file has said so far.
+/// The facts read so far.
 pub struct Ledger {
     /// What a crash means.
     pub crashes: Crashes,

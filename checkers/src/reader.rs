@@ -54,7 +54,7 @@ pub enum ErrorKind {
 impl fmt::Display for HistoryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.what {
-            // Whoever converts or unpacks a file says where it is wrong.
+            // The converter or unpacker reports where a file is wrong.
             ErrorKind::Io(error) if error.kind() == io::ErrorKind::InvalidData => write!(f, "{error}"),
             ErrorKind::Io(error) => write!(f, "line {} (byte {}): {error}", self.line, self.offset),
             ErrorKind::Line(what) => write!(f, "line {} (byte {}): {what}", self.line, self.offset),

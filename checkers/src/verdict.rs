@@ -142,7 +142,7 @@ pub struct Verdict {
     pub statistics: Option<Statistics>,
 }
 
-/// What is said of a requested fault that had nothing to disturb.
+/// The text for a requested fault that had nothing to disturb.
 pub(crate) const NO_EFFECT: &str = "was requested but had no effect";
 
 impl Verdict {

@@ -1,5 +1,5 @@
 //! Invalid and damaged histories give an error with the line and what was expected, or a verdict. They never cause a panic, a
-//! hang or unbounded memory. What can be written down stands in `bad_input.txt`; UPDATE_EXPECT=1 writes the answers anew.
+//! hang or unbounded memory. The textual cases are in `bad_input.txt`; UPDATE_EXPECT=1 rewrites the answers.
 
 use std::path::Path;
 

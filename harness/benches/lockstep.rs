@@ -1,4 +1,4 @@
-//! What exact repetition costs: `cargo bench -p temblor --bench lockstep`.
+//! The cost of exact repetition: `cargo bench -p temblor --bench lockstep`.
 //!
 //! Inputs a second of real processes in virtual time, on one core: the bundled node, and the one in Python. Then one plan in
 //! all three executors, by the command itself, trace and verdict included: how long a run takes, and how many fit into an hour.

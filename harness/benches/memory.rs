@@ -16,7 +16,7 @@ use census::Census;
 use figures::median;
 
 const RATE: &str = "1000";
-/// So much more is not flat any more.
+/// This much growth is no longer flat.
 const GROWTH_MAX: f64 = 1.05;
 const LOOK: Duration = Duration::from_secs(1);
 
@@ -74,7 +74,7 @@ fn middle(samples: &[Sample]) -> Sample {
     (median(&mut controller), median(&mut nodes))
 }
 
-/// What stands behind `--minutes`. Cargo passes `--bench` too.
+/// The value of `--minutes`. Cargo passes `--bench` too.
 fn minutes() -> f64 {
     let mut arguments = std::env::args().skip_while(|argument| argument != "--minutes").skip(1);
     arguments.next().map_or(1.0, |minutes| minutes.parse().expect("--minutes takes a number"))

@@ -23,7 +23,7 @@ use temblor_workloads::plan::{FORMAT, Operation, Plan, When};
 /// How many nodes, and after what time all links are to be up, s.
 const SIZES: [(usize, Option<f64>); 7] =
     [(3, None), (5, Some(0.2)), (7, None), (10, None), (20, None), (30, None), (50, Some(2.0))];
-/// Too many nodes for so many descriptors, with three a link.
+/// Too many nodes for this many descriptors, with three a link.
 const CROWD: (usize, u64) = (100, 20_000);
 /// How often each size runs: shown are the median of the time, and the most of everything else.
 const RUNS: usize = 3;
@@ -45,7 +45,7 @@ fn main() {
     crowd();
 }
 
-/// What was seen of the processes of a run: the most of each.
+/// The peak values of a run's processes.
 #[derive(Default)]
 struct Seen {
     processes: usize,

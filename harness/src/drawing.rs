@@ -19,7 +19,7 @@ use crate::system::System;
 use crate::trial::Trials;
 use crate::words::suggested;
 
-/// So many plans are drawn at most for one run.
+/// The most plans that are drawn for one run.
 const DRAWS: u64 = 8;
 /// Plans are tried before they run if their length, for each pair of nodes, is at most this in all, us ...
 const SHORT_US: u64 = 1_500_000_000;

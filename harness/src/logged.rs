@@ -10,7 +10,7 @@ use temblor_checkers::verdict::Witness;
 
 use crate::files::{open_within, read_within};
 
-/// Lines from so long before the first step are shown, in ms.
+/// Lines from this long before the first step are shown, in ms.
 const BEFORE_MS: i64 = 1_000;
 /// The most lines of each node; the last ones are shown.
 const LINES: usize = 3;

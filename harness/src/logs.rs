@@ -13,8 +13,8 @@ const BACKTRACE: usize = 40;
 const WIDTH: usize = 160;
 
 /// The last lines of a log, without control characters; none without a log. If a Rust program panicked shortly before the end,
-/// they begin at the panic instead, because a long backtrace may follow. The same holds for an error of another program if none
-/// of the last lines tells any.
+/// they begin at the panic instead, because a long backtrace may follow. The same holds for an error of another program if none of
+/// the last lines shows one.
 pub fn last_lines(path: &Path, count: usize) -> Vec<String> {
     let bytes = tail(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

@@ -147,7 +147,7 @@ fn recoveries(counts: &Counts) -> Option<String> {
 fn visibility(verdict: &Verdict) -> Option<String> {
     let visibility = verdict.statistics.as_ref()?.visibility.as_ref()?;
     let Visibility { stale, duplicated, stable_latencies, .. } = visibility;
-    // What some node lacks in the end is not visible everywhere.
+    // An element that a node lacks in the end is not visible everywhere.
     let is_lacking = |of: &PropertyVerdict| of.property == "reads-complete" && of.judgement == Judgement::Invalid;
     let latencies = stable_latencies.as_ref().filter(|_| !verdict.properties.iter().any(is_lacking));
     let latencies = latencies.map(|latencies| {

@@ -63,7 +63,7 @@ pub fn frames(history: &History, witness: &Witness, evidence: &Evidence) -> Resu
     if let (Some(from), false) = (from, is_packed(&file).with_context(failed)?) {
         let at = frames::begin(&file, from).with_context(failed)?;
         let found = frames::read(FromStart { file: &file, at }, &evidence.nodes, &sought).with_context(failed)?;
-        // What arrived last may have arrived long before.
+        // The last arrival may have been long before.
         if at == 0 || found.last_before.iter().all(Option::is_some) {
             return Ok(found);
         }

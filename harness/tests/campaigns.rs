@@ -456,11 +456,11 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     let again = temblor.run("campaign two/night.toml --seed 1").expect(1);
     assert!(again.said().contains("earlier failure eager-") && again.said().contains("still there"), "{}", again.err);
     temblor.run("regressions verify --regressions two/regressions").expect(1);
-    // What this campaign can't run is named.
+    // The campaign names what it can't run.
     temblor.write("two/other.toml", text.replace("eager", "fifo"));
     let other = temblor.run("campaign two/other.toml --seed 1").expect(1);
     assert!(other.out.contains("not run: 1 earlier failure (not part of this campaign)"), "{}", other.err);
-    // Whoever gets the folder of a campaign does not start its program by going on with it.
+    // Resuming somebody else's campaign folder does not start its program.
     fs::rename(temblor.file("state"), temblor.file("forgotten")).unwrap();
     let resumed = temblor.run("campaign --resume results/latest").expect(2);
     assert!(resumed.err.contains("two/./node.sh") || resumed.err.contains("two/node.sh"), "{}", resumed.err);

@@ -1,7 +1,7 @@
 //! Every planted bug on real processes: its demonstration plan violates just the property that the table names, and passes
 //! without the bug. This is the specification of what the harness sees.
 //!
-//! Who leads when is a matter of the clock, so the bugs of consensus are shown in lockstep: by the same processes, in virtual time.
+//! Leadership depends on the clock, so the bugs of consensus are shown in lockstep: by the same processes, in virtual time.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

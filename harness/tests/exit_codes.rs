@@ -302,7 +302,7 @@ fn results_that_cannot_be_written_are_5() {
 fn a_node_that_cannot_be_started_is_5() {
     let temblor = Temblor::new();
     temblor.write("prose", "#!/no/such/interpreter\n");
-    // What can be seen before anything runs is a mistake of the command line.
+    // A mistake that shows before anything runs is a usage error.
     let ended = temblor.run("run best-effort --nodes 2 --seed 1 --bin prose").expect(2);
     assert!(ended.said().contains("prose is not executable; try chmod +x prose"), "{}", ended.said());
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o755);

@@ -1,4 +1,4 @@
-//! What `temblor export` writes is read back by a parser of its own: a run is the same in every format.
+//! A separate parser reads back the output of `temblor export`: a run is the same in every format.
 
 use std::collections::BTreeSet;
 use std::path::Path;

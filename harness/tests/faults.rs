@@ -6,11 +6,11 @@ use std::thread;
 use crate::command::Temblor;
 use serde_json::{Value, json};
 
-/// One broadcast every so often, us, from the first on.
+/// The interval between broadcasts, us, from the first on.
 const EVERY_US: u64 = 10_000;
 /// The faults of these plans are in force from here ...
 const BEGIN_US: u64 = 50_000;
-/// ... and for so long.
+/// ... and for this long.
 const FOR_US: u64 = 300_000;
 /// How many times slower everything goes, one try after the other, where the machine has no time for half a second.
 const PACES: &[u64] = &[1, 4, 12];
@@ -18,8 +18,8 @@ const PACES: &[u64] = &[1, 4, 12];
 /// The exit code and the history of a run.
 type Ran = (Option<i32>, Vec<Value>);
 
-/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name. What comes to
-/// nothing is done again at a slower pace.
+/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name. A fruitless run
+/// is repeated at a slower pace.
 fn run(algorithm: &str, faults: &[Value]) -> Ran {
     let mut tries = PACES.iter().map(|pace| run_at(*pace, algorithm, faults)).skip_while(|ran| ran.0 == Some(3));
     tries.next().unwrap_or_else(|| panic!("undecided at every pace: {faults:?}"))

@@ -1,8 +1,8 @@
 //! One plan for each fault of the table, on every ground: the same ops of the nemesis in the same order, the same requests at each node
 //! with the same ends, and the same deliveries.
 //!
-//! There are gaps between the entries of a plan, so that a busy machine does not change their order. What only one ground can know (times,
-//! how often a fault bit) is left out.
+//! There are gaps between the entries of a plan, so that a busy machine does not change their order. Facts that only one ground knows (times,
+//! how often a fault bit) are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -61,7 +61,7 @@ fn plan(name: &str) -> Value {
             "length_us": 800_000, "operations": operations, "faults": [entry] })
 }
 
-/// What a run came to, as far as every ground has to agree.
+/// A run's result, as far as every ground has to agree.
 #[derive(Debug, Default, PartialEq)]
 struct Course {
     /// By the node that they name: which of several nodes ends first is up to the machine.

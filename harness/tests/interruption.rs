@@ -14,14 +14,14 @@ use nix::unistd::Pid;
 const LONG: &str = "run fifo --nodes 3 --nemesis pause,partition --seed 4 --time-limit 60s";
 /// A run whose drain lasts as long as the model allows: a message is never delivered where it must be.
 const SLOW_DRAIN: &str = "run eager --bug forgets-itself --nodes 3 --nemesis none --seed 4 --time-limit 300ms";
-/// What `f` the first line of each life has.
+/// The `f` of each life's first line.
 const START: &str = r#""f":"start""#;
 const DELIVER: &str = r#""f":"deliver""#;
 const HEALED: &str = r#""type":"ok","f":"heal""#;
 const INTERRUPTED: &str = r#""f":"interrupted""#;
 const DRAINED: &str = r#""f":"drained""#;
 
-/// A run that has written `word` so often.
+/// A run that has written `word` `count` times.
 fn started(temblor: &Temblor, words: &str, (word, count): (&str, usize)) -> Running {
     let running = temblor.start(words);
     let results = temblor.file("results");
@@ -29,7 +29,7 @@ fn started(temblor: &Temblor, words: &str, (word, count): (&str, usize)) -> Runn
     running
 }
 
-/// A run, an interrupt when it has written `word` so often, and its end.
+/// Interrupts a run once it has written `word` this often, and returns its end.
 fn interrupted(temblor: &Temblor, words: &str, at: (&str, usize), signal: Signal) -> Ended {
     let running = started(temblor, words, at);
     running.signal(signal);

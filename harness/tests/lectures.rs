@@ -25,7 +25,7 @@ fn deliveries(temblor: &Temblor, node: &str) -> Vec<u64> {
 fn shows(executor: &str) {
     let temblor = Temblor::new();
     for (system, plan, delivered) in POINTS {
-        // What is lost lies outside of what is promised, so nothing is violated.
+        // The lost property is not promised, so nothing is violated.
         temblor.run_in_time(&format!("run {system} --plan {plan} --executor {executor}"), 0);
         for (node, messages) in *delivered {
             assert_eq!(deliveries(&temblor, node), *messages, "{plan}, {node}, {executor}");

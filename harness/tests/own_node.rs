@@ -1,4 +1,4 @@
-//! Somebody else's node: what `temblor new node` writes runs at once in each language, and a plain node, which knows nothing but
+//! Somebody else's node: the code from `temblor new node` runs at once in each language, and a plain node, which knows nothing but
 //! stdin and stdout, meets every fault and is judged by its reads.
 //!
 //! A language that is not installed is ignored, unless everything is required.
@@ -71,7 +71,7 @@ fn written_for(language: &str, workload: &str) -> Temblor {
     let folder = temblor.file("own");
     match language {
         "go" => build(&folder, &["go", "build", "-o", "node", "."]),
-        // What the node needs is what this project needs: nothing has to be fetched.
+        // The node has this project's dependencies, so nothing has to be fetched.
         "rust" => build(&folder, &["cargo", "build", "--offline", "--target-dir", "target"]),
         _ => {}
     }
@@ -94,7 +94,7 @@ fn is_clean(language: &str, program: &str) {
     assert!(temblor.processes().is_empty());
 }
 
-/// Under this seed three nodes die while many frames are lost: whoever sent again only what is owed to the dead was found out.
+/// Under this seed three nodes die while many frames are lost: it exposed a node that resent only what it owed to dead nodes.
 fn nobody_starves(language: &str, program: &str) {
     let temblor = written(language);
     temblor.run_in_time(&format!("run broadcast --bin own/{program} --seed 104286532"), 0);
@@ -250,7 +250,7 @@ for line in sys.stdin:
     send(src, answer | ({"messages": seen} if kind == "read" else {"message": "thanks"}))
 "#;
 
-/// It loses one of two additions that it is asked for at the same time. Maelstrom has one client for each node unless it is told otherwise.
+/// It loses one of two additions that it is asked for at the same time. Maelstrom has one client for each node by default.
 const ONE_AT_A_TIME: &str = r#"#!/usr/bin/env python3
 import json, sys, threading, time
 me, total, others, lock = None, 0, {}, threading.Lock()
@@ -280,7 +280,7 @@ for line in sys.stdin:
             send(src, {"type": "read_ok", "in_reply_to": body["msg_id"], "value": total + sum(others.values())})
 "#;
 
-/// What README tells to type, typed.
+/// Runs the README's commands.
 fn five_minutes() {
     let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
     let readme = std::fs::read_to_string(readme).expect("README is there");

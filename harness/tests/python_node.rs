@@ -16,7 +16,7 @@ use crate::{obstacle, unless};
 
 /// The node has fewer lines than this.
 const LINES_MAX: usize = 200;
-/// Within so many runs of one second the bug shows in lockstep.
+/// The bug shows in lockstep within this many one-second runs.
 const BUG_RUNS: u64 = 20;
 /// A plan that shows the bug on real processes too.
 const PLAN: &str = "workloads/demonstrations/skips-gap.json";

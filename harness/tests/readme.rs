@@ -90,8 +90,8 @@ fn with_tables(text: &str) -> (String, usize) {
     (result + rest, count)
 }
 
-/// Replaces what stands below `$ temblor ...` in each `console` block by what the command prints: by so many lines as stand there,
-/// where the last one is `...`.
+/// Replaces the text below `$ temblor ...` in each `console` block by what the command prints: by as many lines as are there, if the
+/// last one is `...`.
 fn listings(text: &str) -> String {
     let mut result = String::new();
     let mut rest = text;
@@ -143,7 +143,7 @@ fn readme_stays_short() {
     assert!(bytes <= 9_000, "README has {bytes} bytes");
 }
 
-/// What links within the repository lead to is there.
+/// The targets of links within the repository exist.
 #[test]
 fn links_lead_somewhere() {
     for page in pages() {

@@ -60,7 +60,7 @@ fn written() {
     temblor.run("new system store -- sleep 1000").expect(0);
     let description = temblor.read("store-test/store.toml");
     assert!(description.contains(r#"command = ["sleep", "1000"]"#), "{description}");
-    // What was acknowledged must be on disk, and only the end of all nodes shows it.
+    // Acknowledged data must be on disk, and only the end of all nodes shows it.
     temblor.run("plan store-test/store.toml --nemesis kill-all --seed 1").expect(0);
     let ended = temblor.run("run store").expect(2);
     assert!(ended.said().contains("did you mean store-test/store.toml?"), "{}", ended.err);
@@ -98,7 +98,7 @@ class Handler(BaseHTTPRequestHandler):
 ThreadingHTTPServer(("", int(sys.argv[1])), Handler).serve_forever()
 "#;
 
-/// What `new system` writes works as it is, from where it was called.
+/// The output of `new system` works as it is, from where it was called.
 fn works_at_once(language: &str, build: &[&str]) {
     let temblor = Temblor::new();
     temblor.write("store.py", STORE);

@@ -1,5 +1,5 @@
 //! Faults that end lives of nodes that come back: on every executor each does what it says, proves it, and leaves a durable
-//! system with all its promises; what was damaged on disk is found by the node, and said.
+//! system with all its promises; the node finds and reports damage on disk.
 
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ fn a_node_that_crashes_while_it_recovers_recovers_all_the_same() {
 
 #[test]
 fn what_was_written_and_not_synced_is_lost_and_nothing_that_anybody_knew_of() {
-    // In the middle of a step: what it has written is there, and nobody has heard of it.
+    // In the middle of a step: its writes are there, and nobody knows of them.
     let mut bitten = 0;
     for count in 20..40 {
         let anchor = json!({ "after": { "seen": { "input": { "node": "n2", "count": count, "cut": 0 } } } });
@@ -104,7 +104,7 @@ fn what_was_written_and_not_synced_is_lost_and_nothing_that_anybody_knew_of() {
     assert!(bitten >= 5, "{bitten} of 20 steps had stored something");
 }
 
-/// What the fault that loses unsynced data came to.
+/// The result of the fault that loses unsynced data.
 fn loss(history: &[Value]) -> &Value {
     [ops_of(history, "lose-unsynced", "ok"), ops_of(history, "lose-unsynced", "info")].concat()[0]
 }
@@ -115,7 +115,7 @@ fn who_syncs_whatever_it_writes_loses_what_it_is_just_writing() {
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 0, "wait_us": wait_us } });
     let mut histories = Vec::new();
     let waited_us = |history: &[Value]| loss(history)["waited_us"].as_u64().unwrap();
-    // A node that gets no processor for so long writes nothing.
+    // A node that gets no processor for this long writes nothing.
     let in_vain = |(_, history, _): &Ran| Some(if waited_us(history) < wait_us { 0 } else { 3 });
     for executor in EXECUTORS {
         let (code, history, temblor) = in_time(|| once(executor, &fault, Some(150_000)), in_vain, 0);
@@ -141,7 +141,7 @@ fn a_fault_that_waits_for_a_write_waits_no_longer_than_it_says() {
         temblor.write("plan.json", plan.to_string());
         let ended = temblor.run(&format!("run fifo --over durable-eager --plan plan.json -x {executor}"));
         let history = temblor.json_lines("results/latest/history.jsonl");
-        // What it stores without a sync, as there is no harm if it is lost, may be lost.
+        // It may lose data that it doesn't sync because the loss is harmless.
         let ends = [ops_of(&history, "lose-unsynced", "ok"), ops_of(&history, "lose-unsynced", "info")].concat();
         assert_eq!((ends.len(), &ends[0]["kills"]), (1, &json!(1)), "{executor}: {}", ended.said());
         assert!(ends[0]["waited_us"].as_u64().unwrap() >= 20_000, "{executor}");

@@ -100,7 +100,7 @@ fn held(shown: &Shown, troubles: &mut Vec<String>) {
     let Shown { bug, witness, diagram, .. } = shown;
     let mut told = drawn(diagram);
     if bug.property.starts_with("reads-") {
-        // What a read holds is said at its step: it may be thousands of messages.
+        // A read's content is shown at its step: it may be thousands of messages.
         witness.steps.iter().for_each(|step| told.push_str(&format!(" {}", step.fact)));
     }
     let mut nothing = true;
@@ -123,7 +123,7 @@ fn held(shown: &Shown, troubles: &mut Vec<String>) {
             troubles.push(format!("{}: step {step} is not drawn", bug.name));
         }
     }
-    // What was lost by a fault or came late by one says by which.
+    // A frame that a fault dropped or delayed names the fault.
     let cause = diagram.cause().unwrap_or_default();
     for arrow in diagram.arrows.iter().filter(|arrow| arrow.fate == Fate::Lost) {
         if arrow.why.is_empty() || cause.is_empty() {

@@ -1,5 +1,5 @@
-//! Replay and shrink: what ran in virtual time comes out the same, what ran on real processes is tried there frame by frame, and
-//! a plan that fails becomes as small as can be.
+//! Replay and shrink: a run in virtual time comes out the same, a run on real processes is tried there frame by frame, and a plan
+//! that fails becomes as small as can be.
 
 use crate::command::Temblor;
 use serde_json::Value;
@@ -47,7 +47,7 @@ fn what_a_run_was_asked_to_be_judged_by_every_later_verb_judges_it_by() {
     let replayed = temblor.run("replay results/latest");
     assert!(replayed.code == Some(1) && replayed.out.starts_with("identical"), "{}", replayed.out);
     assert!(temblor.run("shrink results/latest").out.starts_with("shrunk: "));
-    // Whoever asks for something else is heard.
+    // An explicit choice takes precedence.
     assert_eq!(temblor.run("check results/latest --require fifo-order").code, Some(0));
 }
 

@@ -1,4 +1,4 @@
-//! A machine without a processor to spare: what comes too late because the harness had no time is unknown and no violation, and a
+//! A machine without a processor to spare: a result that is late because the harness had no time is unknown and no violation, and a
 //! violation is still seen.
 
 use std::sync::Arc;

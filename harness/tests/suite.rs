@@ -1,7 +1,7 @@
 //! The command as a user has it, what it leaves, and that all of it fits together. `cargo test -p temblor --test suite replay` runs the
 //! tests of one module.
 //!
-//! They are one program since linking it takes longer than most of them. What needs something that may be absent is in `trials.rs`.
+//! They are one program since linking it takes longer than most of them. Tests whose tools may be absent are in `trials.rs`.
 
 mod command;
 

@@ -76,7 +76,7 @@ fn what_conducts_a_run_does_no_io() {
 fn no_modules_of_a_package_need_each_other() {
     for package in ["checkers", "node", "workloads", "harness"] {
         let mut needs = needs(&root().join(package).join("src"));
-        // Whoever needs nobody that is left goes, until only circles are left, and whoever needs them.
+        // Remove modules that need no remaining one, until only cycles and their dependents are left.
         while let Some(free) = needs.iter().find(|(_, needed)| needed.iter().all(|name| !needs.contains_key(name))) {
             let free = free.0.clone();
             needs.remove(&free);

@@ -1,5 +1,5 @@
 //! The tests that find out when they run whether they can, and those whose nodes misbehave: this program starts itself again as these
-//! nodes. What needs something absent is ignored, with the reason; with `TEMBLOR_REQUIRE_ALL=1` it fails.
+//! nodes. A test that lacks something is ignored, with the reason; with `TEMBLOR_REQUIRE_ALL=1` it fails.
 //!
 //! `cargo test -p temblor --test trials matrix` runs those of one module. They are one program since linking it takes longer than
 //! most of them, and since clusters mostly wait, and can do so side by side.

@@ -159,7 +159,7 @@ fn a_node_that_is_killed_within_a_step_has_sent_some_of_its_frames_and_not_the_o
     assert!(by_cut.is_sorted() && [0, 1, 2, 3].iter().all(|count| by_cut.contains(count)), "{by_cut:?}");
 }
 
-/// What a plan of `eager` with three nodes comes to: these operations (time, node and message, us) and faults.
+/// The result of a plan of `eager` with three nodes: these operations (time, node and message, us) and faults.
 fn eager(length_us: u64, operations: &[(u64, &str, u64)], faults: &str) -> Verdict {
     let operation = |(at_us, node, message): &(u64, &str, u64)| {
         format!(r#"{{"when":{{"at_us":{at_us}}},"node":"{node}","broadcast":{message}}}"#)

@@ -3,7 +3,7 @@
 //! Each names the property that it must violate and the faults that it needs. Each has a demonstration plan in
 //! workloads/demonstrations, which fails with the bug and passes without it.
 
-/// The bugs that are planted in one build: none, one, or two, as where it is tried whether failures of two causes are told apart.
+/// The bugs that are planted in one build: none, one, or two, to test whether failures with two causes are kept apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlantedBugs([Option<Bug>; 2]);
 

@@ -52,7 +52,7 @@ pub enum Indication {
     Vote {
         /// The term.
         term: u64,
-        /// Who gets it.
+        /// The recipient.
         r#for: NodeId,
     },
     /// The node's log has this entry at this index now.

@@ -126,7 +126,7 @@ pub enum Wish {
 /// A layer's view of its node during one step, and its outbox.
 #[derive(Debug)]
 pub struct Context<'a> {
-    /// Who this node is.
+    /// This node's identity.
     pub identity: &'a NodeIdentity,
     /// The time of this step.
     pub now: Nanos,

@@ -29,7 +29,7 @@ pub struct Node<C> {
     stored: Vec<Stored>,
     /// The deliveries for `read`: 8 bytes per message.
     delivered: Vec<u64>,
-    /// Who waits for the answer to which request.
+    /// The client that waits for each request.
     waiting: BTreeMap<u64, Vec<Asker<C>>>,
     /// How many requests got their number from the node.
     numbered: u64,
@@ -44,7 +44,7 @@ pub struct Asker<C> {
     pub reply: String,
 }
 
-/// What an input brings about.
+/// An effect of an input.
 #[derive(Debug)]
 pub enum Effect<C> {
     /// A frame for another node.

@@ -72,7 +72,7 @@ struct Open {
     /// The latest copy that was found, or the one that is being put.
     latest: Copy,
     phase: Phase,
-    /// Who has answered in this phase.
+    /// The nodes that replied in this phase.
     answered: BTreeSet<NodeId>,
 }
 

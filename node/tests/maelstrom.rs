@@ -12,7 +12,7 @@ const INIT_OF_THREE: &str =
 
 const SYSTEMS: &[&str] = &["best-effort", "retransmit", "eager", "fifo", "fifo --over best-effort"];
 
-/// What the node makes of a script, which it gets at once. After the last line its stdin ends.
+/// The node's output for a script, which it gets at once. After the last line its stdin ends.
 fn play(arguments: &str, script: &[&str]) -> Ended {
     let mut node = Process::start(arguments);
     node.write_line(&script.join("\n"));

@@ -56,7 +56,7 @@ fn decision(slot: u64, command: Value) -> Value {
     json!({"type": "decision", "slot": slot, "command": command})
 }
 
-/// What a node sends to others, when it gets a message.
+/// The messages that a node sends when it gets one.
 fn answers(network: &mut Network, link: (u32, u32), message: &Value) -> Vec<(u32, Value)> {
     let before = network.sent.len();
     network.forge(link, &message.to_string());
@@ -344,7 +344,7 @@ fn a_later_slot_is_chosen_before_an_earlier_one_which_becomes_a_no_op_under_the_
     assert_eq!(network.log(others[0]), [3, 1, 2]);
 }
 
-/// A backlog leaves as fast as it is delivered, and not so many requests a time-out.
+/// A backlog leaves as fast as it is delivered, not in one batch per time-out.
 #[test]
 fn what_a_node_was_asked_for_while_it_was_cut_off_is_delivered_soon() {
     assert_eq!(caught_up_with(with(3), 3_000), 3_000);

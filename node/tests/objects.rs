@@ -1,4 +1,4 @@
-//! What clients are answered by replicated objects, while nodes crash, pause and are cut off.
+//! The replies of replicated objects while nodes crash, pause and are cut off.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::network::{MS, Network, State, network};
 /// What total order broadcast is made of.
 const GROUNDS: [&str; 4] = ["raft", "multi-paxos", "viewstamped", "zab"];
 
-/// What a client asks for next.
+/// A client's next request.
 type Draw = fn(&mut Network) -> (&'static str, Value);
 
 /// Clients ask for whatever `draw` says, while one node after the other is disturbed; then everything is healed, and time passes.
@@ -198,7 +198,7 @@ fn a_committed_offset_does_not_go_back() {
     assert_eq!(listed, json!({ "type": "list_committed_offsets_ok", "offsets": { "4": 7 } }));
 }
 
-/// One lock; whoever got it last may release it.
+/// One lock; its last holder may release it.
 fn lock(network: &mut Network) -> (&'static str, Value) {
     let token = network.calls.iter().rev().find_map(|call| call.answered.as_ref()?.1.get("token").cloned());
     match (network.draw(3), token) {

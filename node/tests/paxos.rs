@@ -63,7 +63,7 @@ fn accept(round: u64, node: u32, m: u64) -> Value {
     json!({"type": "2a", "proposal": proposal(round, node, m)})
 }
 
-/// What a node answers to a message: the frames of that step, each by its receiver.
+/// A node's reply to a message: the frames of that step, each by its receiver.
 fn answers(network: &mut Network, link: (u32, u32), message: &Value) -> Vec<(u32, Value)> {
     let before = network.sent.len();
     network.forge(link, &message.to_string());

@@ -96,9 +96,9 @@ fn a_later_term_makes_a_follower_of_a_leader() {
     assert!(last_sent(&network, (1, 2), "vote/").contains("false"), "its log is behind");
 }
 
-/// The run that shows Raft as no other algorithm here. Who leads has every committed entry *before* it leads, since nobody
-/// votes for a log that is behind; so a new leader learns no entry from anybody, and a node that is ahead in time, but
-/// behind in its log, is not elected. Elsewhere any node may lead, and is given what it lacks.
+/// The run that shows Raft as no other algorithm here. A leader has every committed entry *before* it leads, since nobody
+/// votes for a log that is behind; so a new leader learns no entry from anybody, and a node that is ahead in time, but behind
+/// in its log, is not elected. Elsewhere any node may lead, and is given what it lacks.
 #[test]
 fn nobody_leads_whose_log_is_behind_and_no_entry_ever_flows_to_a_leader() {
     let mut network = raft(3);
@@ -426,7 +426,7 @@ fn whatever_happens_logs_agree_and_all_is_delivered_in_the_end() {
     }
 }
 
-/// A backlog leaves as fast as it is delivered, and not so many requests a time-out.
+/// A backlog leaves as fast as it is delivered, not in one batch per time-out.
 #[test]
 fn what_a_node_was_asked_for_while_it_was_cut_off_is_delivered_soon() {
     assert_eq!(caught_up_with(raft(3), 3_000), 3_000);

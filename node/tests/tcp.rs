@@ -118,7 +118,7 @@ fn a_broken_connection_is_dialled_again_and_what_was_lost_is_sent_again() {
 
 #[test]
 fn frames_wait_for_a_peer_that_can_not_be_reached_yet() {
-    // A port that is taken and not listened on: whoever dials it is refused.
+    // A port that is taken and not listened on: connections are refused.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let peers = [("n2", socket.local_addr().unwrap())];

@@ -14,8 +14,8 @@ fn views(nodes: u32) -> Network {
     Network::of(|| vec![Box::new(Viewstamped::default()) as Box<dyn Layer>], nodes)
 }
 
-/// What is wrong: with terms and logs, or with the deliveries of all nodes together. What was asked of a node that then crashed may
-/// be delivered though the node never says that it was taken.
+/// What is wrong: with terms and logs, or with the deliveries of all nodes together. A request to a node that then crashed may be
+/// delivered though the node never says that it was taken.
 fn wrong_in(network: &Network, asked: &BTreeSet<u64>) -> Vec<String> {
     [of_terms(network), of_logs(network), of_leaders(network), of_deliveries(network, asked)].concat()
 }
@@ -68,7 +68,7 @@ fn chaos(mut network: Network, turns: u64) -> (Network, BTreeSet<u64>) {
 fn weather(seeds: std::ops::Range<u64>, nodes: u32, turns: u64) {
     for seed in seeds {
         let (mut network, mut asked) = chaos(views(nodes).seeded(seed), turns);
-        // Everybody is in a view again: what is asked for now is delivered everywhere.
+        // Everybody is in a view again: a new request is delivered everywhere.
         for at in 1..=nodes {
             asked.insert(1_000_000 + u64::from(at));
             network.broadcast(at, 1_000_000 + u64::from(at));
@@ -155,7 +155,7 @@ fn a_log_is_brought_into_a_view_only_once_f_others_are_on_their_way() {
     assert!(brought(&network) >= 2);
 }
 
-/// A backlog leaves as fast as it is delivered, and not so many requests a time-out.
+/// A backlog leaves as fast as it is delivered, not in one batch per time-out.
 #[test]
 fn what_a_node_was_asked_for_while_it_was_cut_off_is_delivered_soon() {
     assert_eq!(caught_up_with(views(3), 3_000), 3_000);

@@ -86,7 +86,7 @@ fn an_epoch_begins_with_the_best_history_of_its_quorum_even_if_its_leader_has_an
     assert_eq!(unsafe_in(&network), Vec::<String>::new());
 }
 
-/// l.3.2 and f.3.2: a transaction is delivered by its leader once a quorum has acknowledged it, and by a follower when it is told.
+/// l.3.2 and f.3.2: a transaction is delivered by its leader once a quorum has acknowledged it, and by a follower on the commit.
 #[test]
 fn a_leader_delivers_what_a_quorum_has_acknowledged_and_a_follower_what_it_is_told() {
     let mut network = zab(3);
@@ -112,7 +112,7 @@ fn what_a_snapshot_had_delivered_keeps_no_later_request_from_its_turn() {
     assert_eq!(reached_after_a_snapshot_and_a_crash(zab(3), 100), 101);
 }
 
-/// A backlog leaves as fast as it is delivered, and not so many requests a time-out.
+/// A backlog leaves as fast as it is delivered, not in one batch per time-out.
 #[test]
 fn what_a_node_was_asked_for_while_it_was_cut_off_is_delivered_soon() {
     assert_eq!(caught_up_with(zab(3), 3_000), 3_000);

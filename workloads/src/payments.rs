@@ -27,7 +27,7 @@ const CARDS: [&str; 7] = [
 ];
 /// The lowest price, pence.
 const CHEAPEST: u64 = 100;
-/// Every so many charges, one repeats the purchase of the previous one.
+/// One in this many charges repeats the purchase of the previous one.
 const REPEATED: u64 = 16;
 
 impl Charge {

@@ -212,11 +212,11 @@ pub struct Bite {
     pub key: String,
     /// The number of the frame among those with this key on this link since the fault began, from 1.
     pub nth: u32,
-    /// What becomes of it.
+    /// Its fate.
     pub fate: PlannedFate,
 }
 
-/// What becomes of a frame.
+/// The fate of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum PlannedFate {

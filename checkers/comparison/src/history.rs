@@ -23,7 +23,7 @@ struct Register {
     operations: Vec<TimedOperation>,
 }
 
-/// What a client is at.
+/// A client's state.
 #[derive(Clone, Copy)]
 enum Client {
     Idle,
@@ -97,7 +97,7 @@ impl Register {
         match *action {
             Action::Write(new) => self.value = new,
             Action::Cas(from, new) if from == self.value => self.value = new,
-            // What is refused says what is there instead.
+            // A refusal reports the actual value.
             _ => *action = Action::Read(self.value),
         }
     }

@@ -11,9 +11,9 @@ use nix::time::{ClockId, clock_gettime};
 use temblor_checkers::linearizability::operation::{Object, TimedOperation};
 use temblor_checkers::linearizability::{SearchResult, search};
 
-/// So much effort for each key; a hundred million take about a second.
+/// The effort for each key; a hundred million take about a second.
 const EFFORT: u64 = 10_000_000_000;
-/// So long the other search may take for each key, in seconds.
+/// The other search's time limit per key, in seconds.
 const PATIENCE_S: u64 = 30;
 
 const SHAPES: &[(&str, Shape)] = &[

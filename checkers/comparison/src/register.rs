@@ -24,7 +24,7 @@ impl porcupine_rs::Model for Register {
     }
 }
 
-/// The same operations. What never returned does so after everything else, and is left out if it was a read.
+/// The same operations. An open operation returns after everything else; an open read is left out.
 pub fn translate(operations: &[TimedOperation]) -> Vec<porcupine_rs::Operation<Register>> {
     let last = 2 * operations.len() as i64;
     let used = operations.iter().filter(|operation| operation.returned() || !operation.action.is_read());

@@ -104,7 +104,7 @@ pub(super) fn weigh(judge: Judge, group: &[Node], names: &Names) -> Findings {
     Findings { verdict, proofs, owners, faults: ledger.faults.into_all(), search }
 }
 
-/// So many requests can remain without a reply because of a fault.
+/// This many requests can remain without a reply because of a fault.
 const FEW: usize = 5;
 
 /// The reasons why the run is inconclusive, whatever the checkers found.

@@ -1,8 +1,8 @@
 //! A node's delivery log in crash mode `recover`: the message that it reported at each position, over all its lives.
 //!
 //! **Why is the delivery log judged, and not deliveries?** Exactly-once reports are impossible over a pipe: a restarted node
-//! can't know which of its reports were read, so it reports some positions again. What counts is the log: each position keeps
-//! its message for good, and no position is skipped.
+//! can't know which of its reports were read, so it reports some positions again. Only the log counts: each position keeps its
+//! message for good, and no position is skipped.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -160,7 +160,7 @@ impl RegisterLedger {
             (Kind::Ok, Access::Read(_), Access::Read(_)) => answer,
             (Kind::Ok, Access::Read(_), _) => Access::Nothing,
             (Kind::Ok, asked, _) => asked,
-            // "There is no such key" tells a reader as much as any value.
+            // "There is no such key" reveals as much as any value.
             (Kind::Fail, Access::Read(_), Access::Read(NULL)) => answer,
             (Kind::Fail, _, Access::Read(_)) if self.refusals == Refusals::Observe => answer,
             (Kind::Fail, Access::Cas(from, _), Access::Cas(..)) if self.refusals == Refusals::Observe => {

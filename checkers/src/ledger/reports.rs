@@ -12,7 +12,7 @@ pub struct NodeReport {
     pub node: Node,
     /// The line.
     pub at: Moment,
-    /// What.
+    /// The content.
     pub what: ReportContent,
 }
 

@@ -1,6 +1,6 @@
-//! Registers in which every value is written at most once: whether there is an order can be told without a search.
+//! Registers in which every value is written at most once: we need no search to decide whether there is an order.
 //!
-//! Whoever saw a value took effect after the one who wrote it and before the next change. So the operations on one value stand together in
+//! An operation that saw a value took effect after its write and before the next change. So the operations on one value stand together in
 //! every order, and those of two values do where a compare-and-set leads from one to the other. That makes chains. Within a chain the order
 //! is given. Of two chains one has to come first if one of its operations had returned before one of the other was called; there is an order
 //! unless that holds both ways for some two of them (Gibbons and Korach 1997, "Testing shared memories").

@@ -8,7 +8,7 @@
 //! cut was called by then, so the search can take the same steps. Conversely, each step is one that the object permits, between the
 //! call and the return of its operation, so a configuration that reaches the end is a valid order.
 //!
-//! These rules keep the configurations few. None drops the last valid order: what it drops has none, or another one is as good.
+//! These rules keep the configurations few. None drops the last valid order: a dropped branch has none, or another one is as good.
 //!
 //! - **Duties.** An operation that does not change the current state, such as a matching read, takes effect at once: nobody notices.
 //! - **Absorb.** A write hides open writes and appends that took effect just before it, so they lose their duty.
@@ -105,13 +105,13 @@ struct Mark<S> {
     has_dropped: bool,
 }
 
-/// So many events lie between two marks.
+/// The number of events between two marks.
 const SPAN: usize = 64;
 /// The cost of one operation taking effect, in comparisons of two configurations (about ten nanoseconds each).
 const STEP: usize = 8;
 /// From this size on, a new table is faster than emptying the old one.
 const LARGE: usize = 1 << 10;
-/// So many configurations a narrow search keeps.
+/// How many configurations a narrow search keeps.
 const FEW: usize = 2;
 /// No operation.
 const FREE: (u32, Action) = (NEVER, Action::Read(INDIFFERENT));

@@ -26,7 +26,7 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
 
-/// A node has learned nothing from others if its final read lacks all they acknowledged, and that is at least so much.
+/// A node has learned nothing from others if its final read lacks all they acknowledged, and that is at least this much.
 const DEAF: u64 = 3;
 
 /// Judges that final reads are complete.
@@ -170,7 +170,7 @@ pub fn unread(property: &str, correct: &[Node], end: &Ending<'_>) -> Option<Stri
     unread.filter(|_| promised).map(|node| format!("no client read {} in the end", end.name(*node)))
 }
 
-/// What is wrong with a node that knows only what clients told it.
+/// The problem of a node that knows only its clients' requests.
 fn deaf(node: Node, lacked: u64, end: &Ending<'_>) -> String {
     let things = if end.ledger.reads.elements.is_set { "elements" } else { "messages" };
     let is_empty = end.ledger.reads.last.get(&node).is_some_and(|read| read.found == ReadValue::Elements(Vec::new()));

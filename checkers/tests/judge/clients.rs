@@ -10,7 +10,7 @@ use crate::judge::random::agrees_with_twins;
 use crate::judge::script::header;
 use crate::judge::twin::TWINS;
 
-/// What a client does when it has its turn: it asks for something, or is answered what it has asked for.
+/// A client's turn: it sends a request, or gets the reply to its open one.
 #[derive(Clone, Debug)]
 pub struct Turn {
     client: usize,
@@ -46,7 +46,7 @@ fn turn() -> impl Strategy<Value = Turn> {
     })
 }
 
-/// What is not said by clients: kills, restarts, and the heal.
+/// Events other than requests: kills, restarts, and the heal.
 fn fault(turn: &Turn) -> String {
     let n = turn.node;
     match turn.pick % 4 {

@@ -26,7 +26,7 @@ fn reports() -> impl Strategy<Value = Vec<String>> {
     })
 }
 
-/// So many messages are delivered in all, at the positions of their numbers.
+/// This many messages are delivered in all, at the positions of their numbers.
 const MESSAGES: u64 = 6;
 
 /// What a node reports in one life: a snapshot through a position, if not 0, and the deliveries behind it up to another.

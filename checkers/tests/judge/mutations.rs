@@ -136,7 +136,7 @@ fn swapped_deliveries_of_concurrent_messages_violate_total_order_alone() {
     // Uniformly it is n4 too, which crashed, that n3 contradicts.
     assert_eq!(violated(&swapped("n3")), ["total-order", "uniform-total-order", "gap-free-order"]);
     assert_eq!(violated(&swapped("n4")), ["uniform-total-order", "gap-free-order"]);
-    // What is violated with them says from what it follows.
+    // A property that is violated with them names its cause.
     assert_eq!(invalid(&swapped("n3")), ["total-order", "uniform-total-order", "one-order", "gap-free-order"]);
     assert_eq!(invalid(&swapped("n4")), ["uniform-total-order", "one-order", "gap-free-order"]);
 }

@@ -50,7 +50,7 @@ fn end() -> impl Strategy<Value = &'static str> {
     prop_oneof![4 => Just("nemesis ok drained"), 1 => Just("nemesis info drained"), 1 => Just("")]
 }
 
-/// What a history is judged by: every property promised, liveness under some condition.
+/// The terms for a history: every property promised, liveness under some condition.
 fn terms() -> impl Strategy<Value = (Header, Options)> {
     let condition = prop_oneof![Just(Condition::Always), Just(Condition::WhileSenderLives)];
     let crashes = prop_oneof![4 => Just(Crashes::Stop), 1 => Just(Crashes::Recover)];
@@ -76,7 +76,7 @@ fn correct_run() -> impl Strategy<Value = Vec<String>> {
     (senders, voices, steps, kill).prop_map(|(senders, voices, steps, kill)| simulate(&senders, &voices, &steps, kill))
 }
 
-/// Three nodes that deliver all messages of each sender in order; one of them may be killed after so many steps.
+/// Three nodes that deliver all messages of each sender in order; one of them may be killed after this many steps.
 fn simulate(senders: &[usize], voices: &[bool], steps: &[usize], kill: Option<(usize, usize)>) -> Vec<String> {
     let (mut lines, mut sent) = (Vec::new(), 0);
     let mut delivered = [0usize; 3];
@@ -201,7 +201,7 @@ pub fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -
     keeps_the_inclusions(&verdict, header, &ops)?;
     let past = Past::new(header, &ops, options.fifo_gaps.unwrap_or_default());
     for (name, twin) in TWINS {
-        // What caused what is not defined where nodes deliver messages before these are broadcast, in a circle.
+        // Causality is undefined where nodes deliver messages before these are broadcast, in a circle.
         if *name == "causal-order" && circular(&past) {
             continue;
         }
@@ -215,7 +215,7 @@ pub fn agrees_with_twins(lines: &[String], header: &Header, options: &Options) -
     Ok(())
 }
 
-/// What includes what, by the definitions: whoever violates the second of a pair violates the first.
+/// Implications, by the definitions: a history that violates the second of a pair violates the first.
 const INCLUSIONS: [(&str, &str); 5] = [
     ("causal-order", "fifo-order"),
     ("uniform-agreement", "agreement"),
@@ -236,7 +236,7 @@ fn keeps_the_inclusions(verdict: &Verdict, header: &Header, ops: &[Op]) -> Resul
             "{stronger} holds without {weaker}"
         );
     }
-    // Whoever broadcasts late, after others have delivered, breaks causal order and nothing else.
+    // A late broadcast, after others have delivered, breaks causal order and nothing else.
     let in_time = !ops.iter().enumerate().any(|(at, op)| is_late(op, &ops[..at]));
     let both = in_time && is("fifo-order", Judgement::Valid) && is("gap-free-order", Judgement::Valid);
     prop_assert!(!(both && is("causal-order", Judgement::Invalid)), "FIFO and gap-free total order imply causal order");

@@ -44,7 +44,7 @@ proptest! {
     fn exercised_are_answers_that_could_have_been_stale(
         mut lines in prop::collection::vec(line(), 0..24), observes in any::<bool>(),
     ) {
-        // Whoever writes what was there first makes it new again.
+        // A write of the initial value makes it new again.
         let renews = |line: &String| line.ends_with('-') && (line.contains(" puts ") || line.contains(" swaps "));
         lines.retain(|line| !renews(line));
         let refusals = if observes { Refusals::Observe } else { Refusals::Ignore };

@@ -42,7 +42,7 @@ fn run() -> impl Strategy<Value = Vec<String>> {
         let mut committed = Vec::<u64>::new();
         let mut logs = [0usize; 3];
         for (term, (leader, new, reached, restarts)) in (1u64..).zip(terms) {
-            // Whoever lacks something that is committed is not elected.
+            // A node that lacks a committed entry is not elected.
             let leader = if logs[leader] < committed.len() { 0 } else { leader };
             if restarts {
                 lines.push(format!("n{} starts", leader + 1));
@@ -85,7 +85,7 @@ fn drained(lines: Vec<String>) -> Vec<String> {
     first.chain(lines).chain(["nemesis ok drained".to_owned()]).collect()
 }
 
-/// Nothing is known of the log that n3 leads with. What it tells of its log in a later life says nothing about that.
+/// Nothing is known of the log that n3 leads with. Its report of its log in a later life says nothing about that.
 #[test]
 fn a_leader_is_not_judged_by_what_a_later_life_tells_of_its_log() {
     let lines = [

@@ -144,7 +144,7 @@ fn op(line: &str) -> Option<(Process, Kind, Event)> {
     Some((Process::Node(node(words[0])?), Kind::Info, event))
 }
 
-/// What a client asks of a register, and is told: `-` is null.
+/// A request to a register, and its reply: `-` is null.
 fn register(words: &[&str]) -> Option<(Kind, Event)> {
     let node = node(words.get(2)?)?;
     if words[1] == "busy" {
@@ -182,7 +182,7 @@ fn request(words: &[&str]) -> Option<(Kind, Event)> {
     Some((kind, other(words[2], value)))
 }
 
-/// What a client says and hears, is given, or reads.
+/// The text that a client sends, gets or reads.
 fn answer(words: &[&str]) -> Option<(Kind, Event)> {
     let (kind, f, mut value) = match words[1] {
         "says" => (Kind::Invoke, "echo", serde_json::json!({ "echo": words[3] })),

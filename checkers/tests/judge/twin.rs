@@ -37,11 +37,11 @@ type Violations = fn(&Past) -> Vec<Option<u16>>;
 pub const OF_A_SINGLE_VALUE: [&str; 4] =
     ["consensus-agreement", "consensus-integrity", "consensus-validity", "termination"];
 
-/// What is asked of payments alone.
+/// The properties of payments only.
 pub const OF_PAYMENTS: [&str; 4] =
     ["charged-at-most-once", "acknowledged-is-charged", "failed-is-not-charged", "no-invented-charge"];
 
-/// What is asked of reads alone.
+/// The properties of reads only.
 pub const OF_READS: [&str; 4] = ["reads-complete", "reads-invent-nothing", "reads-repeat-nothing", "counter-sums"];
 
 /// Whether a past leaves a property of objects undecided in which nothing is wrong.

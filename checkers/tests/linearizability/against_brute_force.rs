@@ -9,7 +9,7 @@ use temblor_checkers::linearizability::{SearchResult, search};
 use crate::linearizability::aims::{AIMS, history};
 use crate::linearizability::dice::Dice;
 
-/// So many histories of each kind where nobody says for how long.
+/// The number of histories of each kind if no duration is given.
 const USUAL: u64 = 8_000;
 /// More than any of them needs.
 const EFFORT: u64 = 100_000_000;

@@ -11,7 +11,7 @@ impl Dice {
         ((bits ^ bits >> 31) >> 32) as u32 % end
     }
 
-    /// Whether something happens that does so many times in a hundred.
+    /// Whether an event with this chance, in percent, happens.
     pub fn chance(&mut self, percent: u32) -> bool {
         self.below(100) < percent
     }

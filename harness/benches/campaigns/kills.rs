@@ -13,7 +13,7 @@ const KILLS: usize = 20;
 const RUNS: usize = 48;
 /// The longest time from a start to the kill, ms. It is drawn, so that kills come at all places.
 const LIFE_MAX_MS: u64 = 2_500;
-/// So long a group of processes may take to go after its controller was killed.
+/// The time that a process group may take to exit after its controller is killed.
 const GONE_AFTER: Duration = Duration::from_secs(5);
 const FILE: &str = r#"
 canary = false

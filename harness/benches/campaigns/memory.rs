@@ -29,7 +29,7 @@ pub fn measure() {
     let mut child = started.expect("temblor starts");
     let mut samples: Vec<f64> = Vec::new();
     while child.try_wait().expect("a child can be waited for").is_none() {
-        // Whoever has children of its own is not to be forgotten.
+        // Processes with their own children must not be missed.
         let below = Census::below(child.id());
         samples.push(below.pids().map(resident_mb).sum());
         sleep(LOOK);

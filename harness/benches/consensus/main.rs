@@ -1,7 +1,7 @@
-//! What the consensus algorithms are worth: `cargo bench -p temblor --bench consensus -- raft`.
+//! Benchmarks of the consensus algorithms: `cargo bench -p temblor --bench consensus -- raft`.
 //!
-//! One algorithm at a time, measure by measure. Each result is a line of `harness/benches/consensus/figures.jsonl`, with the commit and
-//! the machine; what stands there for this commit is not measured again, so that a measurement that was stopped goes on. A word behind
+//! One algorithm at a time, measure by measure. Each result is a line of `harness/benches/consensus/figures.jsonl`, with the commit and the
+//! machine; existing results for this commit are not measured again, so that a stopped measurement resumes. A word behind
 //! the algorithm takes only the measures that have it in their names (`-- raft leader`). Without an algorithm what is there is printed as a table. `TEMBLOR_MINUTES` sets how long the real processes run (30 by default).
 //!
 //! - Zero alarms: runs of drawn plans with all faults of the model, in `sim`, in `lockstep`, and on real processes. `unknown` are

@@ -16,7 +16,7 @@ const SEEDS: u64 = 5_000_000_000;
 /// How long real processes run, where nobody says, minutes.
 const MINUTES: u64 = 30;
 
-/// So many runs that count, in virtual time.
+/// This many runs that count, in virtual time.
 pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let trials = Trials::new(subject, executor, folder.path()).expect("virtual time");
@@ -30,7 +30,7 @@ pub fn runs(subject: Subject<'_>, executor: Executor, count: u64) -> Value {
     as_json(&quiet, begun)
 }
 
-/// So long on real processes, one run after the other; with the harness's own share of the processor time.
+/// Consecutive runs on real processes for this long; with the harness's own share of the processor time.
 pub fn on_processes(subject: Subject<'_>) -> Value {
     let minutes = std::env::var("TEMBLOR_MINUTES").ok().and_then(|text| text.parse().ok()).unwrap_or(MINUTES);
     let folder = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,4 @@
-//! The record: what has been measured, a line each, with where and on what.
+//! The record: one measurement a line, with where and on what it ran.
 
 use std::fs::{self, File};
 use std::io::Write as _;

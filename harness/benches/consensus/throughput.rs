@@ -9,7 +9,7 @@ use temblor::system::Subject;
 use temblor::trial::Trials;
 use temblor_workloads::plan::{FORMAT, Operation, Plan, Rule, When};
 
-/// So many broadcasts are under way at a time.
+/// The number of broadcasts in flight at a time.
 const OUTSTANDING: u64 = 50;
 /// No algorithm goes through more in the time.
 const BROADCASTS_MAX: u64 = 300_000;

@@ -1,4 +1,4 @@
-//! What every benchmark prints around its figures: where they were measured, and whether they are what is asked for.
+//! The text around every benchmark's figures: where they were measured, and whether they meet the targets.
 
 #![allow(dead_code, reason = "each benchmark that includes this module uses a part of it")]
 

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fs, thread};
 
-/// So many controllers are killed, each a little later than the one before: while machines start, and while clients ask.
+/// This many controllers are killed, each a little later than the last: while machines start, and while clients ask.
 pub const TIMES: u64 = 50;
 
 /// What could be left. A namespace lives as long as a process or a mount holds it.

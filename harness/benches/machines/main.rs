@@ -1,4 +1,4 @@
-//! What it costs that a node is a machine: `cargo bench -p temblor --bench machines`.
+//! The cost of nodes as machines: `cargo bench -p temblor --bench machines`.
 //!
 //! Measured are how long it takes until 3, 5 and 50 machines answer; and, through the router and over loopback in the
 //! same run, the round trip of 64 bytes and one TCP stream; how many packets the router carries in a second of
@@ -79,7 +79,7 @@ fn open(machines: usize, folder: &Path) -> io::Result<MachineNetwork> {
         .map_err(io::Error::other)
 }
 
-/// How long it takes until so many machines have answered a line each.
+/// The time until this many machines have answered a line each.
 fn set_up(machines: usize) -> io::Result<Duration> {
     let folder = tempfile::tempdir()?;
     let begun = Instant::now();

@@ -14,16 +14,16 @@ use tokio::task::LocalSet;
 use crate::load::NODES;
 use crate::moments::Moments;
 
-/// So much of the main phase is left out: connections fill, buffers grow.
+/// This much of the main phase is skipped: connections fill, buffers grow.
 const WARM_UP_NS: u64 = 500_000_000;
 /// How long a node has to answer `init`, us.
 const INIT_TIMEOUT_US: u64 = 10_000_000;
 
-/// What the ops of a history have that are requests, and that are deliveries.
+/// The marks of requests and of deliveries in a history's ops.
 const REQUEST: &str = r#""type":"invoke","f":"broadcast""#;
 const DELIVERY: &str = r#""f":"deliver""#;
 
-/// What a run showed.
+/// A run's results.
 pub struct Measured {
     /// When each frame was read.
     receipts: Moments,

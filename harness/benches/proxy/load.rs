@@ -1,18 +1,18 @@
-//! What the nodes are asked for: plans that the executor carries out like any other.
+//! The load on the nodes: plans that the executor carries out like any other.
 
 use temblor_workloads::plan::{FORMAT, Fault, Kind, Operation, Plan, Rule, When};
 
 /// How many nodes there are.
 pub const NODES: u64 = 5;
-/// How many frames a broadcast of `eager` takes: everybody sends it to everybody else, and each of these is acknowledged. What
-/// is sent again comes on top.
+/// How many frames a broadcast of `eager` takes: everybody sends it to everybody else, and each of these is acknowledged.
+/// Retransmissions are extra.
 pub const FRAMES_EACH: u64 = 2 * NODES * (NODES - 1);
 /// How slow slow links are, us.
 pub const DELAY_US: u64 = 20_000;
-/// So long each load lasts, us; the first part is left out of what is measured.
+/// The duration of each load, us; the first part is not measured.
 const CLOSED_US: u64 = 2_000_000;
 const OPEN_US: u64 = 5_000_000;
-/// No machine goes through more broadcasts in a closed loop; the chains are so long together.
+/// No machine goes through more broadcasts in a closed loop; this is the chains' total length.
 const BROADCASTS_MAX: u64 = 100_000;
 
 /// Whether the links are slow.
@@ -24,7 +24,7 @@ pub enum Delay {
     TwentyMs,
 }
 
-/// So many chains of broadcasts: in each the next node broadcasts as soon as it has delivered the message before.
+/// This many chains of broadcasts: in each the next node broadcasts as soon as it has delivered the previous one.
 pub fn closed(outstanding: u64, delay: Delay) -> Plan {
     let length = BROADCASTS_MAX / outstanding;
     let message = |chain: u64, at: u64| chain * length + at + 1;
@@ -39,7 +39,7 @@ pub fn closed(outstanding: u64, delay: Delay) -> Plan {
     Plan { operations: heads.collect(), rules: rules.collect(), faults, ..quiet(CLOSED_US) }
 }
 
-/// So many broadcasts a second, whatever has become of those before.
+/// This many broadcasts a second, regardless of earlier ones.
 pub fn open(rate: u64) -> Plan {
     let count = OPEN_US * rate / 1_000_000;
     let operations = (0..count).map(|at| operation(at * 1_000_000 / rate, at, at + 1)).collect();

@@ -30,9 +30,9 @@ use table::Table;
 
 /// How often each closed loop and each stream is measured.
 const ROUNDS: usize = 3;
-/// What a closed loop has outstanding: as asked, and so much that 20 ms do not limit it.
+/// A closed loop's open requests: as specified, and enough that 20 ms do not limit it.
 const OUTSTANDING: [u64; 2] = [200, 1_000];
-/// What the open loop offers, frames a second.
+/// The open loop's rate, in frames a second.
 const OFFERED: u64 = 50_000;
 /// A backlog that has grown by less is none: 20 ms of what is offered, frames.
 const BACKLOG_MAX: f64 = OFFERED as f64 / 50.0;
@@ -53,7 +53,7 @@ fn main() {
     print!("{table}");
 }
 
-/// What one load showed.
+/// One load's results.
 #[derive(Clone, Copy)]
 struct Figures {
     frames_per_second: f64,
@@ -124,8 +124,8 @@ fn open(table: &mut Table) {
     table.at_most("open loop, us of controller CPU a frame", 2.0, figures.cpu_us_per_frame);
 }
 
-/// Every 10 ms of the window: the frames of those broadcasts that were due by then and have not been delivered. What is sent again
-/// does not make it less.
+/// Every 10 ms of the window: the frames of those broadcasts that were due by then and have not been delivered. Retransmissions do not
+/// reduce it.
 fn backlogs(run: &Measured) -> Vec<f64> {
     let (from_ns, until_ns) = run.window_ns;
     let due = |at_ns: u64| (at_ns - run.begun_ns) as f64 * OFFERED as f64 / 1e9;

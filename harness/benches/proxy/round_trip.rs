@@ -1,6 +1,6 @@
 //! How long a frame is under way to another process and back, with the proxy between them and without.
 //!
-//! Everything is on one core: otherwise the ratio tells on which cores the parts happened to be. Both ends are the same code in
+//! Everything is on one core: otherwise the ratio shows on which cores the parts happened to be. Both ends are the same code in
 //! both cases, and read and write as a node does: each has a thread and a runtime of its own, and a connection carries frames in
 //! one direction, so the way there and the way back both lead through the proxy.
 

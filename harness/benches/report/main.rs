@@ -1,6 +1,6 @@
 //! What pages cost: `cargo bench -p temblor --bench report [-- 100000 1000000 10000000]`.
 //!
-//! For runs of so many events (lines of `history.jsonl` and `messages.jsonl` together) with one violation in the middle: the size of
+//! For runs of this many events (lines of `history.jsonl` and `messages.jsonl` together) with one violation in the middle: the size of
 //! the page, how long a browser takes to its first picture and to a redraw, and time and memory of `check`, `explain` and `report`.
 //! The runs are those of `eager` on 5 nodes in virtual time, in which one line has been changed: a delivery that comes twice.
 //!
@@ -20,7 +20,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-/// About so many events come of one broadcast of `eager` on 5 nodes.
+/// One broadcast of `eager` on 5 nodes causes about this many events.
 const EVENTS_A_BROADCAST: u64 = 47;
 /// Broadcasts a second of virtual time.
 const RATE: u64 = 1_000;

@@ -1,4 +1,4 @@
-//! What is drawn for one run, from the seed of the sweep and the run's number: any run can be drawn without those before it.
+//! The choices for one run, from the seed of the sweep and the run's number: any run can be drawn without those before it.
 
 use temblor_workloads::chance::mix;
 

@@ -13,9 +13,9 @@ use temblor_workloads::workloads;
 
 use crate::chance::Chance;
 
-/// These damage what a node has synced, or double what it receives: who does not claim to withstand that may do anything.
+/// These damage what a node has synced, or double what it receives: a system that doesn't claim to withstand that may do anything.
 const HARMFUL: &[&str] = &["torn-write", "truncate-tail", "bitflip", "wipe", "duplicate"];
-/// So many times more than the machine carries is asked of it now and then.
+/// Some runs ask for this multiple of the machine's capacity.
 const OVERLOAD: u64 = 8;
 
 /// What a run may cost, and of which systems.
@@ -40,7 +40,7 @@ pub struct Combination {
     pub executor: Executor,
     /// The seed of the plan.
     pub seed: u64,
-    /// What else stands on the command line.
+    /// The other command-line arguments.
     pub options: Vec<Choice>,
 }
 

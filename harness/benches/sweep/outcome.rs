@@ -1,4 +1,4 @@
-//! What a command comes to: the program is run as a user runs it, and its exit code, its verdict and its errors are read.
+//! A command's outcome: the program is run as a user runs it, and its exit code, its verdict and its errors are read.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use crate::combination::Combination;
 
-/// A run takes so much longer than its main phase at most, also on a machine that is busy with others.
+/// A run exceeds its main phase by at most this much, even on a machine that is busy with other runs.
 const PATIENCE: Duration = Duration::from_secs(600);
 
 /// How a run ended.
@@ -36,7 +36,7 @@ pub struct Runner {
 }
 
 impl Runner {
-    /// The files of what `program` fails at stay in `out`; the machine carries so many frames a second.
+    /// If `program` fails, its files stay in `out`; the machine carries this many frames a second.
     pub fn new(program: &Path, out: &Path, capacity: u64) -> Self {
         Self { program: program.to_owned(), out: out.to_owned(), capacity }
     }

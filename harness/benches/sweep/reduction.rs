@@ -3,10 +3,10 @@
 use crate::combination::{Choice, Combination, Value};
 use crate::outcome::{Ending, Runner};
 
-/// A smaller command draws another plan, so each is tried with so many seeds.
+/// A smaller command draws another plan, so each is tried with this many seeds.
 const SEEDS: u64 = 3;
 
-/// The smallest command that was found in so many runs.
+/// The smallest command found in this many runs.
 pub async fn reduce(runner: &Runner, mut tries: u32, kind: &Ending, mut smallest: Combination) -> Combination {
     let mut at = 0;
     loop {

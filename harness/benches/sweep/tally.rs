@@ -1,4 +1,4 @@
-//! What the runs of a sweep came to.
+//! The results of a sweep's runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,7 +25,7 @@ pub struct Found {
 }
 
 impl Tally {
-    /// One more run. What did not end well is told at once, since a sweep may be broken off.
+    /// One more run. A bad outcome is printed at once, since a sweep may be interrupted.
     pub fn add(&mut self, nth: u64, combination: Combination, ending: Ending) {
         self.runs += 1;
         if self.runs.is_multiple_of(100) {

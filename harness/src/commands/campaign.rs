@@ -261,7 +261,7 @@ fn session(ground: &Ground<'_>, width: usize) -> Result<()> {
     Ok(())
 }
 
-/// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after so many others.
+/// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after this many others.
 fn tidy(ground: &Ground<'_>, others: usize) -> Result<()> {
     let lines = journal::read(&ground.folder.journal())?;
     let summary = Summary::new(&Outline::of(ground.definition), ground.seed, &lines, &[ground.shard]);

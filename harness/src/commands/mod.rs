@@ -39,7 +39,7 @@ pub use crate::terminal::{answer, answer_json, complain, note};
 pub fn begin(cli: Cli) -> u8 {
     match cli.verb {
         Verb::Machine(machine) => machines::run(machine.blueprint.as_deref()),
-        // What starts processes is contained.
+        // Verbs that start processes are contained.
         Verb::Run(_)
         | Verb::Campaign(_)
         | Verb::Regressions(_)

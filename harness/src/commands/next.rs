@@ -6,7 +6,7 @@ use temblor_checkers::verdict::{Outcome, Verdict};
 use crate::cli::RunArgs;
 use crate::words::quoted;
 
-/// So many runs say more than one.
+/// This many runs show more than one.
 const RUNS: &str = "20";
 
 /// What to do next; `None` where nothing follows, or where another line says it already.
@@ -54,7 +54,7 @@ fn without(typed: Vec<String>, option: &str) -> Vec<String> {
     kept
 }
 
-/// What was typed with more options, which stand before the arguments of the node.
+/// The typed command with more options, which precede the node's arguments.
 fn command(typed: &[String], more: &[&str]) -> String {
     let own = typed.iter().position(|word| word == "--").unwrap_or(typed.len());
     let (before, behind) = typed.split_at(own);

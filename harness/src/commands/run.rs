@@ -50,7 +50,7 @@ pub fn run(args: &RunArgs) -> Result<Exit> {
     block_on(run_all(args, Subject { system: &system, launch: &launch }, &plans))
 }
 
-/// The system of this command. What a real one promises depends on the workload, which a plan has as well.
+/// The system of this command. A real one's promises depend on the workload, which a plan has as well.
 fn system(args: &RunArgs) -> Result<System> {
     let asked = args.wishes.workload.clone();
     let system = System::find(&args.system.or_of(asked.as_deref())?, args.bug.as_deref())?;
@@ -221,7 +221,7 @@ pub struct FinishedRun {
     pub verdict: Verdict,
     /// Its result.
     pub exit: Exit,
-    /// What else there is to say.
+    /// Further notes.
     notes: Vec<String>,
     cost: Option<Cost>,
 }

@@ -62,7 +62,7 @@ fn loss((property, witness): Violation<'_>, style: Style) -> String {
     format!("{}{}", headline(&property.property, witness, style), lines(&why, "", style, Paint::Faint))
 }
 
-/// What is worth telling of a long run.
+/// The highlights of a long run.
 fn story_of(history: &History, style: Style) -> Result<Option<String>> {
     let Some(witness) = story::read(history.bytes()?).with_context(|| history.failed())? else { return Ok(None) };
     let evidence = evidence::read(history.bytes()?, &witness).with_context(|| history.failed())?;

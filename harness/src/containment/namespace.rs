@@ -19,7 +19,7 @@ use super::error::Unavailable;
 use super::process::Wait;
 use super::{pids, process};
 
-/// The owner of the namespace, because the kernel does not tell inside before the maps are written.
+/// The owner of the namespace, because the kernel does not show it inside before the maps are written.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner {
     uid: Uid,

@@ -64,7 +64,7 @@ impl Netlink {
         self.request(libc::RTM_NEWLINK, 0, &interface(index, libc::IFF_UP as u32))
     }
 
-    /// Gives an interface an address, in a network with a prefix of so many bits.
+    /// Gives an interface an address, in a network with a prefix of this many bits.
     pub fn give_address(&self, index: u32, address: IpAddr, prefix: u8) -> io::Result<()> {
         let (family, octets) = match address {
             IpAddr::V4(address) => (libc::AF_INET, address.octets().to_vec()),

@@ -40,7 +40,7 @@ pub struct Endpoint {
 /// The headers of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacketHeaders {
-    /// Who sent it.
+    /// The sender.
     pub from: Endpoint,
     /// Its receiver.
     pub to: Endpoint,

@@ -23,7 +23,7 @@ use crate::proxy::{Bites, FaultImpact, LinkCounters};
 pub struct SwitchboardSettings {
     /// The machines' names, in the plan's order.
     pub names: Vec<String>,
-    /// What chances are a function of.
+    /// The seed of all chances.
     pub seed: u64,
     /// The run's clock.
     pub clock: RunClock,

@@ -37,7 +37,7 @@ pub fn examine_contained() -> Result<(), Refusal> {
     let code = contain(ContainmentMode::Auto, move || match examine() {
         Ok(()) => 0,
         Err(refusal) => {
-            // Whoever asked is waiting.
+            // The caller is waiting.
             let _ = there.write_all(refusal.to_string().as_bytes());
             1
         }

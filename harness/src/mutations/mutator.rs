@@ -1,7 +1,7 @@
 //! Changes to files that keep most of their structure, so that what reads them gets far.
 //!
 //! JSON, JSON lines, TOML and EDN all consist of lines, brackets, strings and words, and are changed by these: one is left out,
-//! doubled, exchanged with another, or replaced by something extreme. What is packed is changed inside, or in its headers.
+//! doubled, exchanged with another, or replaced by something extreme. A packed file is changed inside, or in its headers.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::ops::Range;

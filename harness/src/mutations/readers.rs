@@ -268,7 +268,7 @@ fn summary(root: &Path) -> Result<Summary> {
     Ok(Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]))
 }
 
-/// What a campaign came to in every form in which it is told.
+/// A campaign's result in every output format.
 fn summarised(root: &Path) -> Result<()> {
     let (summary, folder) = (summary(root)?, root.join("campaign"));
     let failures = report::failures(&summary, &folder);

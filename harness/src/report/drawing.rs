@@ -17,7 +17,7 @@ const R: f64 = 7.0;
 const SLANT: f64 = 26.0;
 /// The greatest enlargement of a drawing, if there is room.
 const GROWS: f64 = 1.3;
-/// So much smaller it gets where there is little, before it scrolls.
+/// It shrinks this much in a narrow space before it scrolls.
 const SHRINKS: f64 = 0.7;
 /// The longest label in the middle of its column, in characters.
 const SHORT: usize = 12;

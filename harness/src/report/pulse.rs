@@ -25,7 +25,7 @@ const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 120.0;
 const LEFT: f64 = 70.0;
 
-/// A reply or a fault.
+/// The latencies and faults of a run over time.
 #[derive(Debug, Default)]
 pub struct LatencySeries {
     /// The end of the run, ns.

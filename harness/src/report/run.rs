@@ -19,7 +19,7 @@ use crate::violations::{self, diagram, is_broken, violations};
 /// The name of the page in a run folder.
 pub const REPORT: &str = "report.html";
 
-/// So many violations are shown in full.
+/// This many violations are shown in full.
 const IN_FULL: usize = 8;
 
 /// Of a run with more bytes only the first: each is a reading of the whole trace.

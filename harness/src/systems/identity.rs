@@ -13,7 +13,7 @@ use crate::machine;
 
 /// A program that has not said its version by then does something else.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// So much of what it says is kept, bytes: Java's takes three lines.
+/// This much of its output is kept, bytes: Java's takes three lines.
 const SAID_MAX: u64 = 300;
 
 impl Real {
@@ -24,7 +24,7 @@ impl Real {
 
     fn identify(&self) -> Value {
         let programs = self.description.programs.iter().filter_map(|name| self.located(name));
-        // One that can't be read is not the first to be told of: the run can't begin.
+        // An unreadable one is not the first thing to report: the run can't begin.
         let programs: Vec<Value> = programs.filter_map(|path| machine::program(&path).ok()).collect();
         json!({
             "version": self.version(),

@@ -14,7 +14,7 @@ use crate::results::create_group;
 use crate::system::System;
 use crate::systems::Real;
 
-/// So often a run is made at most that had no time to prove anything.
+/// The most attempts at a run that had no time to prove anything.
 const RUNS: usize = 3;
 
 impl Check {
@@ -48,7 +48,7 @@ impl Check {
         tally.finish(&self.folder())
     }
 
-    /// Has `temblor` make one run; what it proves.
+    /// Has `temblor` make one run, and returns what it proves.
     fn run_beside(&self, seed: u64, results: &PathBuf) -> Result<Verdict> {
         let mut command = role::temblor().context("failed to find this program's own file")?;
         command.args(self.command_line(seed)).arg("--out").arg(results);

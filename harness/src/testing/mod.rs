@@ -363,7 +363,7 @@ impl Check {
     }
 }
 
-/// What several runs came to, none of which violated anything.
+/// The result of several runs, none of which violated anything.
 #[derive(Debug, Default)]
 struct Tally {
     passed: Passed,

@@ -3,7 +3,7 @@
 //! Machines begin in a process with one thread, and a test has several. The `temblor` that is installed may be absent, or another
 //! version. So the test program starts itself again with a command line of `temblor`, and this module takes over before `main` does.
 
-// What names a function that runs before `main` has no safe form, and nothing else is unsafe here.
+// There is no safe way to run a function before `main`, and nothing else is unsafe here.
 #![allow(unsafe_code)]
 
 use std::env;

@@ -65,7 +65,7 @@ pub fn trials() -> Vec<Trial> {
     CASES.iter().map(trial).collect()
 }
 
-/// What is not there and should be.
+/// The missing prerequisite, if any.
 fn absent() -> Option<String> {
     if let Some(name) = ["node", "chromium"].into_iter().find(|name| !is_there(name)) {
         return Some(format!("there is no {name}"));

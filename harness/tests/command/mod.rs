@@ -19,11 +19,11 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Nothing here takes a tenth of this even on a busy machine; what takes longer hangs.
+/// Nothing here takes a tenth of this even on a busy machine; anything slower hangs.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Between two looks at a condition. Looking all the time would take the processor from whatever is to make it true.
 const LOOK: Duration = Duration::from_millis(5);
-/// So often a run is made that needs time.
+/// Attempts at a run that needs time.
 const TRIES: usize = 10;
 
 /// The binary in a folder of its own, which is also where it runs.
@@ -38,9 +38,9 @@ pub struct Temblor {
 pub struct Ended {
     /// The exit code; `None` if a signal ended it.
     pub code: Option<i32>,
-    /// What it printed on stdout.
+    /// Its stdout.
     pub out: String,
-    /// What it printed on stderr.
+    /// Its stderr.
     pub err: String,
 }
 
@@ -175,7 +175,7 @@ impl Temblor {
     /// A text with what differs from run to run replaced: the folder and the names of runs.
     pub fn plain(&self, text: &str) -> String {
         let text = text.replace(self.folder().to_str().expect("a plain name"), "FOLDER");
-        // What a broadcast cost differs from run to run.
+        // A broadcast's cost differs from run to run.
         let text: String = text.split_inclusive('\n').filter(|line| !line.starts_with("cost:")).collect();
         text.split_inclusive(['/', ' ', '\n', ':', ',']).map(without_stamp).collect()
     }
@@ -183,7 +183,7 @@ impl Temblor {
     fn command(&self, words: &str) -> Command {
         let mut command = Command::new(&self.program);
         command.args(words.split_whitespace()).current_dir(self.folder());
-        // What is started here is remembered here.
+        // Programs started here are remembered here.
         command.env("XDG_STATE_HOME", self.file("state"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -305,7 +305,7 @@ pub fn count_in_history(results: &Path, word: &str) -> usize {
 fn census() -> Vec<(Pid, String)> {
     let entries = fs::read_dir("/proc").expect("these tests need /proc").flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_string_lossy().parse::<i32>().ok());
-    // Who has gone since the directory was read is not alive.
+    // A process that exited since the listing is not alive.
     let read = |pid: i32| Some((Pid::from_raw(pid), fs::read(format!("/proc/{pid}/cmdline")).ok()?));
     let text = |line: Vec<u8>| String::from_utf8_lossy(&line).replace('\0', " ");
     pids.filter_map(read).map(|(pid, line)| (pid, text(line))).collect()

@@ -28,7 +28,7 @@ const REFUSED: Setting =
 /// The settings in which everything is tried.
 const SETTINGS: [Setting; 3] = [ROOTS_NAMESPACE, USERS_NAMESPACE, GUARDIAN];
 
-/// What happens to a run of which everything is up.
+/// What happens to a run once it is fully up.
 #[derive(Clone, Copy, Debug)]
 enum Blow {
     Nothing,

@@ -72,7 +72,7 @@ fn change_world(word: &str) {
 fn become_nobody() {
     let groups = setgroups(&[]).and_then(|()| setgid(Gid::from_raw(NOBODY)));
     groups.and_then(|()| setuid(Uid::from_raw(NOBODY))).expect("failed to become an ordinary user");
-    // Who changes the user loses the files in /proc/self; who starts as an ordinary user has them.
+    // A process that changes its user loses the files in /proc/self; one started as an ordinary user has them.
     prctl::set_dumpable(true).unwrap();
 }
 
@@ -135,7 +135,7 @@ fn start_node(token: &str, tied: bool) -> Child {
     spawn_and_hear(&mut command)
 }
 
-/// Tells of each signal that comes, and ends at SIGTERM.
+/// Prints each signal that arrives, and exits on SIGTERM.
 fn listen(listened: SigSet) -> u8 {
     loop {
         let signal = listened.wait().unwrap();
@@ -155,7 +155,7 @@ fn pause_nodes(nodes: &[Child]) -> ! {
     sleep_forever()
 }
 
-/// Tells who the controller is: its pid outside, its user and its group.
+/// Prints the controller's ids: its pid outside, its user and its group.
 fn print_identity() -> ! {
     print_line(&outer_pid(getpid()).unwrap().to_string());
     print_line(&format!("{} {}", geteuid(), getegid()));

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 
-/// Nothing in these tests takes a tenth of this; what takes longer hangs.
+/// Nothing in these tests takes a tenth of this; anything slower hangs.
 const DEADLINE: Duration = Duration::from_secs(100);
 /// Between two looks at what is alive.
 const LOOK: Duration = Duration::from_millis(5);
@@ -32,7 +32,7 @@ pub struct Process {
 pub struct End {
     /// The outer's exit code; `None` if a signal ended it.
     pub code: Option<i32>,
-    /// What the run said that was not heard before.
+    /// The run's output that was not read before.
     pub lines: Vec<String>,
     /// All that it printed on stderr.
     pub errors: String,
@@ -140,7 +140,7 @@ pub fn census(token: &str) -> Vec<Process> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc").expect("these tests need /proc").flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-        // Who has gone since the directory was read is not alive.
+        // A process that exited since the listing is not alive.
         let Ok(line) = fs::read(entry.path().join("cmdline")) else { continue };
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
         if line.split(' ').any(|word| word == token) {

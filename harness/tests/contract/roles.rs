@@ -9,7 +9,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-/// What every role writes to stderr before it does anything else.
+/// Every role writes this to stderr before it does anything else.
 pub const LAST_WORDS: &str = "is here";
 
 /// A role: its name, and what n1 does with an input instead of keeping the contract.
@@ -192,7 +192,7 @@ fn for_ever(lines: &[String]) -> ! {
 
 fn write(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
-    // Who is not heard any more is about to be ended.
+    // If nobody reads its output, it is about to be ended.
     let _ = stdout.write_all(bytes).and_then(|()| stdout.flush());
 }
 

@@ -12,7 +12,7 @@ use super::Case;
 use super::stage::{Stage, carry, cut};
 
 const BOTH: [(usize, usize); 2] = [(0, 1), (1, 0)];
-/// So many packets are sent one by one.
+/// This many packets are sent one by one.
 const PACKETS: u32 = 100;
 /// Half of all, in millionths.
 const HALF: u32 = 500_000;

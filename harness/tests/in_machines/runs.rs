@@ -44,7 +44,7 @@ fn plain_node() {
     temblor.nothing_is_left();
 }
 
-/// `TEMBLOR_KILLS=50` does it so many times.
+/// `TEMBLOR_KILLS=50` repeats it 50 times.
 fn killed() {
     let times = env::var("TEMBLOR_KILLS").map_or(3, |times| times.parse().expect("it is a number"));
     for nth in 0..times {

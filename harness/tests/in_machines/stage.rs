@@ -31,7 +31,7 @@ impl Stage {
         Self { network, folder }
     }
 
-    /// What was written down of conversations.
+    /// The record of conversations.
     pub fn journal(&self) -> String {
         assert_eq!(self.network.finish(), None);
         std::fs::read_to_string(self.folder.path().join("messages.jsonl")).unwrap()

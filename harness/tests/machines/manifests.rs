@@ -1,4 +1,4 @@
-//! What stands in harness/ci: well formed, and the environment that it makes says which shard this is.
+//! The files in harness/ci are well formed, and their environment says which shard this is.
 
 use std::process::Command;
 

@@ -1,7 +1,7 @@
 //! Campaigns on machines that are not as one would like them: a full disk, results that vanish, other engines that start the shards and
 //! lose some of them, and an environment that says which shard this is.
 //!
-//! What is not installed is ignored with its reason, unless everything is required.
+//! A test that lacks a tool is ignored with the reason, unless everything is required.
 
 mod clocks;
 mod disks;
@@ -14,7 +14,7 @@ use libtest_mimic::Trial;
 
 use crate::{is_there, obstacle, unless};
 
-/// What plays a service of CI takes (PyYAML comes with yamllint).
+/// The tools to simulate a CI service (PyYAML comes with yamllint).
 const RECIPE: &[&str] = &["python3", "yamllint"];
 
 /// A test: the sentence that it proves, the programs that it takes, and what it does.

@@ -1,7 +1,7 @@
 //! A Slurm of one machine: its controller and its daemon from the distribution's packages, for the time of a test.
 //!
-//! They need a network that they can tell names in, and no other Slurm beside them: a network namespace of their own, in which the
-//! loopback has a second address.
+//! They need a network with name resolution, and no other Slurm beside them: a network namespace of their own, in which the loopback
+//! has a second address.
 
 use std::fs;
 use std::process::Command;

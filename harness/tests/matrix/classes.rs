@@ -23,7 +23,7 @@ const EVERY_US: u64 = 5_000;
 const LENGTH_US: u64 = 450_000;
 /// Every fault that lasts begins here, us, ...
 const BEGIN_US: u64 = 50_000;
-/// ... and lasts so long, us.
+/// ... and lasts this long, us.
 const FOR_US: u64 = 250_000;
 /// How many times slower everything goes, one try after the other.
 const PACES: &[u64] = &[1, 4, 12];
@@ -72,7 +72,7 @@ fn is_kept(judged: &PropertyVerdict) -> bool {
     judged.standing != Standing::Promised || judged.judgement != Judgement::Invalid
 }
 
-/// What a run came to, where the matrix says otherwise.
+/// The results of a run that contradict the matrix.
 fn differences(row: &Row, class: &str, run: &Observed) -> String {
     let mut wrong = String::new();
     if run.code != Some(0) {
@@ -98,7 +98,7 @@ fn differences(row: &Row, class: &str, run: &Observed) -> String {
     wrong
 }
 
-/// Whether a property can fail at all in such a run: what is exercised by faults needs some, and uniform agreement is more than
+/// Whether a property can fail at all in such a run: one that faults exercise needs some, and uniform agreement is more than
 /// agreement only where a node crashes.
 fn could_fail(property: &str, class: &str) -> bool {
     match property {
@@ -118,7 +118,7 @@ fn leaves_out(row: &Row) -> Result<(), Failed> {
 /// The plan of half a second with all faults of a class that the system's model allows.
 fn day(row: &Row, class: &str, pace: u64) -> Plan {
     let setting = row.system().setting(nodes());
-    // What is promised while a sender lives is to be in force: the node that is killed sends nothing.
+    // Promises that need a live sender must stay in force: the node that is killed sends nothing.
     let senders = if class == "kill" { 2 } else { 3 };
     let mut faults = of_class(row, class);
     if class == "kill" {

@@ -64,7 +64,7 @@ pub struct Row {
     pub outside: Option<&'static str>,
 }
 
-/// What is said of one property.
+/// The claim about one property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cell {
     /// Promised under this condition, in the words of the table of algorithms; whether planted bugs break it.
@@ -76,7 +76,7 @@ pub enum Cell {
 }
 
 impl Row {
-    /// What is said of a property.
+    /// The claim about a property.
     pub fn cell(&self, property: &str) -> Cell {
         let found = self.cells.iter().find(|(name, _)| *name == property);
         found.unwrap_or_else(|| panic!("{property} is no column")).1
@@ -134,7 +134,7 @@ pub fn rows() -> Vec<Row> {
     HIERARCHY.lines().skip(2).map(Row::parse).collect()
 }
 
-/// What can be said of the text without a run.
+/// Checks of the text that need no run.
 pub fn trials() -> Vec<Trial> {
     vec![
         Trial::test("the_columns_are_the_properties_that_are_judged", columns_are_all),
@@ -162,8 +162,8 @@ fn columns_are_all() -> Result<(), Failed> {
     Ok(())
 }
 
-/// Whether it is a broadcast of the lectures in which who crashes stays down. What an exercise of Maelstrom's or a replicated object
-/// promises is seen in answers to clients.
+/// Whether it is a broadcast of the lectures in which who crashes stays down. Replies to clients show the promises of a Maelstrom
+/// exercise or a replicated object.
 fn is_row(algorithm: &Algorithm) -> bool {
     matches!(algorithm.model.crashes, Crashes::None | Crashes::Stop) && promises(algorithm, "no-creation")
 }

@@ -32,7 +32,7 @@ impl Observed {
         Ok(Observed { code: output.status.code(), verdict, folder })
     }
 
-    /// What was judged of a property.
+    /// The verdict on a property.
     pub fn of(&self, property: &str) -> &PropertyVerdict {
         let found = self.verdict.properties.iter().find(|judged| judged.property == property);
         found.unwrap_or_else(|| panic!("{property} was not judged"))

@@ -1,5 +1,5 @@
-//! The negative half: what an algorithm does not promise, a small plan breaks, on real processes. Each plan tells a story that
-//! separates one level of the hierarchy from the next: a system of the lower level falls, one of the higher stands.
+//! The negative half: a small plan breaks what an algorithm does not promise, on real processes. Each plan separates one level of
+//! the hierarchy from the next: a system of the lower level falls, one of the higher stands.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use temblor_workloads::validity::check_against;
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
 
-/// How often a story is told if a race goes the other way, or the machine has no time for it: one history that breaks a property shows that it can be broken.
+/// How often a story is run if a race goes the other way, or the machine has no time for it: one history that breaks a property shows that it can be broken.
 const TIMES: usize = 10;
 
 /// What separates two levels.
@@ -120,7 +120,7 @@ fn breaks(story: &Story, row: &Row) -> Result<(), Failed> {
         }
         run = Observed::run(row, &plan)?;
     }
-    // What was not promised is no violation, until somebody asks for it.
+    // Breaking an unpromised property is no violation unless it is required.
     assert_eq!(run.code, Some(0), "{:?}", run.verdict.outcome);
     for property in broken {
         assert!(run.violates(property), "{property} held");

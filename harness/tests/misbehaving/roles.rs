@@ -18,7 +18,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getppid, setsid};
 use serde_json::{Value, json};
 
-/// What every role writes to stderr before it does anything else.
+/// Every role writes this to stderr before it does anything else.
 pub const LAST_WORDS: &str = "is here";
 /// How much [`shouts`] writes to stderr, bytes.
 pub const SHOUTED: usize = 40 << 20;
@@ -239,7 +239,7 @@ fn answers_init_only() {
 fn closes_stdin() {
     let node = Node::introduced();
     nix::unistd::dup2_stdin(nowhere()).expect("descriptors can be replaced");
-    // What it says from now on is in order; it only can't hear any more.
+    // Its output stays valid from now on; it just can't read any more.
     send(&node.name, "observer", &json!({ "type": "term", "term": 1 }));
     wait_for_ever();
 }
@@ -367,7 +367,7 @@ fn for_ever(bytes: &[u8]) {
     while stdout.write_all(bytes).is_ok() {}
 }
 
-/// What takes the place of a pipe's end that is to be closed.
+/// The replacement for a pipe's end that is to be closed.
 fn nowhere() -> File {
     File::options().read(true).write(true).open("/dev/null").expect("there is /dev/null")
 }
@@ -384,7 +384,7 @@ fn send(name: &str, dest: &str, body: &Value) {
 
 fn write_stdout(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
-    // Who is not heard any more is about to be ended.
+    // If nobody reads its output, it is about to be ended.
     let _ = stdout.write_all(bytes).and_then(|()| stdout.flush());
 }
 

@@ -8,7 +8,7 @@ use crate::id::NodeId;
 /// 2015), so "different proposals have different numbers" (Lamport 2001, section 2.2). `{"round":2,"node":"n1"}`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// From 1. Whoever meets a higher ballot continues with a round above it.
+    /// From 1. A node that sees a higher ballot continues with a round above it.
     pub round: u64,
     /// Its node.
     pub node: NodeId,

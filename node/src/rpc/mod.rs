@@ -1,9 +1,9 @@
 //! Remote procedure calls: the lectures' online shop, which asks a payment service to charge its customers' cards.
 //!
 //! The first node is the server, all others are clients. An application asks a client to charge a card; the client's stub sends
-//! the call to the server, and answers once it has the result. What can go wrong is what the lectures ask: the service crashes
-//! during the call, a message is lost or delayed, and is it safe to retry? (Kleppmann, lectures, Remote Procedure Calls; Birrell
-//! and Nelson 1984, Implementing remote procedure calls.)
+//! the call to the server, and answers once it has the result. The lectures ask what can go wrong: the service crashes during the
+//! call, a message is lost or delayed, and is it safe to retry? (Kleppmann, lectures, Remote Procedure Calls; Birrell and Nelson
+//! 1984, Implementing remote procedure calls.)
 //!
 //! | mode | the client | the server | a charge that was acknowledged |
 //! | --- | --- | --- | --- |

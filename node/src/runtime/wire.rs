@@ -15,7 +15,7 @@ use crate::reply::MALFORMED;
 /// An envelope, its body unread.
 #[derive(Debug, Deserialize)]
 pub struct Envelope<'a> {
-    /// Who sent it.
+    /// The sender.
     #[serde(borrow)]
     pub src: Cow<'a, str>,
     /// The name of the protocol step, between temblor's own nodes.
@@ -68,7 +68,7 @@ pub struct Init {
     /// The node's clock.
     #[serde(default)]
     pub clock: Clock,
-    /// Who asked.
+    /// The requester.
     #[serde(skip)]
     pub asker: String,
     /// The virtual time and the number of this input; zeros in real time.

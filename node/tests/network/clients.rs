@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{MS, Network};
 use temblor_node::request::Request;
 
-/// What a client asked for, and what came of it.
+/// A client's request and its result.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub kind: String,

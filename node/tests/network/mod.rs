@@ -23,9 +23,9 @@ use temblor_node::stack::{Output, Stack, Stored};
 
 /// A millisecond of virtual time.
 pub const MS: u64 = 1_000_000;
-/// A frame takes so long at least, ns.
+/// A frame's minimum delay, ns.
 const LATENCY: u64 = 200_000;
-/// And up to so much more: frames overtake each other.
+/// The most extra delay: frames overtake each other.
 const JITTER: u64 = 400_000;
 
 /// A directed link.
@@ -40,11 +40,11 @@ pub struct Network {
     pub nodes: BTreeMap<u32, Node>,
     pub cut: BTreeSet<Link>,
     pub doubled: BTreeSet<Link>,
-    /// Of a thousand frames so many are lost.
+    /// Lost frames per thousand.
     pub loss_permille: u64,
     /// Every frame that was sent, whatever became of it.
     pub sent: Vec<Sent>,
-    /// What clients asked for, by the numbers of their requests.
+    /// The clients' requests, by number.
     pub calls: Vec<clients::Call>,
     queue: BTreeMap<(u64, u64), Event>,
     chance: u64,
@@ -52,7 +52,7 @@ pub struct Network {
     build: Build,
 }
 
-/// One node and what it has told.
+/// One node and its reports.
 pub struct Node {
     pub stack: Stack,
     pub state: State,
@@ -73,7 +73,7 @@ pub struct Node {
     pub durable: usize,
     incarnation: u32,
     wake: Option<u64>,
-    /// What came while the node was paused.
+    /// Inputs that came during a pause.
     waiting: Vec<Event>,
 }
 
@@ -208,7 +208,7 @@ impl Network {
         }
     }
 
-    /// All faults end; what is dead stays dead.
+    /// All faults end; dead nodes stay dead.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.doubled.clear();
@@ -217,7 +217,7 @@ impl Network {
         nodes.into_iter().for_each(|node| self.resume(node));
     }
 
-    /// Lets so much time pass.
+    /// Advances the time.
     pub fn run_for(&mut self, span: u64) {
         let end = self.now + span;
         while let Some(event) = self.next_until(end) {

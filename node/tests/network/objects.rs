@@ -1,4 +1,4 @@
-//! What clients may expect of logs and locks, from its definition, over what they were answered.
+//! The properties of logs and locks, checked by definition on the clients' replies.
 
 use std::collections::BTreeMap;
 

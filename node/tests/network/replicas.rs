@@ -1,5 +1,4 @@
-//! What holds in every run of a consensus algorithm, from its definition, over what the nodes of a [`Network`] told; and runs in
-//! which faults come by chance.
+//! The invariants of consensus, checked by definition on the reports of a [`Network`]'s nodes; and runs with random faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,7 +204,7 @@ pub fn stand_alone(network: &mut Network, at: u32) {
     }
 }
 
-/// The term that a node has told to be in.
+/// The term that a node has reported.
 pub fn term(network: &Network, at: u32) -> u64 {
     terms(network, at).max().unwrap_or(0)
 }
@@ -226,7 +225,7 @@ pub fn elect(network: &mut Network, at: u32) -> u64 {
     term
 }
 
-/// A follower asks for so many messages, gets the snapshot in which they are delivered, crashes, and comes back: how many of its log
+/// A follower asks for this many messages, gets the snapshot in which they are delivered, crashes, and comes back: how many of its log
 /// the leader has a second later, once it has asked for one more.
 pub fn reached_after_a_snapshot_and_a_crash(mut network: Network, messages: u64) -> u64 {
     let (leader, _) = elected_after(&mut network, 0);
@@ -254,7 +253,7 @@ pub fn reached_after_a_snapshot_and_a_crash(mut network: Network, messages: u64)
     reached(&network.nodes[&leader])
 }
 
-/// How many of so many messages, which a follower was asked for while it was cut off, the leader has after half a second.
+/// How many of these messages, which a follower was asked for while it was cut off, the leader has after half a second.
 pub fn caught_up_with(mut network: Network, messages: u64) -> u64 {
     let (leader, _) = elected_after(&mut network, 0);
     network.run_for(200 * MS);
@@ -296,7 +295,7 @@ pub fn chaos(mut network: Network, turns: u64) -> Network {
     network
 }
 
-/// Everything is healed and everybody is up; so much time passes.
+/// Heals everything, brings all nodes up, and advances the time.
 pub fn settle(network: &mut Network, calm: u64) {
     network.heal();
     let is_down = |at: &u32| network.nodes[at].state == State::Killed;

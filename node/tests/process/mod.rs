@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-/// Whoever waits longer than this for what must come has found a bug.
+/// A longer wait for expected output means a bug.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 pub struct Process {
@@ -39,7 +39,7 @@ impl Process {
     /// Writes a line to its stdin.
     pub fn write_line(&mut self, line: &str) {
         let stdin = self.stdin.as_mut().unwrap();
-        // A node that has ended does not read; what it said tells why.
+        // A node that has ended does not read; its output shows why.
         let _ = stdin.write_all(format!("{line}\n").as_bytes());
     }
 

@@ -9,14 +9,14 @@ use rand::Rng;
 use super::{Draft, due_us};
 use crate::plan::{Ask, Link, Operation, When};
 
-/// So many broadcasts are turned to each fault, where so many fall into it.
+/// This many broadcasts are aimed at each fault, if enough fall into it.
 const AIMED: usize = 3;
 
 /// A fault of links, as far as broadcasts can meet it.
 struct Target {
     /// From when until when, us.
     time: Range<u64>,
-    /// Who sends over its links, is alive all the time, as is the receiver, and if possible is not paused.
+    /// The nodes that send over its links, stay alive, as does the receiver, and if possible are not paused.
     senders: BTreeSet<String>,
 }
 
@@ -48,13 +48,13 @@ impl Draft<'_> {
         Some(Target { time: begin..end, senders: if going.is_empty() { living } else { going } })
     }
 
-    /// Who is to be asked so that something crosses a link: its sender, or the client of the server that answers.
+    /// The node to ask so that something crosses a link: its sender, or the client of the server that answers.
     fn asker<'l>(&self, (from, to): &'l Link) -> &'l String {
         let answers = self.setting.asks == Ask::Charge && self.plan.nodes.first() == Some(from);
         if answers { to } else { from }
     }
 
-    /// Broadcasts that meet the fault already are settled; of the others so many as are missing are asked of its senders.
+    /// Broadcasts that meet the fault already are settled; as many others as are missing move to its senders.
     fn turn(&mut self, target: &Target, settled: &mut BTreeSet<usize>) {
         let place = |time: u64| self.plan.operations.partition_point(|operation| due_us(&operation.when) < time);
         let within = place(target.time.start)..place(target.time.end);

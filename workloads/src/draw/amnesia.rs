@@ -6,7 +6,7 @@
 //! they are back with the nodes that heard nothing, and without the leader
 //! ```
 //!
-//! Whoever acknowledges before it syncs has forgotten a decision, and takes part in another one.
+//! A node that acknowledges before it syncs forgets a decision, and takes part in another one.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -16,11 +16,11 @@ use super::regimes::between;
 use super::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
-/// The leader is asked so often at most, shortly before the others crash.
+/// The most requests to the leader shortly before the others crash.
 const REQUESTS_MAX: u64 = 6;
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it and disks may lose something; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it and disks may lose something; returns its end, us.
     pub(super) fn forget(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let leads = self.chance.random_range(2 * patience..=4 * patience);

@@ -6,7 +6,7 @@
 //! it dies               and the others hear each other again
 //! ```
 //!
-//! Whoever was deposed has to see to it that there is a leader again, although it just heard of a better one.
+//! The deposed leader must ensure that there is a leader again, although it just heard of a better one.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -15,11 +15,11 @@ use super::Draft;
 use super::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
-/// The comet is heard for so long at least, us.
+/// The comet is heard at least this long, us.
 const HEARD_MIN_US: u64 = 500;
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it and a node may die for good; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it and a node may die for good; returns its end, us.
     pub(super) fn pass_by(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let appears = begin + self.chance.random_range(patience..=4 * patience);

@@ -8,7 +8,7 @@ use super::Draft;
 use super::regimes::between;
 use crate::plan::{Anchor, Kind, Link, PartitionMode, Seen, When};
 
-/// So many nodes propose at once, at most.
+/// At most this many nodes propose at once.
 const DUELLISTS: usize = 4;
 /// The first proposals come within this time, mostly, us ...
 const AT_ONCE_US: u64 = 5_000;
@@ -95,7 +95,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Whoever knows the decision first is cut off at once, and the others have to find it out by themselves.
+    /// The node that knows the decision first is cut off at once, and the others must find it out themselves.
     fn silence_winners(&mut self, horizon: u64) {
         for node in self.plan.nodes.clone() {
             if self.one_in(4) {

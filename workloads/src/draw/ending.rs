@@ -42,7 +42,7 @@ impl Draft<'_> {
         self.plan.operations.iter().any(|operation| !crashes(&operation.node))
     }
 
-    /// What is said last is lost in part, and nothing comes after it that would make up for it.
+    /// The last messages are partly lost, and no later ones make up for them.
     fn lose_last_words(&mut self) {
         let before = (self.patience_us() / 2).min(self.plan.length_us / 2).max(1);
         let links = self.some_links();
@@ -65,7 +65,7 @@ impl Draft<'_> {
             }
         }
         self.plan.faulty.sort();
-        // Whoever dies for good may be whom a fault that was asked for is about: then that comes first.
+        // A requested fault may target the node that dies for good; then it comes first.
         let kept = self.indispensable();
         let kept = self.plan.faults.iter().filter(|fault| kept.contains(&fault.id));
         let timed = kept.map(|fault| due_us(&fault.when)).filter(|at_us| *at_us < self.plan.length_us);

@@ -6,7 +6,7 @@
 //! the rest is back, of a later term: so it leads no more, and nobody else can be elected
 //! ```
 //!
-//! Whoever leaves it to others to stand after that, or asks for more votes than there are, leaves everybody without a leader.
+//! A node that then waits for others to stand, or asks for more votes than there are, leaves everybody without a leader.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -16,7 +16,7 @@ use super::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it and the model lets so many die; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it and the model lets enough nodes die; returns its end, us.
     pub(super) fn leave_heir(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let lasts = self.chance.random_range(2 * patience..=4 * patience);

@@ -1,4 +1,4 @@
-//! What a fault is in detail: the partition's shape, direction and mode, the disturbed links, the chances.
+//! The details of a fault: the partition's shape, direction and mode, the disturbed links, the chances.
 
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ pub(super) struct Sure {
 }
 
 impl Draft<'_> {
-    /// Whom a pause hits in this time: a node that is alive then and that no other pause hits, now and then whoever leads.
+    /// A pause's target in this time: a node that is alive then and that no other pause hits, sometimes the leader.
     /// `None` if there is nobody.
     pub(super) fn target(&mut self, time: Range<u64>) -> Option<String> {
         if self.at_leader() && !self.is_paused(LEADER, time.clone()) {
@@ -79,7 +79,7 @@ impl Draft<'_> {
         }
     }
 
-    /// A fault of this name on these links, that lasts so long. Its numbers are random or, if it is `sure` to bite, fixed.
+    /// A fault of this name and duration on these links. Its numbers are random or, if it is `sure` to bite, fixed.
     pub(super) fn disturbance(&mut self, name: &str, links: Vec<Link>, lasts_us: u64, sure: Option<Sure>) -> Kind {
         Kind::disturbance(name, links, |number| match (number, sure) {
             (Number::Between(_, _, surely), Some(_)) => surely,
@@ -95,13 +95,13 @@ impl Draft<'_> {
         })
     }
 
-    /// A node that stands still and runs by turns for so long.
+    /// A node that alternately stops and runs for this long.
     pub(super) fn stutter(&mut self, node: String, lasts_us: u64) -> Kind {
         let (stopped_us, running_us) = (self.turn_us(lasts_us), self.turn_us(lasts_us));
         Kind::Stutter { node, stopped_us, running_us }
     }
 
-    /// How long a state lasts that takes turns with another for so long: each comes twice at least.
+    /// The length of a state that alternates with another for this long: each occurs at least twice.
     fn turn_us(&mut self, lasts_us: u64) -> u64 {
         self.log_uniform(TURN_MIN_US, lasts_us / 4)
     }

@@ -14,11 +14,11 @@ use super::regimes::{Regime, between};
 use super::templates::Template;
 use crate::plan::{Kind, Link, PartitionMode, When};
 
-/// What the others are asked for meanwhile: at least and at most so much.
+/// The minimum and maximum number of requests to the others meanwhile.
 const FLOOD: (u64, u64) = (8, 160);
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it; returns its end, us.
     pub(super) fn fall_behind(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let away = self.chance.random_range(patience / 2..=2 * patience);

@@ -2,25 +2,25 @@
 //! lanes overlap as they like.
 //!
 //! Swarm testing: every run switches some classes of faults off, and some faults of the others; how long healed states last is a
-//! weight that each lane draws for itself. What is drawn also depends on the state that the plan is in: nobody is paused twice,
-//! and where two faults block links already, a third mostly waits.
+//! weight that each lane draws for itself. The draw also depends on the plan's state: nobody is paused twice, and where two faults
+//! block links already, a third mostly waits.
 
 use rand::Rng;
 
 use super::{Draft, Latency, overlaps};
 use crate::plan::{Kind, When};
 
-/// A broken or healed state lasts at least so long, us, where the run is long enough.
+/// A broken or healed state lasts at least this long, us, if the run is long enough.
 const STATE_MIN_US: u64 = 50_000;
 /// The same where all is decided soon.
 const BALLOT_MIN_US: u64 = 1_000;
-/// A broken state lasts at most so long, us.
+/// A broken state lasts at most this long, us.
 const STATE_MAX_US: u64 = 4_000_000;
 /// The shortest pause, us. A pause needs nothing on its way to bite, so it may be shorter than other states.
 const PAUSE_MIN_US: u64 = 1_000;
-/// So many faults follow each other in a lane at most.
+/// The most consecutive faults in a lane.
 const LANE_MAX: usize = 40;
-/// Once the faults of a plan name so many links, no more are drawn: with 100 nodes a single one names up to 9,900.
+/// Once a plan's faults name this many links, no more are drawn: with 100 nodes a single one names up to 9,900.
 const LINKS_MAX: usize = 100_000;
 
 impl Draft<'_> {
@@ -40,7 +40,7 @@ impl Draft<'_> {
         }
     }
 
-    /// One fault at a time: so long nothing, so long a fault, and again. Maelstrom's `--nemesis-interval`.
+    /// One fault at a time: equal periods without and with a fault alternate. Maelstrom's `--nemesis-interval`.
     pub(super) fn fill_intervals(&mut self, interval_us: u64) {
         let interval_us = interval_us.max(1);
         let mut at_us = interval_us;
@@ -108,7 +108,7 @@ impl Draft<'_> {
             return BALLOT_MIN_US.min(self.plan.length_us / 4).max(1);
         }
         if let Some(patience_us) = self.setting.patience_us {
-            // What is over sooner nobody notices.
+            // Nobody notices a shorter fault.
             return (patience_us / 2).min(self.plan.length_us / 4).max(1);
         }
         let between = 1_000_000 / u64::from(self.wishes.rate.max(1));

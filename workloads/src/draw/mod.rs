@@ -52,14 +52,14 @@ pub use points::to_points;
 pub use templates::{TEMPLATES, Template};
 pub use variety::vary;
 
-/// So many clients there are for each node where they contend for something.
+/// The number of clients per node where they contend for something.
 const CLIENTS: usize = 2;
 /// Fewer requests than this are few.
 const REQUESTS_FEW: u64 = 20;
 /// The most broadcasts that are drawn for one plan.
 pub const OPERATIONS_MAX: u64 = 10_000_000;
 
-/// What a person asks for.
+/// The user's wishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wishes {
     /// The workload's name.
@@ -76,17 +76,17 @@ pub struct Wishes {
     pub burst_size: u32,
     /// Whether faults outside the model are allowed.
     pub beyond_model: bool,
-    /// Instead of lanes: one fault at a time, so long after the one before, us.
+    /// Instead of lanes: one fault at a time, this long after the last, us.
     pub interval_us: Option<u64>,
-    /// Every frame of every link takes so long, us.
+    /// The delay of every frame on every link, us.
     pub latency_us: u64,
     /// How that varies from frame to frame.
     pub latency: Latency,
-    /// So many requests in all, instead of so many a second.
+    /// The total number of requests, instead of a rate.
     pub requests: Option<u64>,
 }
 
-/// What is meant where nothing is said.
+/// The defaults.
 impl Default for Wishes {
     fn default() -> Self {
         Self {
@@ -141,7 +141,7 @@ struct Draft<'a> {
     victims: Vec<(String, u64)>,
     /// How many broadcasts belong to the steady rate: the messages 1 to this one.
     steady: u64,
-    /// So many of these belong together, and are asked of the same node: 1, or the size of a burst.
+    /// This many of these belong together, and go to the same node: 1, or the size of a burst.
     unit: u64,
     /// How many broadcasts there are.
     broadcasts: u64,
@@ -199,7 +199,7 @@ fn steady(wishes: &Wishes) -> u64 {
     count.max(u64::from(wishes.rate > 0 && wishes.length_us > 0))
 }
 
-/// Where an object is judged by who asked for what at the same time, there are so many clients as a person could follow.
+/// If an object is judged by concurrent requests, there are only as many clients as a person could follow.
 fn clients_max(pattern: Pattern, nodes: usize) -> Option<u32> {
     (pattern == Pattern::Contended).then(|| u32::try_from(CLIENTS * nodes).unwrap_or(u32::MAX))
 }
@@ -236,7 +236,7 @@ impl Draft<'_> {
         self.draw_ending();
     }
 
-    /// Tells stories, or does not: where leaders are elected, mostly how they follow each other.
+    /// May add stories: where leaders are elected, mostly how they follow each other.
     fn maybe_add_stories(&mut self) -> bool {
         let chance = self.chance.random_range(0..12);
         match (self.elects(), chance) {
@@ -368,7 +368,7 @@ fn log_uniform(chance: &mut ChaCha8Rng, low: u64, high: u64) -> u64 {
     if octaves == 0 {
         return chance.random_range(low..=high);
     }
-    // The last octave reaches beyond `high`; what falls there, less than half, is drawn again.
+    // The last octave reaches beyond `high`; values there, less than half, are drawn again.
     loop {
         let base = low << chance.random_range(0..=octaves);
         let number = chance.random_range(base..base.saturating_mul(2));

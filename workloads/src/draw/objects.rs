@@ -1,7 +1,7 @@
-//! What clients ask of objects: registers, sets, counters, logs and locks.
+//! Client requests to objects: registers, sets, counters, logs and locks.
 //!
-//! An object is right or wrong where requests meet: several clients ask for the same key at once, at different nodes, and whoever
-//! reads could still be told what was true a moment ago. A key lives for a while only, so that whoever has to understand a failure has
+//! An object is right or wrong where requests meet: several clients ask for the same key at once, at different nodes, and a reader could
+//! still get a value that is just out of date. A key lives for a while only, so that whoever has to understand a failure has
 //! few operations to look at.
 
 use rand::Rng;
@@ -9,13 +9,13 @@ use rand::Rng;
 use super::Draft;
 use crate::plan::{Ask, When};
 
-/// So many requests are about the same keys; then come new ones.
+/// This many requests use the same keys; then new keys follow.
 const LIFE: u64 = 200;
-/// So many keys live at a time, where clients share them.
+/// The number of live keys, where clients share them.
 const KEYS: u64 = 2;
-/// At most so many clients ask at once.
+/// At most this many clients ask at once.
 const TOGETHER: u64 = 5;
-/// At once means: within so long, us.
+/// The window for "at once", us.
 const AT_ONCE_US: u64 = 2_000;
 
 impl Draft<'_> {
@@ -35,10 +35,10 @@ impl Draft<'_> {
         self.steady = count;
     }
 
-    /// What the request of this number is for, and its key.
+    /// The kind and key of the request with this number.
     pub(super) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
         let principal = self.setting.asks;
-        // Who answers a message waits for a broadcast, and a burst is one of broadcasts.
+        // An answer waits for a broadcast, and a burst consists of broadcasts.
         let is_mixed = principal != Ask::Broadcast || self.setting.reads && self.wishes.workload == "broadcast";
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
         let halves = self.wishes.requests.is_some() && Ask::Look.belongs_to(principal);

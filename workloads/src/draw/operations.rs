@@ -1,4 +1,4 @@
-//! What clients ask for: the operations and rules of each workload, before any fault is drawn.
+//! Client requests: the operations and rules of each workload, before any fault is drawn.
 //!
 //! The operations of all workloads fall into units: single broadcasts, the beginnings of chains, bursts. Units are spread evenly
 //! over the run, and if a fault needs frames on its way, a whole unit is turned to it ([`Draft::aim`]).
@@ -10,7 +10,7 @@ use super::{Draft, steady};
 use crate::plan::{Ask, Rule, When};
 use crate::workloads::Pattern;
 
-/// So many chains begin within a moment of each other, so that their messages meet on the way.
+/// This many chains begin within a moment of each other, so that their messages meet on the way.
 const CHAINS_AT_ONCE: u64 = 3;
 /// A moment, us.
 const MOMENT_US: u64 = 1_000;
@@ -43,7 +43,7 @@ impl Draft<'_> {
         self.steady = count;
     }
 
-    /// What a client says to an echo has the request's number in it. In any order long texts come before short ones, too, and whoever
+    /// The text of an echo contains the request's number. In any order long texts come before short ones, too, and whoever
     /// writes one over the other shows what is left of it.
     fn mix_numbers(&mut self) {
         if self.setting.asks == Ask::Echo {
@@ -109,7 +109,7 @@ impl Draft<'_> {
         if end > begin { self.chance.random_range(begin..end) } else { begin }
     }
 
-    /// The last microsecond of the main phase: what is due later is left out.
+    /// The last microsecond of the main phase: later entries are left out.
     pub(super) fn last_moment(&self) -> u64 {
         self.plan.length_us.saturating_sub(1)
     }

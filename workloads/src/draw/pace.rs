@@ -1,13 +1,13 @@
 //! The pace of a system: how long its nodes wait before they do something about a silence, and over which links they speak.
 //!
-//! A fault matters if it lasts about as long as an election or a retry, so these are the units in which stories are told.
+//! A fault matters if it lasts about as long as an election or a retry, so stories use these units.
 
 use super::Draft;
 use crate::plan::{Ask, Link};
 
-/// The bound of a model has room for so many elections ...
+/// A model's bound has room for this many elections ...
 const ELECTIONS: u64 = 30;
-/// ... or for so many retries.
+/// ... or this many retries.
 const RETRIES: u64 = 10;
 
 impl Draft<'_> {
@@ -25,7 +25,7 @@ impl Draft<'_> {
         self.setting.consensus && self.setting.leader
     }
 
-    /// Whether nodes agree on one value, and then nothing is left to be decided: what is to go wrong has to do so at once.
+    /// Whether nodes agree on one value, and then nothing is left to be decided: faults must strike at once.
     pub(super) fn decides_once(&self) -> bool {
         self.setting.consensus && !self.setting.leader
     }

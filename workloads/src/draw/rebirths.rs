@@ -15,7 +15,7 @@ use super::templates::Template;
 use crate::plan::{Kind, Link, PartitionMode, When};
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it and the model lets a node crash; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it and the model lets a node crash; returns its end, us.
     pub(super) fn be_reborn(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let [first_down, up, second_down] =

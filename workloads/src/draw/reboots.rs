@@ -15,13 +15,13 @@ use crate::setting::Crashes;
 
 /// The shortest and the longest life that a crash loop lets a node have, us.
 const LIFE_US: (u64, u64) = (200, 400_000);
-/// A node needs about so long to start, us.
+/// A node's approximate start-up time, us.
 const START_US: u64 = 100_000;
-/// A fault that takes what is not synced waits so long for a write at most, us.
+/// A fault that drops unsynced data waits at most this long for a write, us.
 const WRITE_US: u64 = 1_000_000;
 /// Soon enough for a node to be asked before anything else happens to it, us.
 const SOON_US: u64 = 1_000;
-/// So many bytes are damaged at most.
+/// The most bytes that are damaged.
 const BYTES_MAX: u64 = 4_096;
 
 impl Draft<'_> {
@@ -91,7 +91,7 @@ impl Draft<'_> {
         if kind.ends_lives() { (self.recovers() && kind.leaves_down()).then_some(lasts_us) } else { Some(lasts_us) }
     }
 
-    /// Who crashes in this time: a node that is up then, now and then whoever leads.
+    /// The node that crashes in this time: one that is up then, sometimes the leader.
     fn crashing(&mut self, time: Range<u64>) -> Option<String> {
         if self.setting.durable && self.at_leader() {
             return Some(LEADER.to_owned());
@@ -160,7 +160,7 @@ impl Draft<'_> {
         }
     }
 
-    /// What is not synced is lost at a node, or where only the service keeps anything, there.
+    /// Unsynced data is lost at a node, or at the service if only it stores anything.
     fn lose_unsynced(&mut self, node: String, lasts_us: u64) -> Kind {
         let node = if self.setting.asks == Ask::Charge { self.plan.nodes[0].clone() } else { node };
         let keep_ppm = if self.one_in(2) { 0 } else { self.chance.random_range(0..1_000_000) };
@@ -172,7 +172,7 @@ impl Draft<'_> {
     /// A fault of this name that finds somebody up.
     pub(super) fn reboot_surely(&mut self, name: &str) {
         if name == "lose-unsynced" {
-            // Whoever stores little stores that at the beginning: a first vote, a first proposal.
+            // A node that stores little does so at the start: a first vote, a first proposal.
             let lasts = (self.plan.length_us / 2).max(4);
             let node = self.any_node_up(0..lasts);
             self.comes_back(&node);

@@ -1,9 +1,9 @@
-//! Regimes: who hears whom changes again and again, at the pace of elections.
+//! Regimes: connectivity changes again and again, at the pace of elections.
 //!
 //! Most mistakes in consensus show only between two leaders: the first has left something half-done, and the second does not know, or
 //! the first comes back. So a few rivals take turns. In each regime one of them has a quorum that hears it, mostly just one, while the others
 //! are cut off with what they were about to do. Some regimes are long enough for an election, and some break one off half-way.
-//! Whoever leads twice now and then gets the answers of its first reign in its second: they were held on their way.
+//! A node that leads twice sometimes gets the answers of its first reign in its second: they were held on their way.
 
 use std::ops::Range;
 
@@ -14,9 +14,9 @@ use super::Draft;
 use super::templates::Template;
 use crate::plan::{Direction, Kind, Link, PartitionMode, When};
 
-/// So many regimes follow each other at most.
+/// The most consecutive regimes.
 const REGIMES_MAX: usize = 16;
-/// A burst has so many requests at most, ...
+/// The most requests in a burst, ...
 const BURST_MAX: u64 = 64;
 /// ... which follow each other so closely, us.
 const BURST_GAP_US: u64 = 100;
@@ -79,7 +79,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Whoever led last dies for good. The others may all have led before, and have to notice that nobody does any more.
+    /// The last leader dies for good. The others may all have led before, and have to notice that nobody does any more.
     fn bury_last(&mut self, regimes: &[Regime]) {
         let Some(Regime { time, hub }) = regimes.last() else { return };
         let is_possible = self.setting.consensus && self.recovers() && self.has("kill") && self.plan.nodes.len() > 2;
@@ -128,7 +128,7 @@ impl Draft<'_> {
             return self.log_uniform(patience / 16, patience);
         }
         if self.one_in(6) {
-            // Where nodes lead in a fixed order, it is a node's turn again after so long.
+            // Where nodes lead in a fixed order, a node's turn returns after this long.
             return patience * 3 / 4 * self.plan.nodes.len() as u64;
         }
         self.log_uniform(patience * 3 / 4, patience * 4)
@@ -155,7 +155,7 @@ impl Draft<'_> {
             // The hub alone, while the others go on.
             6..=7 => between(&[hub], &others.iter().collect::<Vec<_>>()),
             8..=9 if self.elects() => {
-                // Whoever leads by now: so each has its turn, where the turns are fixed.
+                // The current leader, so that each has its turn where turns are fixed.
                 let mode = self.mode_of_regime();
                 let kind = self.around_leader(Direction::Both, mode);
                 self.add(When::AtUs(time.start), Some(time.end - time.start), kind);
@@ -174,7 +174,7 @@ impl Draft<'_> {
         }
     }
 
-    /// What is held comes when somebody else leads.
+    /// Held frames arrive under another leader.
     fn mode_of_regime(&mut self) -> PartitionMode {
         if self.one_in(3) { PartitionMode::Hold } else { self.mode() }
     }
@@ -224,7 +224,7 @@ impl Draft<'_> {
         }
     }
 
-    /// What is on its way to or from a node in one of its regimes arrives in a later one of its own.
+    /// A frame on its way to or from a node in one of its regimes arrives in a later one of its own.
     fn hold_answers_over(&mut self, template: &Template, regimes: &[Regime]) {
         let twice = |at: usize| {
             let later = regimes[at + 1..].iter().position(|later| later.hub == regimes[at].hub)?;

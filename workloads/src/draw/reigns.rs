@@ -1,4 +1,4 @@
-//! Reigns: one node leads twice, and what it was told in its first reign arrives in its second.
+//! Reigns: one node leads twice, and frames sent to it in its first reign arrive in its second.
 //!
 //! ```text
 //! it leads      everybody hears it, and nobody else hears a quorum
@@ -10,8 +10,8 @@
 //!               the old answers come when it is asked for what nobody else can have
 //! ```
 //!
-//! Whoever takes an old acknowledgement, vote or commit for a new one counts nodes that have nothing. With a fixed order of leaders (views) the
-//! others are cut off in turn until it is this node's turn again.
+//! A leader that takes an old acknowledgement, vote or commit for a new one counts nodes that have nothing. With a fixed order of
+//! leaders (views) the others are cut off in turn until it is this node's turn again.
 
 use rand::Rng;
 use rand::seq::SliceRandom;
@@ -25,7 +25,7 @@ use crate::plan::{Link, PartitionMode, When};
 const PARTS: [(u64, u64); 6] = [(10, 18), (1, 4), (9, 16), (1, 6), (10, 20), (8, 16)];
 
 impl Draft<'_> {
-    /// Tells it from `begin` on, if the plan has time for it; gives when it ends, us.
+    /// Adds it from `begin` on, if the plan has time for it; returns its end, us.
     pub(super) fn lead_twice(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let eighth = self.patience_us() / 8;
         let mut parts = PARTS.map(|(least, most)| eighth * self.chance.random_range(least..=most));

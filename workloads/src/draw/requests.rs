@@ -1,4 +1,4 @@
-//! What was asked for by name: it has to be in the plan, find its nodes alive, and frames on their way.
+//! Faults requested by name: each must be in the plan, and find its nodes alive and frames in flight.
 
 use std::ops::Range;
 
@@ -11,16 +11,16 @@ use super::{Draft, due_us, overlaps};
 use crate::faults::{FAULTS, FaultEntry, class_of, name_of};
 use crate::plan::{self, Kind, LEADER, Link, When};
 
-/// A pause of a node that is killed later needs so long to be seen, us.
+/// A pause of a node that is killed later needs this long to show, us.
 const SEEN_US: u64 = 200_000;
 
 /// A stage is such a part of the run: a sixth, or less where that is in the way of something.
 const PARTS: [u64; 4] = [6, 12, 24, 48];
 /// Others look for nodes that these leave alive and going, and for links that these do not block.
 const BEFORE: &[&str] = &["kill", "pause", "stutter", "partition", "connection", "half-open", "flap"];
-/// So many broadcasts at once are sure to overtake each other where every other frame is set aside.
+/// This many broadcasts at once are sure to overtake each other if every other frame is set aside.
 const FLURRY: u64 = 16;
-/// So many nodes are looked at for a sender.
+/// This many nodes are tried as sender.
 const SENDERS: usize = 16;
 
 /// A time, and a node that is alive and going then, with others of which one at least is alive.
@@ -81,7 +81,7 @@ impl Draft<'_> {
             Kind::Pause { node } | Kind::Stutter { node, .. } => {
                 let seen = begin.saturating_add(SEEN_US);
                 let known = self.plan.nodes.contains(node) && !self.is_down(node, begin..seen);
-                // Whoever leads may be this node.
+                // This node may be the leader.
                 let known = known && !self.is_paused(LEADER, begin..begin + 1);
                 known && begin < end && self.dies_us(node) > seen
             }
@@ -128,13 +128,13 @@ impl Draft<'_> {
         let mut links: Vec<Link> = links.filter(|link| self.carries(link)).collect();
         let mut overtaken_us = lasts.min(SURE_DELAY_US);
         if self.elects() {
-            // Whoever leads speaks most, and again and again: nobody knows who that is, and a frame has to wait for the next.
+            // The leader sends most, and repeatedly: we don't know which node leads, and a frame has to wait for the next.
             links.extend(others.iter().map(|other| (other.clone(), from.clone())));
             overtaken_us = lasts.min(self.patience_us() / 2);
         }
         let kind = self.disturbance(name, links, lasts, Some(Sure { overtaken_us }));
         if self.wishes.rate > 0 {
-            // So many that chance misses them all in one of 3,000 plans at most, if nothing else is under way.
+            // Enough that chance misses them all in one of 3,000 plans at most, if nothing else is under way.
             for step in 1..=5 {
                 self.broadcast(&from, When::AtUs(begin + lasts * step / 8));
             }
@@ -154,7 +154,7 @@ impl Draft<'_> {
         let nodes: Vec<&String> = std::iter::once(&first).chain(others).take(SENDERS).collect();
         let is_free = |(node, begin, lasts): &(&String, u64, u64)| {
             let time = *begin..begin + lasts;
-            // Whoever leads may be this node.
+            // This node may be the leader.
             !self.is_down(node, time.clone()) && !self.is_paused(node, time.clone()) && !self.is_paused(LEADER, time)
         };
         // Late if possible, so that it spoils no story.
@@ -168,7 +168,7 @@ impl Draft<'_> {
         (first, self.make_room(length, lasts), lasts)
     }
 
-    /// A time and a sender without other faults in the way: what a partition takes, nothing else can take.
+    /// A time and a sender without other faults in the way: no fault can hit a frame that a partition drops.
     fn stage(&mut self, name: &str) -> Stage {
         let survivors = self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).count();
         let first_death = self.victims.iter().map(|(_, since)| *since).min();

@@ -11,7 +11,7 @@ use super::Draft;
 use super::templates::Template;
 use crate::plan::{Link, When};
 
-/// So often the answers to one of them are held at most.
+/// The answers to one of them are held at most this often.
 const HOLDS_MAX: usize = 8;
 
 impl Draft<'_> {

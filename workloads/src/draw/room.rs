@@ -1,4 +1,4 @@
-//! Room: what was asked for by name has to find nodes that are up and links that are whole.
+//! Room: a fault requested by name needs nodes that are up and links that are whole.
 //!
 //! In a short run with many faults there may be no such time. Then others, which nobody asked for, are taken out of the plan.
 
@@ -10,12 +10,12 @@ use super::requests::is;
 use super::{Draft, overlaps};
 use crate::plan::{Anchor, Fault, Kind, Seen, When};
 
-/// So many times are looked at.
+/// How many times are tried.
 const BEGINS: u64 = 32;
 
 impl Draft<'_> {
-    /// When a time of this length begins in which nobody is down or paused and no link is cut, us, before the horizon. What is in the way
-    /// is taken out, but for what has to stay.
+    /// When a time of this length begins in which nobody is down or paused and no link is cut, us, before the horizon. Obstacles are removed,
+    /// unless they have to stay.
     pub(super) fn make_room(&mut self, horizon: u64, lasts: u64) -> u64 {
         let kept = self.indispensable();
         let latest = horizon.saturating_sub(lasts);
@@ -33,7 +33,7 @@ impl Draft<'_> {
         begin
     }
 
-    /// Whether somebody is down or paused by a fault in this time, or a link cut. Who dies for good stays dead.
+    /// Whether somebody is down or paused by a fault in this time, or a link cut. A node killed for good stays dead.
     fn disturbs(&self, fault: &Fault, time: Range<u64>) -> bool {
         match &fault.fault {
             kind if kind.ends_lives() => {

@@ -1,10 +1,10 @@
-//! Splits: whoever asks for partitions gets one that matters.
+//! Splits: a request for partitions gets one that matters.
 //!
 //! Many a cut is over before anybody has noticed it, or lies between nodes that have nothing to say. A split parts the living into two groups that
 //! hear nothing of each other for longer than an election or a retry takes, and in both of them clients go on.
 //!
-//! Of a real system whose leader is known, the split is around that: whoever leads is alone until long after the others have replaced it, and
-//! nothing else keeps them from it. A pause that was asked for does the same: who was replaced does not know it yet when it goes on.
+//! For a real system whose leader is known, the split is around the leader: it is alone until long after the others have replaced it, and nothing
+//! else keeps them from it. A requested pause does the same: the old leader resumes unaware that it was replaced.
 
 use std::ops::Range;
 
@@ -16,13 +16,13 @@ use crate::faults::class_of;
 use crate::plan::{AroundLeader, Direction, Fault, Kind, LEADER, Link, PartitionMode, When};
 use crate::shapes::SPLIT;
 
-/// A split lasts so many times as long as a node is patient, where the run is long enough.
+/// A split lasts this multiple of a node's patience, if the run is long enough.
 const PATIENCES: (u64, u64) = (2, 4);
 /// The same where a leader has to be replaced meanwhile, and to go on for a while.
 const REIGN: (u64, u64) = (3, 4);
-/// So many requests each group gets.
+/// The number of requests per group.
 const REQUESTS: u64 = 3;
-/// Where nearly all are down at the time that chance chose, so many others are looked at.
+/// If nearly all nodes are down at the drawn time, this many other times are tried.
 const BEGINS: u64 = 16;
 
 impl Draft<'_> {
@@ -102,7 +102,7 @@ impl Draft<'_> {
         self.add(When::AtUs(begin), Some(lasts), kind);
     }
 
-    /// When a split begins that lasts so long, us: while two nodes are up that have something to say.
+    /// The start of a split of this length, us: while two nodes are up that have something to send.
     fn begin_of_split(&mut self, horizon: u64, lasts: u64) -> u64 {
         let latest = horizon.saturating_sub(lasts);
         let any = self.any_begin(latest);

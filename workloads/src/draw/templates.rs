@@ -101,17 +101,17 @@ enum Story {
     InTurn,
 }
 
-/// Who plays in an orphan's story.
+/// The roles in an orphan's story.
 struct Cast {
     sender: String,
-    /// Who hears the sender; the first is the one that its death waits for.
+    /// The sender's receivers; its death waits for the first.
     receivers: Vec<String>,
-    /// Whom the first receiver reaches in a relay race.
+    /// The first receiver's targets in a relay race.
     next: Option<String>,
 }
 
 impl Draft<'_> {
-    /// Tells some stories one after the other; `false` if the faults to choose from allow none.
+    /// Adds some stories one after the other; `false` if the faults to choose from allow none.
     pub(super) fn add_stories(&mut self) -> bool {
         if !self.has("partition") || self.wishes.rate == 0 || self.plan.length_us < RUN_MIN_US {
             return false;
@@ -149,7 +149,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether a story that begins then can be told.
+    /// Whether a story that begins then fits.
     fn is_possible(&self, story: Story, begin: u64) -> bool {
         let steps = steps::of(self.setting);
         let living = self.living().len();
@@ -192,8 +192,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Who waits for others before it delivers has delivered nothing when it dies; so the death waits for a frame, where its key
-    /// is known, and for a moment in which a hasty delivery can be told.
+    /// A node that waits for others before it delivers has delivered nothing when it dies; so the death waits for a frame, where its
+    /// key is known, and for a moment in which a hasty delivery can be reported.
     fn unheard(&mut self, template: &Template, begin: u64) {
         let Cast { sender, receivers, .. } = self.cast(Story::Orphan);
         let others = self.plan.nodes.iter().filter(|node| **node != sender);
@@ -337,7 +337,7 @@ impl Draft<'_> {
         told
     }
 
-    /// Tells how leaders follow each other, if partitions are to be had and the plan has time for it.
+    /// Adds a succession of leaders, if partitions are allowed and the plan has time for it.
     pub(super) fn add_regimes(&mut self) -> bool {
         let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.patience_us();
         let told = self.has("partition") && room;
@@ -347,7 +347,7 @@ impl Draft<'_> {
         told
     }
 
-    /// Tells how two candidates compete, if partitions are to be had.
+    /// Adds two competing candidates, if partitions are allowed.
     pub(super) fn add_rivals(&mut self) -> bool {
         let told = self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
         if told {
@@ -358,19 +358,19 @@ impl Draft<'_> {
         told
     }
 
-    /// Tells a story that takes the whole plan.
+    /// Adds a story that takes the whole plan.
     fn add_whole_story(&mut self, story: Story, begin: u64) {
         let template = TEMPLATES.iter().find(|template| template.story == story);
         self.add_story(template.expect("it stands in the table"), begin);
     }
 
-    /// Whoever is the hub of a star is elected: of the others, none hears a quorum. First everybody hears the one hub, then each
+    /// The hub of a star is elected: no other node hears a quorum. First everybody hears the one hub, then each
     /// hub in turn leads over the same few while the other, which believes that it leads, gets a message of its own.
     fn in_turn(&mut self, template: &Template, begin: u64) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
         let (first, second) = (nodes.swap_remove(0), nodes.swap_remove(0));
-        // Both hubs need the same nodes for a quorum, as far as there are enough: what the one left there the other meets.
+        // Both hubs need the same nodes for a quorum, as far as there are enough: each finds what the other left there.
         let quorum = self.plan.nodes.len() / 2;
         let shared: Vec<String> = nodes.iter().take(quorum).cloned().collect();
         let end = begin + 4 * REIGN_US;
@@ -404,7 +404,7 @@ impl Draft<'_> {
         pairs.filter(|(from, to)| from != to).collect()
     }
 
-    /// Nothing is asked for between these times, us: what would be, is earlier or, where there is no earlier, later.
+    /// No request falls between these times, us: such requests move earlier or, failing that, later.
     pub(super) fn keep_quiet(&mut self, begin: u64, end: u64) {
         for operation in &mut self.plan.operations {
             let When::AtUs(at_us) = &mut operation.when else { continue };
@@ -414,7 +414,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Who leads where the leader is fixed: the first node.
+    /// The leader where it is fixed: the first node.
     fn leader(&self) -> &str {
         &self.plan.nodes[0]
     }
@@ -438,7 +438,7 @@ impl Draft<'_> {
         self.add(When::AtUs(begin), Some(lasts), kind)
     }
 
-    /// What is sent over these links from `begin` on arrives at `end`; in half of the cases nothing that is sent after `turn` does.
+    /// A frame sent over these links from `begin` on arrives at `end`; in half of the cases nothing sent after `turn` does.
     /// So whoever asks again after that gets the answers to its old question, and no others.
     pub(super) fn hold_over(&mut self, template: &Template, links: Vec<Link>, begin: u64, turn: u64, end: u64) {
         if !self.has("delay") || !self.may_lose() || turn >= end || self.one_in(2) {

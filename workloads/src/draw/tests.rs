@@ -433,7 +433,7 @@ fn what_is_unknown_is_refused_with_what_was_meant() {
         refused(Wishes { rate: 100_000, length_us: 3_600_000_000, ..wishes(&[]) })
             .contains(&OPERATIONS_MAX.to_string())
     );
-    // What is impossible in any model is not offered.
+    // Faults that no model allows are not offered.
     let real = Setting { durable: false, patience_us: Some(1_000_000), ..durable() };
     let beyond = Wishes { beyond_model: true, ..wishes(&["disk"]) };
     let told = draw(&real, &beyond, 7).unwrap_err().0;

@@ -1,7 +1,7 @@
 //! Variety: what a search draws beside the faults: how many nodes, what clients do, for how long and how often.
 //!
 //! A mistake may need four nodes, a burst that is longer than a window, or a run that is over soon, so that another can follow. Nobody knows
-//! beforehand, so a search has all of it. Whoever asks for one run says these things.
+//! beforehand, so a search has all of it. For a single run, the user chooses these.
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -19,7 +19,7 @@ const SIZES: &[usize] = &[3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7];
 const LENGTH_US: (u64, u64) = (400_000, 4_000_000);
 /// The fewest and the most requests of a run.
 const REQUESTS: (u64, u64) = (8, 250);
-/// Where links are slow, they take so long: against time-outs of 25 to 300 ms.
+/// The delay of slow links, against time-outs of 25 to 300 ms.
 const LATENCY_US: (u64, u64) = (1_000, 50_000);
 /// A statistic needs as many messages as this, and a run without faults now and then.
 const STATISTIC: (u64, u32) = (3_000_000, 200);

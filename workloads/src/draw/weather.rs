@@ -9,7 +9,7 @@ use rand::seq::SliceRandom;
 use super::Draft;
 use crate::plan::{Kind, When};
 
-/// What weather is made of. Frames that are late out of order matter most.
+/// The parts of weather. Frames that are late out of order matter most.
 const KINDS: &[&str] = &["reorder", "reorder", "loss", "duplicate", "jitter", "delay"];
 
 impl Draft<'_> {

@@ -1,4 +1,4 @@
-//! What the lectures are about, in their order: for each topic its scenes and its algorithms, or why there are none.
+//! The lectures' topics, in order: for each its scenes and its algorithms, or why there are none.
 
 /// A topic.
 #[derive(Debug)]

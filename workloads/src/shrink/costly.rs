@@ -12,7 +12,7 @@ use crate::plan::Plan;
 /// How many more runs a candidate gets that a violation suggests.
 const MORE_RUNS: u64 = 2;
 
-/// What a violation speaks of.
+/// The subjects of a violation.
 #[derive(Clone, Debug, Default)]
 pub struct Mentioned {
     /// The objects.

@@ -58,7 +58,7 @@ pub trait Oracle {
         None
     }
 
-    /// What the violation of the latest plan that failed speaks of, if known.
+    /// The subjects of the latest failing plan's violation, if known.
     fn mentioned(&self) -> Option<Mentioned> {
         None
     }

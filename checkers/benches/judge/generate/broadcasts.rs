@@ -9,7 +9,7 @@ use std::io;
 use super::draws::Draws;
 use super::file::File;
 
-/// So many messages a node are under way at most.
+/// The most messages in flight per node.
 const OUTSTANDING: usize = 40;
 
 /// In which order nodes deliver.
@@ -26,7 +26,7 @@ pub enum Order {
 /// A message under way.
 struct Sent {
     number: u64,
-    /// By sender: so many messages must come first.
+    /// By sender: how many messages must come first.
     after: Vec<u32>,
 }
 
@@ -41,7 +41,7 @@ pub struct Broadcasts<'f> {
     delivered: Vec<Vec<u32>>,
     /// By node and sender: a message that counts as delivered, and is delivered later.
     late: Vec<Vec<Option<u64>>>,
-    /// Who sent each message that somebody lacks, in the order of all, and how many there were before them.
+    /// The sender of each message that some node lacks, in global order, and the number of messages before them.
     senders: (VecDeque<usize>, usize),
     /// By node: how many it delivered.
     lengths: Vec<usize>,
@@ -49,7 +49,7 @@ pub struct Broadcasts<'f> {
 }
 
 impl<'f> Broadcasts<'f> {
-    /// Writes a run of about so many lines.
+    /// Writes a run of about this many lines.
     pub fn run(file: &'f mut File, order: Order, nodes: usize, lines: u64) -> io::Result<()> {
         let sent = (0..nodes).map(|_| (VecDeque::new(), 0)).collect();
         let (delivered, lengths) = (vec![vec![0; nodes]; nodes], vec![0; nodes]);
@@ -127,7 +127,7 @@ impl<'f> Broadcasts<'f> {
         Ok(())
     }
 
-    /// What everybody has delivered is under way no more.
+    /// A message that all delivered is no longer in flight.
     fn forget(&mut self, sender: usize) {
         let everywhere = self.delivered.iter().map(|of| of[sender]).min().unwrap_or(0);
         let (under_way, before) = &mut self.sent[sender];

@@ -1,6 +1,6 @@
 //! A run of `fifo` over eager reliable broadcast, as its history shows it.
 //!
-//! What a node reports waits in its pipe until the recorder comes by, so a delivery may stand before its broadcast. Partitions
+//! A node's report waits in its pipe until the recorder comes by, so a delivery may appear before its broadcast. Partitions
 //! isolate one node after another, which then lags by thousands of messages and catches up when they are lifted; half-way one
 //! node is killed while requests to it are open.
 
@@ -46,7 +46,7 @@ pub struct Cluster<'f> {
 }
 
 impl<'f> Cluster<'f> {
-    /// Writes the main phase and the drain of a run, so that it comes to so many lines.
+    /// Writes the main phase and the drain of a run, with this many lines in all.
     pub fn run(file: &'f mut File, lines: u64) -> io::Result<()> {
         let mut cluster = Cluster {
             file,
@@ -113,7 +113,7 @@ impl<'f> Cluster<'f> {
         self.file.nemesis(kind, "partition", &value)
     }
 
-    /// Kills the victim. All that it delivered had left for the others before; its last requests it took, and told nobody.
+    /// Kills the victim. All that it delivered was already sent to the others; it took its last requests but never sent them.
     fn kill(&mut self) -> io::Result<()> {
         let asked = format!("{{\"id\":1,\"class\":\"kill\",\"node\":\"{}\"", name(VICTIM));
         self.file.nemesis("invoke", "kill", &format!("{asked}}}"))?;

@@ -92,7 +92,7 @@ pub fn name(node: usize) -> String {
     format!("n{}", node + 1)
 }
 
-/// The value of the first line of a run of so many nodes; these properties are promised always, reliable delivery beside them.
+/// The value of the first line of a run of this many nodes; these properties are promised always, reliable delivery beside them.
 pub fn header(system: &str, nodes: usize, promises: &[&str], requested: &[&str]) -> String {
     let quoted = |words: &[&str]| words.iter().map(|word| format!("\"{word}\"")).collect::<Vec<_>>().join(",");
     let nodes: Vec<String> = (0..nodes).map(name).collect();

@@ -226,7 +226,7 @@ impl Account<'_> {
     /// The values that were possible instead, in words.
     fn alternatives(&self) -> Option<String> {
         let held = possible(&self.object, &self.core, self.wrong.call)?;
-        // What it saw was possible, and what it did was not.
+        // Its observation was possible, but its effect was not.
         if held.iter().any(|held| self.wrong.action.needs().is_some_and(|seen| *held == ObjectState::Value(seen))) {
             return None;
         }

@@ -26,7 +26,7 @@ pub fn one_leader_per_term(past: &Past) -> Vec<Option<u16>> {
     let mut followed: Vec<(u64, u16)> = past.ops.iter().filter_map(|op| follows(op, past)).collect();
     followed.sort();
     followed.dedup();
-    // Whom a term belongs to, by claims and by those who follow, and who else is taken for its leader.
+    // The owner of a term, according to claims and followers, and any other supposed leader.
     followed.retain(|(term, leader)| !claims.iter().any(|claim| (claim.0, claim.1) == (*term, *leader)));
     let leads: Vec<u64> = claims.iter().map(|claim| claim.0).chain(followed.iter().map(|(term, _)| *term)).collect();
     let mut terms = leads.clone();
@@ -57,7 +57,7 @@ fn leads_in_the_end(past: &Past, p: u16) -> bool {
         let term = field(op, "term").and_then(|term| term.as_u64());
         match f(op) {
             "term" => term > Some(led),
-            // Whoever follows another node, in whatever way that is written, follows it in a term.
+            // A node that follows another, in any notation, follows it in a term.
             "follows" => follows(op, past).is_some_and(|(term, _)| term >= led),
             _ => false,
         }

@@ -1,4 +1,4 @@
-//! What a history says, asked of the whole list of ops each time.
+//! Queries on a history; each scans the whole list of ops.
 
 use temblor_checkers::header::{Crashes, Header};
 use temblor_checkers::op::{Event, Kind, Op, Process};

@@ -1,4 +1,4 @@
-//! Payments: what was asked for, answered and charged, asked of the whole list.
+//! Payments: requests, replies and charges, from a scan of the whole list.
 
 use serde_json::Value;
 use temblor_checkers::op::{Event, Kind, Op, Process};

@@ -22,7 +22,7 @@ pub fn stable_log(past: &Past) -> Vec<Option<u16>> {
         for (nth, (position, message)) in reports.iter().enumerate() {
             let before = &reports[..nth];
             let highest = before.iter().map(|(position, _)| *position).max().unwrap_or(0);
-            // What was reported first at a position stands there; a position that was left out may be filled any time.
+            // The first report for a position counts; a position that was left out may be filled any time.
             let first = before.iter().find(|(there, _)| there == position);
             let other = first.is_some_and(|(_, there)| there != message);
             if other || *position > highest + 1 {

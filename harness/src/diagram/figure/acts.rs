@@ -16,7 +16,7 @@ use crate::words::clipped;
 
 /// A run with more acts is too long to be drawn as a whole.
 const ACTS_MAX: usize = 40;
-/// A value gets so many columns.
+/// A value's width in columns.
 const VALUE_MAX: usize = 24;
 
 /// What happened in a run.
@@ -53,7 +53,7 @@ pub struct Act {
     pub time: u64,
     /// Where.
     pub node: usize,
-    /// What.
+    /// Its kind.
     pub what: ActKind,
     /// What its note adds; usually empty.
     pub more: String,
@@ -167,7 +167,7 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
 }
 
 impl Acts {
-    /// Whether nodes broadcast or deliver at all; of objects they only tell each other updates.
+    /// Whether nodes broadcast or deliver at all; for objects they only exchange updates.
     pub fn is_about_messages(&self) -> bool {
         self.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_) | ActKind::Delivers(_)))
     }

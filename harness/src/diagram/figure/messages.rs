@@ -7,7 +7,7 @@ use super::acts::{Act, ActKind, Acts};
 use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Prominence};
 use super::stamps::Stamps;
 
-/// On real processes an act is reported at most so much later than the message arrived that led to it, ns.
+/// On real processes an act is reported at most this long after the message that caused it arrived, ns.
 const LAG_NS: u64 = 20_000_000;
 /// Replies are sent so soon, ns.
 const SOON_NS: u64 = 1_000_000;
@@ -51,7 +51,7 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
     }
 }
 
-/// Chooses from the first frames of a run, so many, oldest first. `wanted` are steps to show in any case.
+/// Chooses from this many of a run's first frames, oldest first. `wanted` are steps to show in any case.
 pub fn choose(
     acts: &Acts,
     frames: &[DescribedFrame],
@@ -69,7 +69,7 @@ pub fn choose(
             continue;
         }
         let copy = copy(frame, content);
-        // The first row of a lost message tells of all its copies.
+        // The first row of a lost message covers all its copies.
         if frame.arrived.is_none() && choice.lost.contains(&copy) {
             continue;
         }

@@ -26,7 +26,7 @@ const NODES_MAX: usize = 6;
 const FRAMES_MAX: usize = 4_096;
 /// Where more messages are drawn, only those are that led to something.
 const SENT_MAX: usize = 60;
-/// What follows the last act so soon belongs to it, ns.
+/// Events this soon after the last act belong to it, ns.
 const AFTERMATH_NS: u64 = 20_000_000;
 
 /// The drawing.

@@ -61,7 +61,7 @@ fn add_acts(acts: &Acts, sent: &[DrawnMessage], entries: &mut Vec<Entry>) {
         let begun = cause.and_then(|cause| cause.frame.arrived).unwrap_or(act.time);
         let time = begun.max(latest[act.node]);
         latest[act.node] = time;
-        // What follows a crash at the same time stays behind it.
+        // Simultaneous events after a crash stay behind it.
         let own = if matches!(act.what, ActKind::Crashes(_)) { 2 } else { 0 };
         rank = if time == rank.0 { (time, own.max(rank.1)) } else { (time, own) };
         let mark = Mark { lane: act.node, sort: act.what.sort(), label: act.what.label() };

@@ -18,7 +18,7 @@ use crate::run::services;
 /// How long a plain node may take to confirm its neighbours, in us, or half of what is left of its time to start. Some never
 /// do.
 const PLACING_US: u64 = 5_000_000;
-/// What to tell about such a node.
+/// The text about such a node.
 const UNPLACED: &str = "did not reply to topology; with topology_ok the run begins at once";
 
 impl Machine<'_> {
@@ -127,7 +127,7 @@ impl Machine<'_> {
         }
     }
 
-    /// Tells a plain node its neighbours. Returns whether a reply is due: a node that handles its messages side by side may
+    /// Sends a plain node its neighbours. Returns whether a reply is due: a node that handles its messages side by side may
     /// otherwise get the first broadcast before it knows where to send it.
     fn place(&mut self, node: usize) -> bool {
         let plan = self.setup.plan;

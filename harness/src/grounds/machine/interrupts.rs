@@ -40,7 +40,7 @@ impl Interrupts {
         Self::default()
     }
 
-    /// Counts from the first call in this process on: what ends one run also ends those that follow.
+    /// Counts from the first call in this process on: a signal that ends one run also ends later ones.
     ///
     /// # Errors
     /// The system does not let this process handle signals.

@@ -262,7 +262,7 @@ impl Machine<'_> {
         let mut notes = Vec::new();
         let mut told: Vec<&String> = Vec::new();
         for (node, trouble) in &self.troubles {
-            // What happened to several nodes probably has one reason.
+            // A problem of several nodes probably has one cause.
             if told.contains(&trouble) {
                 continue;
             }

@@ -66,7 +66,7 @@ pub enum Input<B> {
 /// A frame between nodes.
 #[derive(Clone, Debug)]
 pub struct PeerFrame<B> {
-    /// Who sent it.
+    /// The sender.
     pub from: usize,
     /// Its receiver.
     pub to: usize,

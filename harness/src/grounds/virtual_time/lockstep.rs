@@ -42,7 +42,7 @@ const ENVIRONMENT: &[(&str, &str)] =
 pub struct Lockstep {
     launch: Launch,
     names: Vec<String>,
-    /// What tells a plain node its neighbours, if it needs any.
+    /// The message with a plain node's neighbours, if it needs any.
     topology: Option<Value>,
     folder: PathBuf,
     lives: Vec<Option<LockstepProcess>>,

@@ -89,7 +89,7 @@ impl LockstepProcess {
     /// Writes the next input and waits for the answer. `write` gets the input's number and writes the line without its LF.
     ///
     /// # Errors
-    /// The contract is broken. The process has ended then; what it had said before that is in [`LockstepProcess::answer`].
+    /// The contract is broken. The process has ended then; its earlier output is in [`LockstepProcess::answer`].
     pub fn ask(&mut self, write: impl FnOnce(&mut Vec<u8>, u64)) -> Result<(), NodeExit> {
         self.inputs += 1;
         self.line.clear();

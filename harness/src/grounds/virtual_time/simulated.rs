@@ -59,7 +59,7 @@ impl Simulated {
         Ok(Self { build, bugs, ids: ids?, names: names.to_vec(), nodes, disks })
     }
 
-    /// Lets a node do a step. What it stores is durable before anything else leaves, and this is reported first.
+    /// Lets a node do a step. Its records are durable before anything else leaves, and this is reported first.
     fn step(&mut self, at: usize, step: impl FnOnce(&mut Node<Client>) -> Vec<Effect<Client>>) -> Reaction<Payload> {
         let node = self.nodes[at].as_mut().expect("inputs are for nodes that are alive");
         let effects = match caught(|| step(node)) {

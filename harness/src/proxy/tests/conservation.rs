@@ -76,7 +76,7 @@ proptest! {
             assert_eq!(text.lines().count() as u64, tally.frames_out);
             assert_eq!(rig.trace().len() as u64, tally.frames_out + tally.dropped);
             let numbers: Vec<u64> = text.lines().map(number).collect();
-            // What is set aside may in turn overtake what another fault delays; that is no evidence of a reordering.
+            // A frame set aside may in turn overtake one that another fault delays; that is no evidence of a reordering.
             let late = numbers.iter().enumerate().filter(|(at, n)| numbers[..*at].iter().any(|before| before > n));
             assert!(reorders || numbers.is_sorted());
             assert!(late.count() as u64 >= tally.overtaken);

@@ -246,7 +246,7 @@ fn a_half_open_connection_ends_at_the_receiver_takes_what_the_sender_writes_and_
         assert_eq!(rest(&mut receiver).await, b"");
         sender.write_all(&frames(3, 4)).await.unwrap();
         rig.until((0, 1), |tally| tally.dropped == 4).await;
-        // Who dials now is none the wiser either.
+        // A node that dials now notices nothing either.
         let mut second = rig.dial(0, 1).await;
         second.write_all(&frames(7, 2)).await.unwrap();
         rig.until((0, 1), |tally| tally.dropped == 6).await;

@@ -104,7 +104,7 @@ impl Proposer {
 /// An acceptor's reply in phase 1.
 #[derive(Clone, Copy, Debug)]
 pub struct PrepareReply {
-    /// Who answers.
+    /// The acceptor.
     pub acceptor: NodeId,
     /// The requested number.
     pub ballot: Ballot,

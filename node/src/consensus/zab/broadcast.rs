@@ -25,7 +25,7 @@ impl Zab {
         }
     }
 
-    /// What is open is handed to the leader again.
+    /// Open requests go to the leader again.
     pub(super) fn forward_open(&mut self, leader: NodeId, cx: &mut Context<'_>) {
         let again = self.requests.again(cx.me(), LIFE, REPEATED);
         again.into_iter().for_each(|command| cx.send(To::One(leader), Message::Request { command }.packet()));

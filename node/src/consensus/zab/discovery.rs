@@ -38,8 +38,8 @@ impl Zab {
         cx.send(To::One(leader), message.packet());
     }
 
-    /// Step l.1.1: a quorum's accepted epochs are known, so the next one is later than all of them. Who comes afterwards is told
-    /// which it is (step l.3.3); unless it has accepted a later one, or this one from another leader, and can't follow this one in it.
+    /// Step l.1.1: a quorum's accepted epochs are known, so the next one is later than all of them. A node that joins later learns which
+    /// it is (step l.3.3); unless it has accepted a later one, or this one from another leader, and can't follow this one in it.
     pub(super) fn cepoch(&mut self, from: NodeId, epoch: u64, leader: Option<NodeId>, cx: &mut Context<'_>) {
         if self.leading.epoch > 0 {
             let is_same = epoch == self.leading.epoch;

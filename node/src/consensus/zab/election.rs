@@ -10,9 +10,8 @@
 //! once a quorum votes as this node does: the node that they vote for is the leader
 //! ```
 //!
-//! Who does not look answers with its own vote, and a leader with the word that it leads, so that a node that comes back joins it.
-//! (ZooKeeper's fast leader election, without its wait for votes of more than a quorum: discovery finds the best history in
-//! any case.)
+//! A node that is not looking answers with its own vote, and a leader says that it leads, so that a node that comes back joins it.
+//! (ZooKeeper's fast leader election, without its wait for votes of more than a quorum: discovery finds the best history in any case.)
 
 use serde::{Deserialize, Serialize};
 

@@ -241,7 +241,7 @@ impl Zab {
         }
     }
 
-    /// What was not answered is sent again.
+    /// Unanswered messages are sent again.
     fn retry(&mut self, cx: &mut Context<'_>) {
         match self.leader {
             None => self.notify(cx),

@@ -1,4 +1,4 @@
-//! What was asked for by name is in every plan, and has something to disturb.
+//! A fault requested by name is in every plan, and has something to disturb.
 
 use super::*;
 

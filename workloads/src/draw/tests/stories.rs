@@ -1,4 +1,4 @@
-//! Stories that drawn plans tell: what they are about comes about in enough of them.
+//! The stories in drawn plans: their situations occur in enough of them.
 
 use super::*;
 
