@@ -26,7 +26,7 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 
 /// The position of the next record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Journal {
+pub struct JournalWriter {
     /// From 1; 0 while there is no file.
     generation: u64,
     /// The length of the newest file, in bytes.
@@ -77,7 +77,7 @@ impl std::fmt::Display for DamagedFile {
 
 impl std::error::Error for DamagedFile {}
 
-impl Journal {
+impl JournalWriter {
     /// Reads the records of the newest complete generation. Returns them with the actions that must come before any new record.
     ///
     /// # Errors
@@ -212,27 +212,27 @@ fn is_whole(generation: u64, records: &Records) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{FileChange, Files, Journal, apply};
+    use super::{FileChange, Files, JournalWriter, apply};
     use crate::stack::Stored;
 
     fn record(layer: u32, text: &str) -> Stored {
         Stored::Record(layer, text.into())
     }
 
-    fn store(journal: &mut Journal, files: &mut Files, stored: Vec<Stored>) -> Vec<FileChange> {
+    fn store(journal: &mut JournalWriter, files: &mut Files, stored: Vec<Stored>) -> Vec<FileChange> {
         let actions = journal.take(stored, |name| files[name].clone()).unwrap();
         actions.iter().for_each(|action| apply(files, action));
         actions
     }
 
     fn records(files: &Files) -> Vec<(u32, String)> {
-        let records = Journal::open(files).unwrap().1.into_iter();
+        let records = JournalWriter::open(files).unwrap().1.into_iter();
         records.map(|(layer, record)| (layer, String::from_utf8(record).unwrap())).collect()
     }
 
     #[test]
     fn a_crash_at_any_byte_of_a_compaction_finds_the_old_records_or_the_new_ones() {
-        let (mut journal, mut files) = (Journal::default(), Files::new());
+        let (mut journal, mut files) = (JournalWriter::default(), Files::new());
         store(&mut journal, &mut files, vec![record(0, "one"), record(1, "other")]);
         let before = records(&files);
         let mut after = files.clone();
@@ -253,16 +253,16 @@ mod tests {
 
     #[test]
     fn a_damaged_file_is_refused_by_name() {
-        let (mut journal, mut files) = (Journal::default(), Files::new());
+        let (mut journal, mut files) = (JournalWriter::default(), Files::new());
         store(&mut journal, &mut files, vec![record(0, "one"), record(0, "two")]);
         files.get_mut("stable.log").unwrap()[3] ^= 0x40;
-        let error = Journal::open(&files).unwrap_err().to_string();
+        let error = JournalWriter::open(&files).unwrap_err().to_string();
         assert!(error.contains("stable.log is damaged") && error.contains("byte 0"), "{error}");
     }
 
     #[test]
     fn only_what_has_to_be_durable_is_synced() {
-        let (mut journal, mut files) = (Journal::default(), Files::new());
+        let (mut journal, mut files) = (JournalWriter::default(), Files::new());
         let lazy = store(&mut journal, &mut files, vec![Stored::Lazy(0, b"one".to_vec())]);
         assert!(!lazy.iter().any(|action| matches!(action, FileChange::Sync(..))));
         let stored = store(&mut journal, &mut files, vec![record(0, "two")]);

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::id::NodeId;
 use crate::indication::Indication;
-use crate::journal::{DamagedFile, FileChange, Files, Journal};
+use crate::journal::{DamagedFile, FileChange, Files, JournalWriter};
 use crate::layer::Nanos;
 use crate::packet::{Key, Packet, Payload};
 use crate::records::Records;
@@ -22,7 +22,7 @@ use crate::stack::{Output, Stack, Stored};
 /// A running node. `C` is what it needs to know of a client to answer it.
 pub struct Node<C> {
     stack: Stack,
-    journal: Journal,
+    journal: JournalWriter,
     /// The records from earlier lives, until the start.
     records: Records,
     /// The changes of stable storage since the last sync.
@@ -76,7 +76,7 @@ impl<C> Node<C> {
     /// # Errors
     /// A record before the end of a file is damaged.
     pub fn open(stack: Stack, files: &Files) -> Result<(Self, Vec<FileChange>), DamagedFile> {
-        let (journal, records, actions) = Journal::open(files)?;
+        let (journal, records, actions) = JournalWriter::open(files)?;
         let (stored, delivered, waiting) = (Vec::new(), Vec::new(), BTreeMap::new());
         Ok((Self { stack, journal, records, stored, delivered, waiting, numbered: 0 }, actions))
     }

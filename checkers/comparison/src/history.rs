@@ -3,7 +3,7 @@
 use temblor_checkers::linearizability::operation::{Action, NEVER, TimedOperation};
 
 /// What a history is like.
-pub struct Shape {
+pub struct HistoryShape {
     pub operations: u32,
     pub keys: u32,
     pub clients: u32,
@@ -43,7 +43,7 @@ impl Dice {
     }
 }
 
-impl Shape {
+impl HistoryShape {
     /// The operations on each key.
     pub fn draw(&self) -> Vec<Vec<TimedOperation>> {
         let mut dice = Dice(0x9E37_79B9_7F4A_7C15);
@@ -79,7 +79,7 @@ impl Shape {
 
 impl Register {
     /// A read, a write, or a compare-and-set of what is there.
-    fn call(&mut self, shape: &Shape, dice: &mut Dice) -> usize {
+    fn call(&mut self, shape: &HistoryShape, dice: &mut Dice) -> usize {
         self.written += 1;
         let new = if shape.values == 0 { self.written } else { 1 + dice.below(shape.values) };
         let action = match dice.below(4) {

@@ -6,7 +6,7 @@ mod register;
 
 use std::time::Duration;
 
-use history::Shape;
+use history::HistoryShape;
 use nix::time::{ClockId, clock_gettime};
 use temblor_checkers::linearizability::operation::{Object, TimedOperation};
 use temblor_checkers::linearizability::{SearchResult, search};
@@ -16,15 +16,24 @@ const EFFORT: u64 = 10_000_000_000;
 /// The other search's time limit per key, in seconds.
 const PATIENCE_S: u64 = 30;
 
-const SHAPES: &[(&str, Shape)] = &[
-    ("100 keys", Shape { operations: 1_000_000, keys: 100, clients: 50, values: 0, lost: 0 }),
-    ("100 keys, 5 values, 0.1 % lost", Shape { operations: 1_000_000, keys: 100, clients: 50, values: 5, lost: 1 }),
-    ("1 key, 10 clients", Shape { operations: 20_000, keys: 1, clients: 10, values: 0, lost: 0 }),
-    ("1 key, 20 clients", Shape { operations: 20_000, keys: 1, clients: 20, values: 0, lost: 0 }),
-    ("1 key, 20 clients, 5 values", Shape { operations: 20_000, keys: 1, clients: 20, values: 5, lost: 0 }),
-    ("1 key, 10 clients, 1 % lost", Shape { operations: 10_000, keys: 1, clients: 10, values: 0, lost: 10 }),
-    ("1 key, 10 clients, 5 values, 0.1 % lost", Shape { operations: 10_000, keys: 1, clients: 10, values: 5, lost: 1 }),
-    ("1 key, 10 clients, 5 values, 1 % lost", Shape { operations: 10_000, keys: 1, clients: 10, values: 5, lost: 10 }),
+const SHAPES: &[(&str, HistoryShape)] = &[
+    ("100 keys", HistoryShape { operations: 1_000_000, keys: 100, clients: 50, values: 0, lost: 0 }),
+    (
+        "100 keys, 5 values, 0.1 % lost",
+        HistoryShape { operations: 1_000_000, keys: 100, clients: 50, values: 5, lost: 1 },
+    ),
+    ("1 key, 10 clients", HistoryShape { operations: 20_000, keys: 1, clients: 10, values: 0, lost: 0 }),
+    ("1 key, 20 clients", HistoryShape { operations: 20_000, keys: 1, clients: 20, values: 0, lost: 0 }),
+    ("1 key, 20 clients, 5 values", HistoryShape { operations: 20_000, keys: 1, clients: 20, values: 5, lost: 0 }),
+    ("1 key, 10 clients, 1 % lost", HistoryShape { operations: 10_000, keys: 1, clients: 10, values: 0, lost: 10 }),
+    (
+        "1 key, 10 clients, 5 values, 0.1 % lost",
+        HistoryShape { operations: 10_000, keys: 1, clients: 10, values: 5, lost: 1 },
+    ),
+    (
+        "1 key, 10 clients, 5 values, 1 % lost",
+        HistoryShape { operations: 10_000, keys: 1, clients: 10, values: 5, lost: 10 },
+    ),
 ];
 
 fn main() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Judge;
 use super::hold_back::{Covered, Snapshot, WaitingLine};
 use crate::header::Crashes;
-use crate::ledger::delivery_log::{PositionFit as Position, hash};
+use crate::ledger::delivery_log::{PositionFit, hash};
 use crate::ledger::nodes::NodeState;
 use crate::op::{Message, Node};
 use crate::property::{LogError, ReportContent};
@@ -15,17 +15,17 @@ impl Judge {
     pub(super) fn positioned(&mut self, node: Node, message: Message, position: Option<u64>) -> bool {
         let Some(position) = position.filter(|_| self.ledger.crashes == Crashes::Recover) else { return true };
         let displaced = match self.ledger.nodes.get_mut(node).log.report(position, message) {
-            Position::Next => None,
-            Position::Again => {
+            PositionFit::Next => None,
+            PositionFit::Again => {
                 self.report(node, ReportContent::Repeated);
                 return false;
             }
-            Position::Covered => {
+            PositionFit::Covered => {
                 self.wait(node, WaitingLine::Covered(Covered { position, message, at: self.last }));
                 return false;
             }
-            Position::Other(before) => Some(LogError::Other { position, before, after: message }),
-            Position::Skipped(expected) => Some(LogError::Skipped { expected, position, message }),
+            PositionFit::Other(before) => Some(LogError::Other { position, before, after: message }),
+            PositionFit::Skipped(expected) => Some(LogError::Skipped { expected, position, message }),
         };
         let news = !matches!(displaced, Some(LogError::Other { .. }));
         if let Some(displaced) = displaced {

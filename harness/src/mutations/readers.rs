@@ -22,7 +22,7 @@ use crate::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
 use crate::grounds::machine::Interrupts;
 use crate::judging::{History, options, unzipped};
 use crate::logs::last_lines;
-use crate::node::journal::{Files, Journal, apply};
+use crate::node::journal::{Files, JournalWriter, apply};
 use crate::node::stack::Stored;
 use crate::past::PastRun;
 use crate::report::Facts;
@@ -137,7 +137,7 @@ pub fn samples(root: &Path) -> Result<()> {
         "executor": "sim", "node": { "bin": "./node", "args": ["a"], "env": { "A": "b" } }, "plan": serde_json::from_str::<serde_json::Value>(&plan)? });
     fs::create_dir(root.join("regressions"))?;
     fs::write(root.join("regressions/one.json"), serde_json::to_string_pretty(&regression)?)?;
-    let (mut files, mut journal) = (Files::new(), Journal::default());
+    let (mut files, mut journal) = (Files::new(), JournalWriter::default());
     for record in 0..9_u32 {
         let record = vec![7; 20 + record as usize];
         // The last step begins another file.
@@ -292,5 +292,5 @@ fn kept(root: &Path) -> Result<()> {
 /// What a node finds when it starts; the file before the newest is gone by then, or ignored.
 fn recovered(root: &Path, name: &str) -> Result<()> {
     let files = Files::from([(name.to_owned(), fs::read(root.join(name))?)]);
-    Ok(Journal::open(&files).map(drop)?)
+    Ok(JournalWriter::open(&files).map(drop)?)
 }

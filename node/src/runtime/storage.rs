@@ -94,7 +94,7 @@ impl Storage {
 #[cfg(test)]
 mod tests {
     use super::Storage;
-    use crate::journal::{Files, Journal, apply};
+    use crate::journal::{Files, JournalWriter, apply};
     use crate::stack::Stored::{Instead, Lazy, Record};
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
         for (steps, found) in lives.into_iter().zip([0, 2, 2]) {
             let mut storage = Storage::new(Some(directory.path().to_owned()));
             assert_eq!(storage.files().unwrap(), files);
-            let (mut journal, records, actions) = Journal::open(&files).unwrap();
+            let (mut journal, records, actions) = JournalWriter::open(&files).unwrap();
             assert_eq!(records.len(), found);
             let mut act = |actions: Vec<_>| {
                 actions.iter().for_each(|action| apply(&mut files, action));
