@@ -54,8 +54,8 @@ impl Plan {
             ..self.clone()
         });
         let head = head.expect("a plan is plain data");
-        for key in KEYS {
-            if let Some(value) = head.get(key) {
+        for (key, value) in head.as_object().expect("a plan is an object") {
+            if !matches!(key.as_str(), "operations" | "faults" | "rules") {
                 text.push_str(&format!("\"{key}\": {value},\n"));
             }
         }
@@ -68,25 +68,6 @@ impl Plan {
         text
     }
 }
-
-/// The keys of a plan before its entries, in the order of the file.
-const KEYS: &[&str] = &[
-    "format",
-    "algorithm",
-    "over",
-    "fanout",
-    "http",
-    "topology",
-    "clients_max",
-    "workload",
-    "seed",
-    "nodes",
-    "length_us",
-    "beyond_model",
-    "requested",
-    "faulty",
-    "unprobed",
-];
 
 fn entries<T: Serialize>(text: &mut String, key: &str, entries: &[T]) {
     let lines: Vec<String> =

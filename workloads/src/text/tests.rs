@@ -406,3 +406,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_saved_plan_keeps_the_time_to_settle_and_maelstroms_rules() {
+    let text =
+        r#"{"format":1,"algorithm":"eager","seed":1,"nodes":["n1"],"length_us":9,"settle_us":7,"maelstrom":true}"#;
+    let plan = Plan::parse(text).unwrap();
+    assert_eq!(Plan::parse(&plan.to_json()).unwrap(), plan);
+}
