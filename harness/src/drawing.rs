@@ -70,7 +70,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         let mut plan = draw_for(executor, system, nodes.clone(), &wishes, drawn_from)?;
         plan.seed = seed;
         plan.topology = args.topology;
-        plan.clients_max = args.concurrency.map(|clients| clients.of(count)).or(plan.clients_max);
+        plan.limit_clients(args.concurrency.map(|clients| clients.of(count)));
         plan.settle_us = args.settle.or(plan.settle_us);
         if args.may_miss {
             plan.maelstrom = true;

@@ -241,6 +241,7 @@ impl System {
             consensus: model.timing == model::Timing::PartiallySynchronous,
             reads: self.promises("reads-complete"),
             silent: self.is_silent(),
+            foreign: self.foreign && self.real.is_none(),
             asks: self.asks(),
             faulty_max: u32::try_from(model.faulty.max(nodes.len())).expect("there are at most 1000 nodes"),
             bound_ms: model.bound_ms,

@@ -45,6 +45,9 @@ pub struct Plan {
     /// The maximum number of open requests; any further ones wait. Absent: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients_max: Option<u32>,
+    /// A request that has been open for this long no longer counts towards `clients_max`, us. Absent: it counts until it ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue_us: Option<u64>,
     /// The workload that drew it, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub workload: String,
@@ -83,6 +86,15 @@ pub struct Plan {
     /// Reactions.
     #[serde(default)]
     pub rules: Vec<Rule>,
+}
+
+impl Plan {
+    /// Sets the user's limit on open requests, if there is one. Overdue requests count towards it too.
+    pub fn limit_clients(&mut self, most: Option<u32>) {
+        if most.is_some() {
+            (self.clients_max, self.overdue_us) = (most, None);
+        }
+    }
 }
 
 /// A moment: a time since the main phase began, or a delay after an event.

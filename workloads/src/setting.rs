@@ -51,6 +51,8 @@ pub struct Setting {
     pub reads: bool,
     /// Whether nodes are known not to communicate with each other.
     pub silent: bool,
+    /// Whether the nodes are the user's own program, whose time-outs are unknown.
+    pub foreign: bool,
     /// How many nodes may be faulty.
     pub faulty_max: u32,
     /// How long a node must be silent before others react, us, if known. Otherwise derived from the bound.

@@ -67,6 +67,7 @@ fn the_schema_accepts_every_drawn_plan() {
             reads: false,
             patience_us: None,
             silent: false,
+            foreign: false,
             leader,
             faulty_max: 4,
             bound_ms: 2_000,

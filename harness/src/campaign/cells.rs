@@ -122,7 +122,8 @@ impl Cell {
         let (workload, nemesis) = (self.workload(round).to_owned(), self.faults.clone());
         let wishes = Wishes { workload, nemesis, ..self.wishes.clone() };
         let mut plan = draw_for(self.executor, &self.system, nodes, &wishes, seed)?;
-        (plan.topology, plan.clients_max) = (self.topology, self.clients_max.or(plan.clients_max));
+        plan.topology = self.topology;
+        plan.limit_clients(self.clients_max);
         Ok(plan)
     }
 

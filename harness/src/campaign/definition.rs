@@ -23,6 +23,8 @@ use crate::words::suggested;
 
 /// The default length of a run's main phase, in us.
 const LENGTH_US: u64 = 3_000_000;
+/// The same for the user's own nodes, which may take seconds to notice a fault.
+const FOREIGN_LENGTH_US: u64 = 10_000_000;
 /// The default sizes of clusters: some bugs need four nodes, or six.
 const SIZES: RangeInclusive<u16> = 3..=7;
 /// The default number of requests per second ...
@@ -265,6 +267,7 @@ impl Builder<'_> {
         let concurrency = scenario.concurrency.as_ref().map(read_as(parse_concurrency)).transpose()?;
         let most = *nodes.end();
         let rate = if system.is_judged_as_statistic() { RATE_STATISTIC } else { RATE };
+        let length_us = if foreign.is_some() { FOREIGN_LENGTH_US } else { LENGTH_US };
         let cell = Cell {
             scenario: scenario.name.clone().unwrap_or_default(),
             system: system.clone().played_by(foreign.as_ref()),
@@ -276,7 +279,7 @@ impl Builder<'_> {
             executor,
             workloads: if scenario.workloads.is_empty() { own } else { fitting },
             wishes: Wishes {
-                length_us: scenario.time_limit.unwrap_or(system.real().map_or(LENGTH_US, |_| system.length_us())),
+                length_us: scenario.time_limit.unwrap_or(system.real().map_or(length_us, |_| system.length_us())),
                 rate: scenario.rate.unwrap_or(rate),
                 chain_depth: scenario.chain_depth.unwrap_or(4),
                 burst_size: scenario.burst_size.unwrap_or(20),
@@ -426,6 +429,15 @@ mod tests {
         let programs: Vec<_> =
             definition.cells.iter().filter_map(|cell| Some(cell.foreign.as_ref()?.bin.clone())).collect();
         assert_eq!(programs.iter().filter(|bin| bin.ends_with("cat")).count(), 4);
+    }
+
+    #[test]
+    fn a_users_node_is_split_for_longer_than_a_slow_election_takes() {
+        let text = "[[scenario]]\nalgorithms = ['kv']\nfaults = ['partition']\nnode = { bin = 'true' }\n";
+        let cell = define(text).unwrap().cells.remove(0);
+        for seed in 0..20 {
+            assert!(cell.plan(0, seed).unwrap().faults.iter().any(|fault| fault.for_us > Some(4_000_000)), "{seed}");
+        }
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub struct Clients {
     free: Vec<(u32, usize)>,
     requests: u64,
     pending: BTreeMap<u32, Pending>,
+    /// The clients whose open request is not overdue, each with its node. Only they count towards the plan's limit.
+    busy: BTreeMap<u32, usize>,
     /// The number of clients that wait a moment before their next request.
     resting: usize,
 }
@@ -48,6 +50,7 @@ impl Clients {
         self.requests += 1;
         let pending = Pending { node, asked, msg_id: self.requests + 1 };
         self.pending.insert(client, pending);
+        self.busy.insert(client, node);
         pending
     }
 
@@ -63,7 +66,7 @@ impl Clients {
 
     /// Ends the client's request with a known result, which makes the client free again.
     pub fn settle(&mut self, client: u32) {
-        if let Some(pending) = self.pending.remove(&client) {
+        if let Some(pending) = self.close(client) {
             self.free.push((client, pending.node));
         }
     }
@@ -80,17 +83,34 @@ impl Clients {
 
     /// Ends the client's request with a known result, but keeps the client for its next request.
     pub fn keep(&mut self, client: u32) {
-        self.pending.remove(&client);
+        self.close(client);
     }
 
     /// Ends the client's request with an unknown outcome; the client is never used again.
     pub fn abandon(&mut self, client: u32) {
-        self.pending.remove(&client);
+        self.close(client);
+    }
+
+    fn close(&mut self, client: u32) -> Option<Pending> {
+        self.busy.remove(&client);
+        self.pending.remove(&client)
+    }
+
+    /// Lets another client step in if this request is still open. It stays open.
+    pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
+        if self.open(client, msg_id).is_some() {
+            self.busy.remove(&client);
+        }
+    }
+
+    /// The number of open requests to this node that are not overdue.
+    pub fn busy_at(&self, node: usize) -> usize {
+        self.busy.values().filter(|at| **at == node).count()
     }
 
     /// Whether one more request is allowed, if this is the most at a time.
     pub fn has_room(&self, clients_max: Option<u32>) -> bool {
-        clients_max.is_none_or(|most| self.pending.len() + self.resting < most as usize)
+        clients_max.is_none_or(|most| self.busy.len() + self.resting < most as usize)
     }
 
     /// The number of open requests to this node.

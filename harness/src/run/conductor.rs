@@ -160,12 +160,12 @@ impl<'a> Conductor<'a> {
     /// a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
     fn next_served(&mut self) -> Option<usize> {
         let plan = self.task.plan;
-        if !self.clients.has_room(plan.clients_max) {
+        if self.waiting.is_empty() || !self.clients.has_room(plan.clients_max) {
             return None;
         }
         let Some(most) = plan.clients_max else { return self.waiting.pop_front() };
         let each = (most as usize).div_ceil(plan.nodes.len());
-        let is_full = |(node, _): &(usize, &String)| self.clients.asked(*node) >= each;
+        let is_full = |(node, _): &(usize, &String)| self.clients.busy_at(*node) >= each;
         let full: Vec<&String> = plan.nodes.iter().enumerate().filter(is_full).map(|(_, name)| name).collect();
         let at = self.waiting.iter().position(|at| !full.contains(&&plan.operations[*at].node))?;
         self.waiting.remove(at)
@@ -249,6 +249,7 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.lift_fault(id),
             ScheduleEntry::Turn(id) => self.turn(id),
+            ScheduleEntry::Overdue(client, msg_id) => self.clients.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
         }
     }

@@ -279,8 +279,10 @@ impl Conductor<'_> {
             false => format!("; replies that were missing at the end: {}", open.join(", ")),
         };
         let requests = counted(waited, "request", "requests");
-        let why = "because each client waits for a reply before its next request";
-        (waited > 0).then(|| format!("{requests} of the plan never left, {why}{missing}"))
+        let why = "because each client waits for a reply (--concurrency adds clients)";
+        // A few requests are often still waiting when the time is up.
+        (waited > self.task.plan.operations.len() / 10)
+            .then(|| format!("{requests} of the plan never left, {why}{missing}"))
     }
 
     fn begin_main_phase(&mut self) {
@@ -445,7 +447,9 @@ impl Conductor<'_> {
     /// Whether an unanswered request counts against its node. A user's node may lose a request during a fault, if it answers later
     /// ones.
     pub(super) fn is_missed(&self, pending: &Pending) -> bool {
-        !self.task.plan.maelstrom || pending.msg_id > self.nodes[pending.node].answered
+        let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
+        let may_lose = *maelstrom || settle_us.is_some() && !faults.is_empty();
+        !may_lose || pending.msg_id > self.nodes[pending.node].answered
     }
 }
 

@@ -64,6 +64,9 @@ impl Conductor<'_> {
         }
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + TIMEOUT_NS, ScheduleEntry::Timeout(client, msg_id));
+        if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
+            self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
+        }
         self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 

@@ -32,6 +32,8 @@ pub enum ScheduleEntry {
     Release(u32),
     /// A client whose node was down may ask again.
     Rested,
+    /// This client's request with this `msg_id` becomes overdue.
+    Overdue(u32, u64),
     /// The time-out of this client's request; the second number is its `msg_id`.
     Timeout(u32, u64),
 }

@@ -19,9 +19,13 @@ fn history(faults: &str, play: impl FnOnce(&mut Conductor<'_>)) -> String {
 }
 
 fn history_of(is_real: bool, faults: &str, play: impl FnOnce(&mut Conductor<'_>)) -> String {
-    let plan = format!(
-        r#"{{"format":1,"algorithm":"eager","seed":7,"nodes":["n1","n2"],"length_us":500000,"operations":[],"faults":[{faults}]}}"#
-    );
+    history_with(is_real, &format!(r#""faults":[{faults}]"#), play)
+}
+
+/// The same for a plan with these fields.
+fn history_with(is_real: bool, fields: &str, play: impl FnOnce(&mut Conductor<'_>)) -> String {
+    let plan =
+        format!(r#"{{"format":1,"algorithm":"eager","seed":7,"nodes":["n1","n2"],"length_us":500000,{fields}}}"#);
     let plan = Plan::parse(&plan).unwrap();
     let header = json!({ "format": 1, "system": "eager", "nodes": ["n1", "n2"], "crashes": "stop", "faulty_max": 1,
                          "ok": "taken", "promises": { "validity": "always", "reads-complete": "always" } });
@@ -217,5 +221,33 @@ fn a_request_that_nodes_never_support_is_named_with_their_error() {
         }
         conductor.note_errors();
         assert_eq!(conductor.report.notes, ["the nodes refused every generate (1 in all): not here"]);
+    });
+}
+
+#[test]
+fn lost_requests_do_not_silence_the_clients_of_a_node() {
+    let operations: Vec<_> = (1..=9).map(|m| json!({ "when": { "at_us": 0 }, "node": "n1", "broadcast": m })).collect();
+    let sent = |more: &str| {
+        let history =
+            history_with(false, &format!(r#""clients_max":2,{more}"operations":{}"#, json!(operations)), |conductor| {
+                introduce(conductor);
+                (0..=400).for_each(|ms| while conductor.wake(ms * MS) {});
+            });
+        assert!(!history.contains("timeout"), "an overdue request stays open");
+        history.matches(r#""type":"invoke""#).count()
+    };
+    assert_eq!((sent(""), sent(r#""overdue_us":100000,"#)), (1, 5));
+}
+
+#[test]
+fn a_users_node_may_lose_a_request_under_faults_however_short_the_drain() {
+    let fields = r#""settle_us":1000,"faults":[{"id":1,"when":{"at_us":9},"fault":{"kill":{"node":"n2"}}}]"#;
+    history_with(false, fields, |conductor| {
+        introduce(conductor);
+        (1..=2).for_each(|message| conductor.ask(0, Asked::Broadcast(message)));
+        let [(_, lost), (client, later)] = conductor.clients.unanswered(None)[..] else { panic!("two are open") };
+        assert!(conductor.is_missed(&lost));
+        conductor.answered(0, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
+        assert!(!conductor.is_missed(&lost));
     });
 }

@@ -54,6 +54,8 @@ pub use variety::vary;
 
 /// The number of clients per node where they contend for something.
 const CLIENTS: usize = 2;
+/// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for seconds.
+const OVERDUE_US: u64 = 250_000;
 /// Fewer requests than this are few.
 const REQUESTS_FEW: u64 = 20;
 /// The most broadcasts that are drawn for one plan.
@@ -164,6 +166,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         fanout: setting.fanout,
         http: setting.http,
         clients_max: clients_max(workload.pattern, setting.nodes.len()),
+        overdue_us: (workload.pattern == Pattern::Contended).then_some(OVERDUE_US),
         workload: wishes.workload.clone(),
         seed,
         nodes: setting.nodes.clone(),

@@ -24,6 +24,8 @@ const REIGN: (u64, u64) = (3, 4);
 const REQUESTS: u64 = 3;
 /// If nearly all nodes are down at the drawn time, this many other times are tried.
 const BEGINS: u64 = 16;
+/// The length of a split if the nodes' time-outs are unknown and the run is long enough, us.
+const FOREIGN_US: u64 = 10_000_000;
 
 impl Draft<'_> {
     /// Splits the cluster once.
@@ -40,6 +42,8 @@ impl Draft<'_> {
         // Others that were asked for need a part of the run for themselves.
         let part = horizon / if self.plan.requested.len() > 1 { 4 } else { 2 };
         let lasts = lasts.min(part.max(patience * 5 / 4)).min(horizon * 2 / 3).max(1);
+        // Many nodes that were written for Maelstrom wait for seconds before an election.
+        let lasts = if self.setting.foreign { lasts.max((horizon * 9 / 20).min(FOREIGN_US)) } else { lasts };
         let begin = self.begin_of_split(horizon, lasts);
         let asked = begin..begin + (lasts / 2).max(1);
         let mut nodes = self.plan.nodes.clone();

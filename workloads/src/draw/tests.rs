@@ -30,6 +30,7 @@ pub(super) fn setting(nodes: usize) -> Setting {
         reads: false,
         patience_us: None,
         silent: false,
+        foreign: false,
         asks: Ask::Broadcast,
         faulty_max: nodes as u32 - 1,
         bound_ms: 2_000,

@@ -263,6 +263,7 @@ fn check_against(fault: &str, change: impl Fn(&mut Setting), expected: Expect) {
         reads: false,
         patience_us: None,
         silent: false,
+        foreign: false,
         leader: false,
         asks: Ask::Broadcast,
         faulty_max: 1,
