@@ -37,6 +37,7 @@ const CASES: &[Case] = &[
     Case { name: "a node can't begin a life of its own", role: "claims-a-start", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication (start, which only temblor may report): {", recorded: ("nonsense", "incarnation") },
     Case { name: "a number that no judge can read is nonsense", role: "delivers-too-much", code: 1, broken: SURVIVES, trouble: "(deliver with message 18446744073709551615; the largest number is 2^53 - 1)", recorded: ("nonsense", "18446744073709551615") },
     Case { name: "bytes that are not text are nonsense", role: "prints-binary", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication", recorded: ("nonsense", "[2J") },
+    Case { name: "a node that repeats itself at length is clean", role: "repeats-itself", code: 0, broken: &[], trouble: "", recorded: ("drained", "ok") },
     Case { name: "a flood of valid lines is ended", role: "floods-lines", code: 1, broken: SURVIVES, trouble: "more than temblor accepts, so temblor ended it", recorded: ("flood", "bytes") },
     Case { name: "a flood of nonsense is ended", role: "floods-nonsense", code: 1, broken: SURVIVES, trouble: "", recorded: ("nonsense", "nonsense") },
     Case { name: "a line without an end is ended", role: "floods-one-line", code: 1, broken: SURVIVES, trouble: "more than temblor accepts, so temblor ended it", recorded: ("flood", "bytes") },

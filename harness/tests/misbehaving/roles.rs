@@ -42,6 +42,7 @@ pub const ROLES: &[Role] = &[
     Role { name: "claims-a-start", play: claims_a_start },
     Role { name: "delivers-too-much", play: delivers_too_much },
     Role { name: "prints-binary", play: prints_binary },
+    Role { name: "repeats-itself", play: repeats_itself },
     Role { name: "floods-lines", play: floods_lines },
     Role { name: "floods-nonsense", play: floods_nonsense },
     Role { name: "floods-one-line", play: floods_one_line },
@@ -172,6 +173,16 @@ fn delivers_too_much() {
 
 fn prints_binary() {
     Node::introduced().serve_all(|_, _| write_stdout(b"\0\xff\xfe\x1b[2J\xc3\n"));
+}
+
+fn repeats_itself() {
+    let mut node = Node::introduced();
+    let request = node.next().expect("there is a request");
+    node.serve(&request);
+    let body =
+        json!({ "type": "broadcast_ok", "in_reply_to": request["body"]["msg_id"], "padding": "x".repeat(1 << 20) });
+    (0..20).for_each(|_| send(&node.name, request["src"].as_str().expect("requests have a source"), &body));
+    node.serve_all(|_, _| ());
 }
 
 fn floods_lines() {

@@ -27,10 +27,6 @@ use crate::terminal::note;
 
 /// The longest line of output. The longest correct one is a payment service's ledger: 60 bytes per charge.
 pub const LINE_MAX: usize = 64 << 20;
-/// The output that each life may always have, in bytes. On a busy machine replies come late, and a correct node repeats itself a lot.
-const OUTPUT_MIN: u64 = 16 << 20;
-/// The additional output per message of the plan, in bytes: a correct node needs some hundred.
-const OUTPUT_PER_MESSAGE: u64 = 16 << 10;
 /// The part of a node's log to keep on disk; the rest is only counted.
 const LOG_MAX: u64 = 16 << 20;
 /// The longest piece of a log's line to show, in bytes.
@@ -81,8 +77,6 @@ pub struct LifeSetup {
     pub data: PathBuf,
     /// Its log.
     pub stderr: PathBuf,
-    /// The most output, in bytes.
-    pub output_max: u64,
 }
 
 impl LifeSetup {
@@ -90,11 +84,6 @@ impl LifeSetup {
     fn name(&self) -> String {
         self.stderr.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
-}
-
-/// The most output of a life with this number of messages, in bytes.
-pub fn output_max(messages: usize) -> u64 {
-    OUTPUT_MIN + messages as u64 * OUTPUT_PER_MESSAGE
 }
 
 /// A running node process.
@@ -132,7 +121,7 @@ impl NodeProcess {
         let shown = launch.log_stderr.then(|| place.name());
         tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
-        let listener = Listener { node: place.node, output: Rc::clone(&output), most: place.output_max, events };
+        let listener = Listener { node: place.node, output: Rc::clone(&output), events };
         tokio::task::spawn_local(watch(child, family, listener));
         Ok(Self { pid, output, inbox })
     }
@@ -234,8 +223,6 @@ async fn log(mut stderr: ChildStderr, path: PathBuf, shown: Option<String>) {
 struct Listener {
     node: usize,
     output: Rc<OutputPipe>,
-    /// The most output, in bytes.
-    most: u64,
     events: mpsc::Sender<ControllerEvent>,
 }
 
@@ -256,27 +243,26 @@ async fn watch(mut child: Child, family: Family, listener: Listener) {
 }
 
 async fn read(listener: &Listener, is_gone: oneshot::Receiver<()>) {
-    let Listener { node, output, most, events } = listener;
+    let Listener { node, output, events } = listener;
     let node = *node;
     let linger = async {
         let _ = is_gone.await;
         tokio::time::sleep(LINGER).await;
     };
     tokio::pin!(linger);
-    let (mut lines, mut total) = (Vec::with_capacity(64 << 10), 0_u64);
+    let mut lines = Vec::with_capacity(64 << 10);
     loop {
         let count = tokio::select! {
             biased;
             count = output.read(&mut lines) => count,
             () = &mut linger => 0,
         };
-        total += count as u64;
         let searched = lines.len() - count;
         if count == 0 || !hand_on(&mut lines, searched, node, events).await {
             break;
         }
-        if lines.len() > LINE_MAX || total > *most {
-            let _ = events.send(ControllerEvent::Flood { node, bytes: total }).await;
+        if lines.len() > LINE_MAX {
+            let _ = events.send(ControllerEvent::Flood { node, bytes: lines.len() as u64 }).await;
             return;
         }
     }

@@ -20,6 +20,10 @@ use crate::run::services;
 const PLACING_US: u64 = 5_000_000;
 /// The text about such a node.
 const UNPLACED: &str = "did not reply to topology; with topology_ok the run begins at once";
+/// The reports that each life may always write, in bytes ...
+const REPORTS_MIN: u64 = 2 << 20;
+/// ... and in addition for each request and each second of the plan. A correct node needs a few hundred.
+const REPORTS_PER_STEP: u64 = 16 << 10;
 
 impl Machine<'_> {
     /// Handles an event.
@@ -100,8 +104,25 @@ impl Machine<'_> {
             },
         };
         if let Some(said) = said.unwrap_or_else(|why| Some(said::nonsense(line, why))) {
-            self.notify(order::Event::Said { node, said });
+            let is_reply = matches!(said, Said::Answer(_));
+            if is_reply || self.admit_report(node, line.len() as u64) {
+                self.notify(order::Event::Said { node, said });
+            }
         }
+    }
+
+    /// Counts a line that goes to the history, and ends a node that would fill the disk. Frames and replies don't count: a correct
+    /// node repeats frames without limit on a busy machine, and its replies grow with its data.
+    fn admit_report(&mut self, node: usize, bytes: u64) -> bool {
+        let plan = self.setup.plan;
+        let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
+        let (most, before) = (REPORTS_MIN + steps * REPORTS_PER_STEP, self.seats[node].reported);
+        let reported = before + bytes;
+        self.seats[node].reported = reported;
+        if before <= most && reported > most {
+            self.handle(ControllerEvent::Flood { node, bytes: reported });
+        }
+        reported <= most
     }
 
     /// The node answered `init`.

@@ -85,8 +85,7 @@ impl Machine<'_> {
     fn start(&mut self, node: usize, life: Life) {
         let (folder, plan) = (self.setup.folder, self.setup.plan);
         let name = &plan.nodes[node];
-        let output_max = child::output_max(plan.operations.len() + plan.rules.len());
-        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name), output_max };
+        let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
         let berth = Berth::prepare(&self.network, self.setup, node);
         match berth.and_then(|berth| child::NodeProcess::start(self.setup.launch, &place, berth, self.sender.clone())) {
             Ok(process) => {

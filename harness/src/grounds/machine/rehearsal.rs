@@ -34,8 +34,7 @@ pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
     let begun = Instant::now();
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));
-    let place =
-        LifeSetup { node: 0, data: folder.join(NODE), stderr: stderr.clone(), output_max: child::output_max(0) };
+    let place = LifeSetup { node: 0, data: folder.join(NODE), stderr: stderr.clone() };
     let life = match NodeProcess::start(launch, &place, None, sender) {
         Ok(life) => life,
         Err(error) => {

@@ -22,6 +22,8 @@ pub struct Seat {
     pub is_introduced: bool,
     /// Whether it got its neighbours and has not confirmed that yet. If so: whether it reports its syncs.
     pub placing: Option<bool>,
+    /// The indications and invalid lines of this life, in bytes.
+    pub reported: u64,
     /// Its address for peers.
     pub listen: Option<SocketAddr>,
     /// The tasks of this life: they read its daemons' logs, and limit how long it may take to confirm its neighbours.
