@@ -147,11 +147,25 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
         assert!(temblor.read(&format!("results/latest/{file}")).contains("fixed: total-sequencer: "), "{file}");
     }
     // From now on it is known, and one.
-    let verified = temblor.run("regressions verify").expect(1);
+    let verified = temblor.run("regressions verify --new-plans 2").expect(1);
     assert!(verified.out.contains("\n2 fixed, 1 still there, 1 unclear\n"), "{}", verified.out);
-    let closed = temblor.run("regressions verify --close").expect(1);
+    let closed = temblor.run("regressions verify --close --new-plans 2").expect(1);
     assert!(closed.out.contains("\n2 fixed and closed, 1 still there, 1 unclear\n"), "{}", closed.out);
     assert!(temblor.run("regressions list").expect(0).err.starts_with("2 failures in "), "both are listed");
+}
+
+#[test]
+fn a_bug_that_only_new_plans_show_is_not_closed() {
+    let temblor = Temblor::new();
+    let mut kept = parsed(&duplicate("retransmit", Some("no-deduplication")));
+    kept["plan"]["operations"].as_array_mut().unwrap().remove(0);
+    fs::create_dir(temblor.file("regressions")).unwrap();
+    temblor.write("regressions/half.json", kept.to_string());
+    temblor.run("regressions verify --new-plans 0").expect(0);
+    let verified = temblor.run("regressions verify --close").expect(1);
+    assert!(temblor.file("regressions/half.json").exists());
+    let command = verified.out.lines().find_map(|line| line.strip_prefix("  temblor ")).expect("a command");
+    assert!(temblor.run(command).expect(1).out.contains("no-duplication"));
 }
 
 /// A failure of fifo that only real processes showed, in a run of this length.
@@ -362,7 +376,7 @@ fn services_are_told_in_their_own_words() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
     let service = "export GITHUB_ACTIONS=true GITHUB_STEP_SUMMARY=summary.md";
-    let ended = temblor.run_below(service, "campaign mixed.toml").expect(1);
+    let ended = temblor.run_below(service, "campaign mixed.toml --runs 7").expect(1);
     let errors: Vec<&str> = ended.err.lines().filter(|line| line.starts_with("::error ")).collect();
     assert!((1..=9).contains(&errors.len()), "{}", ended.err);
     assert!(errors[0].starts_with("::error title=fifo with skips-gap broke "), "{}", errors[0]);
@@ -393,7 +407,7 @@ fn presets_conform_to_the_schema_of_campaign_files() {
 fn pruning_takes_what_is_old_and_leaves_what_failed() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
-    temblor.run("campaign mixed.toml --seed 5").expect(1);
+    temblor.run("campaign mixed.toml --seed 5 --runs 7").expect(1);
     for seed in 1..4 {
         temblor.run(&format!("run fifo -x sim --time-limit 1s --seed {seed}")).expect(0);
     }
@@ -487,7 +501,7 @@ fn going_on_with_a_campaign_of_a_stranger_changes_nothing_elsewhere() {
 fn a_campaign_that_is_resumed_takes_its_own_failures_for_no_earlier_ones() {
     let temblor = Temblor::new();
     let text = "name = \"own\"\ncanary = false\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
-                faults = [\"partition\"]\nnodes = [4]\nexecutors = [\"sim\"]\n";
+                faults = [\"partition\"]\nnodes = [4]\nexecutors = [\"sim\"]\ntime-limit = \"500ms\"\n";
     temblor.write("own.toml", text);
     temblor.run("campaign own.toml --seed 2 --runs 6").expect(1);
     let kept = || temblor.read("results/latest/campaign.json");

@@ -55,7 +55,7 @@ mod tests {
     use super::too_few;
 
     /// A run with so many requests before the first fault, and after it some that were answered, refused and never sent.
-    fn told(before: usize, after: Option<(usize, usize, usize)>) -> Option<String> {
+    fn complaint(before: usize, after: Option<(usize, usize, usize)>) -> Option<String> {
         let client =
             |kind: &str, error: &str| format!(r#"{{"process":1,"type":"{kind}","f":"read","value":{{}}{error}}}"#);
         let request = |kind: &str, error: &str| [client("invoke", ""), client(kind, error)];
@@ -77,11 +77,11 @@ mod tests {
 
     #[test]
     fn only_answers_after_the_first_fault_count() {
-        assert_eq!(told(9, None), None);
-        assert_eq!(told(0, Some((0, 0, 0))), None, "a system without clients");
-        assert_eq!(told(99, Some((5, 0, 95))), None);
-        assert_eq!(told(99, Some((0, 5, 95))), None);
-        assert_eq!(told(99, Some((4, 0, 96))).unwrap(), "nodes answered 4 of 100 requests after the first fault");
-        assert_eq!(told(99, Some((0, 0, 0))).unwrap(), "clients asked for nothing after the first fault");
+        assert_eq!(complaint(9, None), None);
+        assert_eq!(complaint(0, Some((0, 0, 0))), None, "a system without clients");
+        assert_eq!(complaint(99, Some((5, 0, 95))), None);
+        assert_eq!(complaint(99, Some((0, 5, 95))), None);
+        assert_eq!(complaint(99, Some((4, 0, 96))).unwrap(), "nodes answered 4 of 100 requests after the first fault");
+        assert_eq!(complaint(99, Some((0, 0, 0))).unwrap(), "clients asked for nothing after the first fault");
     }
 }

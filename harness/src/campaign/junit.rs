@@ -1,4 +1,4 @@
-//! JUnit XML: a test case for each cell of the matrix and for each distinct failure, not for each seed.
+//! JUnit XML: a test case for each distinct failure and for each other cell of the matrix, not for each seed.
 //!
 //! A violation is a failure; a run that did not start or could not be judged is an error. The message is in the text too,
 //! because GitLab shows no attributes.
@@ -17,7 +17,8 @@ use crate::words::harmless;
 pub fn junit(summary: &Summary, folder: &Path) -> String {
     let mut cases = String::new();
     let (mut tests, mut failed, mut errors, mut skipped) = (0, 0, 0, 0);
-    for cell in &summary.matrix {
+    // One bug may break many cells. It is one failed test.
+    for cell in summary.matrix.iter().filter(|cell| cell.mark != Mark::Violation || summary.failures.is_empty()) {
         tests += 1;
         let (kind, text) = outcome_of(cell);
         match kind {

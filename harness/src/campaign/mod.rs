@@ -13,6 +13,7 @@
 //! identity, causes which failures are the same bug
 //! regressions      failures of earlier campaigns, which run first
 //! retrial, earlier whether they are still there, and that in words
+//! relapse          whether a fix holds for new plans too
 //! summary, report  what it all came to: campaign.json, FAILURES.md
 //! matrix           what ran, against what was broken
 //! junit, services  the same for CI
@@ -39,6 +40,7 @@ pub mod page;
 pub mod presets;
 pub mod record;
 pub mod regressions;
+pub mod relapse;
 pub mod report;
 pub mod retrial;
 pub mod schedule;
@@ -47,7 +49,7 @@ pub mod shape;
 pub mod shard;
 pub mod summary;
 #[cfg(test)]
-mod told;
+mod tests;
 pub mod triage;
 
 /// The JSON Schema (2020-12) of a campaign file, as JSON.

@@ -68,7 +68,7 @@ pub struct Evidence {
 
 impl Regression {
     /// Runs it again until it fails, or so often, or until the time is over; `scratch` is for the nodes' files.
-    pub fn retry(&self, launch: Result<Launch>, scratch: &Path, (times, time): (u32, &TimeLeft)) -> RegressionLine {
+    pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
         let (mut identity, name) = (self.identity(), self.name());
         let is_changed = launch.as_ref().is_ok_and(|launch| self.is_changed(launch));
         let tried = launch.and_then(|launch| self.run(&launch, scratch, times, time));
@@ -85,7 +85,7 @@ impl Regression {
     fn run(&self, launch: &Launch, scratch: &Path, times: u32, time: &TimeLeft) -> Result<(Today, Evidence)> {
         let system = self.system()?;
         let trials = self.trials(Subject { system: &system, launch }, scratch)?;
-        let again = self.observe(&trials, &self.plan, (times, time), Until::Fails)?;
+        let again = self.observe(&trials, &self.plan, times, time, Until::Fails)?;
         if again.tries.of == 0 {
             let why = format!("it could not be judged: {}", again.unjudged);
             return Ok((Today::Unclear, Evidence::saying(why)));
@@ -95,7 +95,7 @@ impl Regression {
             return Ok((today, Evidence::saying(why)));
         }
         if self.needs_faults {
-            let calm = self.observe(&trials, &calm(&self.plan), (self.attempts(), time), Until::Fails)?;
+            let calm = self.observe(&trials, &calm(&self.plan), self.attempts(), time, Until::Fails)?;
             if calm.tries.failed > 0 {
                 return Ok((Today::FailsOtherwise, calm));
             }
@@ -141,12 +141,12 @@ impl Regression {
         let system = self.system()?;
         let trials = self.trials(Subject { system: &system, launch }, scratch)?;
         if self.is_real() {
-            let evidence = self.observe(&trials, &self.plan, (FIRST_ATTEMPTS, time), Until::Over)?;
+            let evidence = self.observe(&trials, &self.plan, FIRST_ATTEMPTS, time, Until::Over)?;
             (self.found, self.symptoms) = (Some(evidence.tries).filter(|tries| tries.of > 0), evidence.symptoms);
         }
         if !self.plan.faults.is_empty() {
             let calm = calm(&self.plan);
-            let evidence = self.observe(&trials, &calm, (self.attempts(), time), Until::Over)?;
+            let evidence = self.observe(&trials, &calm, self.attempts(), time, Until::Over)?;
             // A rare failure may miss the runs without faults by chance.
             let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
             let is_sure = is_sure && evidence.tries.of == self.attempts();
@@ -164,7 +164,7 @@ impl Regression {
         if self.is_real() { ATTEMPTS } else { 1 }
     }
 
-    fn trials<'a>(&self, subject: Subject<'a>, scratch: &'a Path) -> Result<Trials<'a>> {
+    pub(super) fn trials<'a>(&self, subject: Subject<'a>, scratch: &'a Path) -> Result<Trials<'a>> {
         let executor = Executor::from_str(&self.executor, false)
             .map_err(|_| usage(format!("{} names an unknown executor, {}", self.name(), self.executor)))?;
         match executor {
@@ -174,13 +174,7 @@ impl Regression {
     }
 
     /// Runs a plan several times.
-    fn observe(
-        &self,
-        trials: &Trials<'_>,
-        plan: &Plan,
-        (times, time): (u32, &TimeLeft),
-        until: Until,
-    ) -> Result<Evidence> {
+    fn observe(&self, trials: &Trials<'_>, plan: &Plan, times: u32, time: &TimeLeft, until: Until) -> Result<Evidence> {
         let mut evidence = Evidence::default();
         for _ in 0..times {
             if !time.is_enough() {

@@ -72,29 +72,29 @@ pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, ea
     };
     let mut line =
         TriageLine { k, shape: failed.shape.clone(), sentence: failed.sentence.clone(), ..TriageLine::default() };
-    let budget = (ground.definition.shrink, &ground.interrupts);
-    let mut regression = match small(&past, cell, &failure, budget, scratch.path())? {
-        Small::Plan(executor, plan) => {
-            let verdict = run_again(cell, &plan, executor, &folder.join(SHRUNK))?;
-            let mut regression = new(executor, *plan);
-            regression.needs_faults = !regression.plan.faults.is_empty();
-            regression.symptoms = violations(&verdict).into_iter().map(Symptom::of).collect();
-            if let Some(failure) = first_failure(&verdict) {
-                regression.sentence = FailureLine::new(failure, &verdict).sentence;
-                line.folder = Some(format!("{}/{SHRUNK}", CampaignFolder::run(k)));
+    let mut regression =
+        match small(&past, cell, &failure, ground.definition.shrink, &ground.interrupts, scratch.path())? {
+            Small::Plan(executor, plan) => {
+                let verdict = run_again(cell, &plan, executor, &folder.join(SHRUNK))?;
+                let mut regression = new(executor, *plan);
+                regression.needs_faults = !regression.plan.faults.is_empty();
+                regression.symptoms = violations(&verdict).into_iter().map(Symptom::of).collect();
+                if let Some(failure) = first_failure(&verdict) {
+                    regression.sentence = FailureLine::new(failure, &verdict).sentence;
+                    line.folder = Some(format!("{}/{SHRUNK}", CampaignFolder::run(k)));
+                }
+                line.reproduced = Some(executor.name().to_owned());
+                line.shape.clone_from(&regression.shape);
+                line.sentence.clone_from(&regression.sentence);
+                regression
             }
-            line.reproduced = Some(executor.name().to_owned());
-            line.shape.clone_from(&regression.shape);
-            line.sentence.clone_from(&regression.sentence);
-            regression
-        }
-        Small::None(why) => {
-            let regression = new(Executor::Processes, past.plan.clone());
-            let regression = known(ground, cell, &regression, earlier)?.unwrap_or(regression);
-            line.unshrunk = format!("{}not shrunk, because {why}", often(&regression));
-            regression
-        }
-    };
+            Small::None(why) => {
+                let regression = new(Executor::Processes, past.plan.clone());
+                let regression = known(ground, cell, &regression, earlier)?.unwrap_or(regression);
+                line.unshrunk = format!("{}not shrunk, because {why}", often(&regression));
+                regression
+            }
+        };
     // A fixed failure keeps its file, so that its plan is tried again. One that was only not seen gets the plan that shows it now.
     while let Some(today @ (Today::Fixed | Today::FailsOtherwise | Today::NotSeen)) = earlier.get(&regression.name()) {
         if *today == Today::NotSeen {
@@ -195,7 +195,8 @@ pub fn small(
     past: &PastRun,
     cell: &Cell,
     failure: &Failure,
-    (tries, interrupts): (u64, &Interrupts),
+    tries: u64,
+    interrupts: &Interrupts,
     scratch: &Path,
 ) -> Result<Small> {
     let system = &cell.system;

@@ -123,6 +123,10 @@ pub enum RegressionsVerb {
         /// Delete those that are fixed, so that no campaign runs them again
         #[arg(long)]
         close: bool,
+        /// If a kept plan holds, also try this many new plans with the same faults
+        /// [default: 6 on real processes, 40 in virtual time]
+        #[arg(long, value_name = "N")]
+        new_plans: Option<u64>,
         /// Allow their programs to start, even if you have never run them from here
         #[arg(long)]
         trust: bool,

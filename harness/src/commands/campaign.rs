@@ -371,8 +371,8 @@ fn try_regressions(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line], s
             Some(_) if is_late => without(Today::Untried, "the time for earlier failures was over"),
             Some(_) => {
                 let time = TimeLeft::new(share.map(|share| begun + share), Duration::ZERO);
-                let tries = (regression.attempts(), &time);
-                let line = regression.retry(regression.launch(base), ground.scratch()?.path(), tries);
+                let line =
+                    regression.retry(regression.launch(base), ground.scratch()?.path(), regression.attempts(), &time);
                 match ground.is_interrupted() && line.today == Today::Unclear {
                     true => without(Today::Untried, INTERRUPTED),
                     false => {

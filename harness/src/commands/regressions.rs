@@ -38,8 +38,8 @@ pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
     match &args.verb {
         RegressionsVerb::Add { run, regressions, trust } => add(run, regressions, Consent::of(*trust)),
         RegressionsVerb::List { regressions, json } => list(regressions, *json),
-        RegressionsVerb::Verify { names, close, regressions, trust } => {
-            verify(names, regressions, Consent::of(*trust), *close)
+        RegressionsVerb::Verify { names, close, new_plans, regressions, trust } => {
+            verify(names, regressions, Consent::of(*trust), *new_plans, *close)
         }
     }
 }
@@ -58,7 +58,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     cell.foreign = cell.foreign.map(|node| node.placed(&here));
     let base = place.parent().unwrap_or(&here);
     let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
-    let (executor, plan) = match triage::small(&past, &cell, &failure, (TRIES, &Interrupts::none()), scratch.path())? {
+    let (executor, plan) = match triage::small(&past, &cell, &failure, TRIES, &Interrupts::none(), scratch.path())? {
         Small::Plan(executor, plan) => (executor, *plan),
         Small::None(_) => (past.executor, past.plan.clone()),
     };
@@ -98,7 +98,7 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
 }
 
 /// Runs each as often as it takes to call it fixed. If it `closes` them, those that are fixed go.
-fn verify(names: &[String], folder: &Path, consent: Consent, closes: bool) -> Result<Exit> {
+fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u64>, closes: bool) -> Result<Exit> {
     die_of_panics();
     let all = regressions::load(folder)?;
     if let Some(stranger) = names.iter().find(|name| !all.iter().any(|regression| regression.name() == **name)) {
@@ -123,7 +123,22 @@ fn verify(names: &[String], folder: &Path, consent: Consent, closes: bool) -> Re
         if enough > 1 {
             progress(&format!("{name}: up to {enough} runs on real processes"));
         }
-        let line = regression.retry(launch, scratch.path(), (enough, &TimeLeft::default()));
+        let started = launch.as_ref().ok().cloned();
+        let mut line = regression.retry(launch, scratch.path(), enough, &TimeLeft::default());
+        let (plans, mut command) = (new_plans.unwrap_or(regression.new_plans()), String::new());
+        if let (Some(launch), Today::Fixed, 1..) = (started, line.today, plans) {
+            let new = counted(plans, "new plan", "new plans");
+            progress(&format!("{name}: its plan holds; trying {new}"));
+            (line.today, line.why) = match regression.relapse(&launch, scratch.path(), plans, &interrupts) {
+                Ok(None) => (Today::Fixed, format!("{}; {new} with the same faults held too", line.why)),
+                Ok(Some(relapse)) => {
+                    command = format!("  {}\n", relapse.command);
+                    let what = "its own plan holds, but a new one with the same faults breaks the same promise";
+                    (Today::Fails, format!("{what}: {}", relapse.sentence))
+                }
+                Err(error) => (Today::Unclear, format!("its plan holds, but new plans did not run: {error:#}")),
+            };
+        }
         let (mut word, why) = earlier::words(&line);
         exit = exit.worst(match line.today {
             Today::Fails | Today::FailsOtherwise => Exit::Violation,
@@ -134,7 +149,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, closes: bool) -> Re
             regressions::forget(folder, &name)?;
             word = "fixed and closed";
         }
-        answer(&format!("{name}\n  {}\n", wrap(&harmless(&format!("{word}: {why}")), 2)))?;
+        answer(&format!("{name}\n  {}\n{command}", wrap(&harmless(&format!("{word}: {why}")), 2)))?;
         *counts.entry(word).or_default() += 1;
         if interrupts.count() > 0 {
             break;

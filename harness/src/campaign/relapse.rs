@@ -1,0 +1,121 @@
+//! The search for a relapse. A fix may only mend the one plan that was kept, so new plans with the same faults must hold too.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Result;
+use temblor_workloads::faults::class_of;
+
+use super::regressions::Regression;
+use crate::cli::{Executor, WishArgs};
+use crate::drawing::drawn;
+use crate::grounds::machine::{Interrupts, Launch};
+use crate::hunt::violates;
+use crate::paths::seen_from;
+use crate::render::seconds;
+use crate::system::Subject;
+use crate::words::quoted;
+
+/// The number of new plans on real processes, and in virtual time.
+const PLANS_REAL: u64 = 6;
+const PLANS_VIRTUAL: u64 = 40;
+/// The least requests per second and the least nodes. A shrunk plan has too few of both.
+const RATE_MIN: u32 = 50;
+const NODES_MIN: usize = 3;
+
+/// A new plan that breaks the promise of an old failure.
+#[derive(Debug)]
+pub struct Relapse {
+    /// The violation in words.
+    pub sentence: String,
+    /// The command that runs this plan.
+    pub command: String,
+}
+
+impl Regression {
+    /// The default number of new plans.
+    pub fn new_plans(&self) -> u64 {
+        if self.is_real() { PLANS_REAL } else { PLANS_VIRTUAL }
+    }
+
+    /// Runs this many new plans, until one breaks the same promise.
+    ///
+    /// # Errors
+    /// They can't be run, or the user interrupts.
+    pub fn relapse(
+        &self,
+        launch: &Launch,
+        scratch: &Path,
+        plans: u64,
+        interrupts: &Interrupts,
+    ) -> Result<Option<Relapse>> {
+        let system = self.system()?.played_by(self.node.as_ref());
+        let trials = self.trials(Subject { system: &system, launch }, scratch)?;
+        let wishes = self.wishes(system.length_us());
+        for seed in 1..=plans {
+            anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
+            let verdict = trials.run(&drawn(&system, &wishes, trials.executor(), seed)?)?.verdict;
+            if violates(&verdict, &self.property) {
+                let judged = verdict.properties.iter().filter(|judged| judged.property == self.property);
+                let sentence = judged.flat_map(|judged| judged.witnesses.first()).map(|first| first.sentence.as_str());
+                return Ok(Some(Relapse {
+                    sentence: sentence.collect(),
+                    command: self.command(launch, &wishes, seed),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The options of `run` that draw plans like its own.
+    fn wishes(&self, length_us: u64) -> WishArgs {
+        let plan = &self.plan;
+        let mut classes: BTreeSet<&str> = plan.faults.iter().map(|fault| class_of(&fault.fault)).collect();
+        if classes.is_empty() {
+            classes.insert("none");
+        }
+        let length_us = if self.is_real() { plan.length_us.max(1) } else { length_us };
+        let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
+        let usual = temblor_workloads::draw::Wishes::default();
+        WishArgs {
+            nemesis: classes.into_iter().map(str::to_owned).collect(),
+            beyond_model: plan.beyond_model,
+            nodes: Some(plan.nodes.len().clamp(NODES_MIN, 128) as u16),
+            time_limit: Some(length_us.next_multiple_of(100_000)),
+            rate: (rate / RATE_MIN).max(1) * RATE_MIN,
+            workload: Some(plan.workload.clone()).filter(|name| !name.is_empty()),
+            chain_depth: usual.chain_depth,
+            burst_size: usual.burst_size,
+            topology: plan.topology,
+            ..WishArgs::default()
+        }
+    }
+
+    fn command(&self, launch: &Launch, wishes: &WishArgs, seed: u64) -> String {
+        let plan = &self.plan;
+        let program = seen_from(Path::new("."), &launch.program).unwrap_or_else(|_| launch.program.clone());
+        let options = [
+            ("--over", plan.over.clone()),
+            ("--fanout", plan.fanout.map(|fanout| fanout.to_string())),
+            ("--bug", self.bug.clone()),
+            ("--bin", self.node.as_ref().map(|_| program.display().to_string())),
+            ("-x", Some(self.executor.clone()).filter(|name| name != Executor::Processes.name())),
+            ("-w", wishes.workload.clone()),
+            ("--nemesis", Some(wishes.nemesis.join(","))),
+            ("--nodes", wishes.nodes.map(|nodes| nodes.to_string())),
+            ("--time-limit", wishes.time_limit.map(seconds)),
+            ("--rate", (wishes.rate != RATE_MIN).then(|| wishes.rate.to_string())),
+            ("--topology", (!plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
+            ("--seed", Some(seed.to_string())),
+        ];
+        let mut words = vec!["temblor".to_owned(), "run".to_owned(), plan.algorithm.clone()];
+        words.extend(options.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten());
+        let flags = [("--http", plan.http), ("--beyond-model", plan.beyond_model)];
+        words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
+        if let Some(node) = &self.node {
+            words.extend(node.env.iter().flat_map(|(name, value)| ["--env".to_owned(), format!("{name}={value}")]));
+            words.extend((!node.args.is_empty()).then(|| "--".to_owned()).into_iter().chain(node.args.clone()));
+        }
+        words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    }
+}
