@@ -33,7 +33,7 @@ fn test(how: &str, options: &str, code: i32) -> Ended {
 }
 
 fn test_of(workload: &str, how: &str, options: &str, code: i32) -> Ended {
-    let options = format!("--node-count 3 --time-limit 1 --rate 30 {options}");
+    let options = format!("--node-count 3 --time-limit 1 --rate 30 --seed 1 {options}");
     Temblor::new()
         .run_in_time(&format!("test -w {workload} {options} --bin python3 -- {NODES}/{workload}.py {how}"), code)
 }

@@ -81,7 +81,8 @@ fn written_for(language: &str, workload: &str) -> Temblor {
 pub fn build(folder: &Path, words: &[&str]) {
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).current_dir(folder).env_remove("CARGO_TARGET_DIR").env("GOFLAGS", "-mod=mod");
-    let output = command.env("GOCACHE", folder.join(".cache")).output().expect("the program is there");
+    let output =
+        command.env("GOCACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/go")).output().expect("the program is there");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -32,7 +32,8 @@ fn main() -> ExitCode {
     }
     let mut arguments = Arguments::from_args();
     let cores = thread::available_parallelism().map_or(2, usize::from);
-    arguments.test_threads = arguments.test_threads.or(Some(2 * cores));
+    let wanted = env::var("RUST_TEST_THREADS").ok().and_then(|threads| threads.parse().ok());
+    arguments.test_threads = arguments.test_threads.or(wanted).or(Some(2 * cores));
     // Those that take longest come first, so that nobody waits for them alone in the end.
     let modules = [
         ("real_systems", real_systems::trials()),

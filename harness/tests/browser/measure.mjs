@@ -1,11 +1,8 @@
 // How long a page takes in a browser: node measure.mjs FILE. Prints milliseconds.
 
-import { chromium } from "playwright-core";
+import { launch } from "./launch.mjs";
 
-const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-  args: ["--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"],
-});
+const browser = await launch();
 try {
   const page = await (await browser.newContext({ viewport: { width: 1400, height: 900 } })).newPage();
   const begun = Date.now();

@@ -2,11 +2,11 @@
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { chromium } from "playwright-core";
+import { launch } from "./launch.mjs";
 
 const files = process.argv.slice(2);
 const library = createRequire(import.meta.url).resolve("mermaid/dist/mermaid.min.js");
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"], timeout: 200_000 });
+const browser = await launch();
 const page = await browser.newPage();
 await page.addScriptTag({ path: library });
 await page.evaluate(() => window.mermaid.initialize({ startOnLoad: false }));

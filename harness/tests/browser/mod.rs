@@ -5,69 +5,43 @@
 
 mod hostile;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, OnceLock};
 
 use libtest_mimic::{Failed, Trial};
 
 use crate::command::Temblor;
 use crate::{is_there, unless};
 
-/// What is on a page, the case of `page.mjs`, and the part of the address behind `#`.
-const CASES: &[(&str, &str, &str)] = &[
-    ("total order", "quiet", ""),
-    ("total order", "accessible", ""),
-    ("total order", "narrow", ""),
-    ("total order", "keyboard", ""),
-    ("total order", "pointer", ""),
-    ("total order", "link", "#e=9"),
-    ("total order", "print", ""),
-    ("total order", "scriptless", ""),
-    ("consensus", "quiet", ""),
-    ("consensus", "accessible", ""),
-    ("consensus", "narrow", ""),
-    ("payments", "quiet", ""),
-    ("payments", "accessible", ""),
-    ("clean", "quiet", ""),
-    ("clean", "accessible", ""),
-    ("campaign", "quiet", ""),
-    ("campaign", "accessible", ""),
-    ("campaign", "narrow", ""),
-    ("site", "quiet", ""),
-    ("site", "accessible", ""),
-    ("site", "narrow", ""),
-    ("comparison", "quiet", ""),
-    ("comparison", "accessible", ""),
-    ("comparison", "narrow", ""),
-    ("hostile", "hostile", ""),
-    ("hostile", "quiet", ""),
-    ("hostile", "accessible", ""),
-    ("hostile", "narrow", ""),
-    ("mermaid", "every rendering that is kept", ""),
+/// Each page, with its cases of `page.mjs`. They share one browser.
+const PAGES: &[(&str, &[&str])] = &[
+    ("total order", &["quiet", "accessible", "narrow", "keyboard", "pointer", "link", "print", "scriptless"]),
+    ("consensus", &["quiet", "accessible", "narrow"]),
+    ("payments", &["quiet", "accessible"]),
+    ("clean", &["quiet", "accessible"]),
+    ("campaign", &["quiet", "accessible", "narrow"]),
+    ("site", &["quiet", "accessible", "narrow"]),
+    ("comparison", &["quiet", "accessible", "narrow"]),
+    ("hostile", &["hostile", "quiet", "accessible", "narrow"]),
+    ("mermaid", &["every rendering that is kept"]),
 ];
 
-/// A run or a campaign, and its page: made for the first case that looks at it, and gone with the last.
-type Page = Arc<OnceLock<(Temblor, PathBuf)>>;
-
-/// A trial for each.
+/// A trial for each page.
 pub fn trials() -> Vec<Trial> {
-    let mut pages: BTreeMap<&str, Page> = BTreeMap::new();
-    let trial = |(name, case, fragment): &'static (&str, &str, &str)| {
-        let page = Arc::clone(pages.entry(name).or_default());
-        unless(absent, format!("{name}: {case}"), move || {
-            let (temblor, file) = page.get_or_init(|| made(name));
-            let looked = look(name, temblor, file, case, fragment);
-            looked.unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default()));
+    let trial = |(name, cases): &'static (&str, &[&str])| {
+        unless(absent, format!("{name}: {}", cases.join(", ")), move || {
+            let (temblor, file) = made(name);
+            look(name, &temblor, &file, cases)
+                .unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default()));
         })
     };
-    CASES.iter().map(trial).collect()
+    PAGES.iter().map(trial).collect()
 }
 
 /// The missing prerequisite, if any.
 fn absent() -> Option<String> {
-    if let Some(name) = ["node", "chromium"].into_iter().find(|name| !is_there(name)) {
+    let browser = if is_there("chromium-headless-shell") { "chromium-headless-shell" } else { "chromium" };
+    if let Some(name) = ["node", browser].into_iter().find(|name| !is_there(name)) {
         return Some(format!("there is no {name}"));
     }
     let package = |name: &&str| here().join("node_modules").join(name).is_dir();
@@ -97,11 +71,11 @@ fn made(page: &str) -> (Temblor, PathBuf) {
     (temblor, file)
 }
 
-fn look(name: &str, temblor: &Temblor, file: &Path, case: &str, fragment: &str) -> Result<(), Failed> {
+fn look(name: &str, temblor: &Temblor, file: &Path, cases: &[&str]) -> Result<(), Failed> {
     match name {
         "mermaid" => drawn_by_mermaid(file),
-        "site" | "comparison" => served(temblor, name, case, fragment),
-        _ => opened(&file.display().to_string(), case, fragment),
+        "site" | "comparison" => served(temblor, name, cases),
+        _ => opened(&file.display().to_string(), cases),
     }
 }
 
@@ -113,8 +87,8 @@ fn drawn_by_mermaid(renderings: &Path) -> Result<(), Failed> {
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned().into()) }
 }
 
-fn opened(address: &str, case: &str, fragment: &str) -> Result<(), Failed> {
-    let output = Command::new("node").arg(here().join("page.mjs")).args([case, address, fragment]).output()?;
+fn opened(address: &str, cases: &[&str]) -> Result<(), Failed> {
+    let output = Command::new("node").arg(here().join("page.mjs")).arg(address).args(cases).output()?;
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned().into()) }
 }
 
@@ -128,7 +102,7 @@ fn shown(temblor: &Temblor, system: &str, bug: &str) -> PathBuf {
 /// Two campaigns, the second of which knows of the first.
 fn campaign(temblor: &Temblor) -> PathBuf {
     let text = "name = \"two\"\ncanary = false\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
-                faults = [\"none\", \"pause\"]\nnodes = [4]\nexecutors = [\"sim\"]\n";
+                faults = [\"none\", \"pause\"]\nnodes = [4]\nexecutors = [\"sim\"]\ntime-limit = \"1s\"\n";
     temblor.write("two.toml", text);
     for seed in [1, 2] {
         temblor.run(&format!("campaign two.toml --seed {seed} --runs 6")).expect(1);
@@ -137,7 +111,7 @@ fn campaign(temblor: &Temblor) -> PathBuf {
 }
 
 /// The first page of a server, or two runs compared.
-fn served(temblor: &Temblor, page: &str, case: &str, fragment: &str) -> Result<(), Failed> {
+fn served(temblor: &Temblor, page: &str, cases: &[&str]) -> Result<(), Failed> {
     let serving = temblor.serve("");
     let names: Vec<String> = temblor
         .run_folders("results")
@@ -145,7 +119,7 @@ fn served(temblor: &Temblor, page: &str, case: &str, fragment: &str) -> Result<(
         .map(|run| run.file_name().unwrap_or_default().to_string_lossy().into_owned())
         .collect();
     let query = if page == "site" { String::new() } else { format!("compare?a={}&b={}", names[0], names[1]) };
-    opened(&format!("{}/{query}", serving.url), case, fragment)
+    opened(&format!("{}/{query}", serving.url), cases)
 }
 
 /// The page of a run with nothing wrong.

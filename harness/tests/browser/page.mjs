@@ -1,10 +1,10 @@
-// One case on one page: node page.mjs CASE FILE [URL-FRAGMENT]. Whatever is wrong is said on stderr, with exit code 1.
+// Checks one page: node page.mjs FILE CASE... Problems go to stderr, with exit code 1.
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { chromium } from "playwright-core";
+import { launch } from "./launch.mjs";
 
-const [, , name, file, fragment = ""] = process.argv;
+const [, , file, ...names] = process.argv;
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const address = file.startsWith("http://") ? file : `file://${file}`;
 const troubles = [];
@@ -25,7 +25,7 @@ async function becomes(isSo, what) {
 }
 
 // A page with everything that it says or asks for noted down.
-async function opened(browser, options = {}, init = null) {
+async function opened(browser, options = {}, init = null, fragment = "") {
   const context = await browser.newContext({ viewport: { width: 1400, height: 900 }, bypassCSP: false, ...options });
   context.setDefaultTimeout(PATIENCE);
   const page = await context.newPage();
@@ -138,7 +138,8 @@ const CASES = {
   },
 
   async link(browser) {
-    const page = await opened(browser);
+    const fragment = "#e=9";
+    const page = await opened(browser, {}, null, fragment);
     expect((await chosen(page)).includes(`line ${fragment.slice(3)} of history.jsonl`), `${fragment} chooses its line, not: ${await chosen(page)}`);
   },
 
@@ -173,13 +174,12 @@ const CASES = {
   },
 };
 
-const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
-  args: ["--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"],
-  timeout: PATIENCE,
-});
+const browser = await launch();
 try {
-  await CASES[name](browser);
+  for (const name of names) {
+    await CASES[name](browser);
+    for (const context of browser.contexts()) await context.close();
+  }
 } catch (error) {
   troubles.push(String(error));
 } finally {

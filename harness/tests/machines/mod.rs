@@ -55,18 +55,21 @@ pub const MIXED: &str = r#"
 runs = 12
 seed = 5
 canary = false
+shrink = 40
 
 [[scenario]]
 algorithms = ["fifo", "causal"]
 faults = ["partition", "kill"]
 nodes = [3]
 executors = ["sim"]
+time-limit = "1s"
 
 [[scenario]]
 algorithms = ["fifo"]
 bug = "skips-gap"
 nodes = [4]
 executors = ["sim"]
+time-limit = "1s"
 "#;
 
 /// Real processes that take a while.
@@ -74,6 +77,7 @@ pub const SLOW: &str = r#"
 runs = 12
 jobs = 1
 canary = false
+shrink = 40
 
 [[scenario]]
 algorithms = ["fifo"]

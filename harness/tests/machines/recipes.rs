@@ -9,8 +9,8 @@ use super::engines::recipe;
 use crate::command::Temblor;
 
 /// A campaign that takes a moment, without a bug.
-const CAMPAIGN: &str = "runs = 8\ncanary = false\n\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['partition']\n\
-                        nodes = [3]\nexecutors = ['sim']\n";
+const CAMPAIGN: &str = "runs = 8\ncanary = false\nshrink = 20\n\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['partition']\n\
+                        nodes = [3]\nexecutors = ['sim']\ntime-limit = '300ms'\n";
 
 /// The commit that a recipe installs.
 fn revision(name: &str) -> String {
