@@ -36,6 +36,7 @@ pub fn drawing(bars: &[Bar], diagram: &Diagram, style: Style) -> String {
     below.iter().filter(|panel| !panel.is_empty()).for_each(|panel| text.push_str(&format!("{panel}\n")));
     text.push_str(&text::legend(diagram, style));
     text.push_str(&text::others(diagram, style));
+    text.extend(diagram.advice.iter().map(|advice| lines(advice, "    ", style, Paint::Faint)));
     text
 }
 

@@ -1,6 +1,7 @@
 //! What the nodes of a run logged around a violation.
 //!
 //! Each system has its own format. So temblor only looks for a time of day in each line. `run.json` says when the run began.
+//! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
@@ -9,9 +10,10 @@ use serde_json::Value;
 use temblor_checkers::verdict::Witness;
 
 use crate::files::{open_within, read_within};
+use crate::logs;
 
 /// Lines from this long before the first step are shown, in ms.
-const BEFORE_MS: i64 = 1_000;
+const BEFORE_MS: i64 = 5_000;
 /// The most lines of each node; the last ones are shown.
 const LINES: usize = 3;
 /// Only the beginning of a longer log is read, in bytes.
@@ -33,7 +35,7 @@ pub struct Logged {
     pub text: String,
 }
 
-/// The last lines that each of these nodes logged before the last step of a witness, oldest first. None if nobody knows when that
+/// The last lines that each of these nodes logged before each of the last two steps of a witness, oldest first. None if nobody knows when that
 /// was.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let record: Value =
@@ -46,47 +48,56 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
         return Vec::new();
     };
     let window = (first as i64 / 1_000_000 - BEFORE_MS)..=(last as i64 / 1_000_000);
-    let mut all = Vec::new();
+    let earlier = witness.steps.iter().filter(|step| step.process != "nemesis" && step.time < last);
+    let moment = earlier.map(|step| step.time).max().unwrap_or(first) as i64 / 1_000_000;
+    let folder = run.join("nodes");
+    let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
         let mut lines: Vec<Logged> = Vec::new();
-        for name in logs(run, node) {
-            read(run, &name, began, |time_ms, text| {
+        for name in names.iter().filter(|name| name.starts_with(&format!("{node}."))) {
+            read(&folder, name, began, |time_ms, text| {
                 if window.contains(&time_ms) {
                     lines.push(Logged { time_ms, node: node.clone(), text });
                 }
             });
         }
         lines.sort_by_key(|line| line.time_ms);
-        all.extend(lines.split_off(lines.len().saturating_sub(LINES)));
+        // A final read may come long after the moment that matters.
+        let (early, late) = lines.split_at(lines.partition_point(|line| line.time_ms <= moment));
+        let count = if early.is_empty() || late.is_empty() { LINES } else { LINES - 1 };
+        all.extend([early, late].iter().flat_map(|part| &part[part.len().saturating_sub(count)..]).cloned());
     }
     all.sort_by_key(|line| line.time_ms);
     all
 }
 
-/// The names of a node's logs.
-fn logs(run: &Path, node: &str) -> Vec<String> {
-    let entries = std::fs::read_dir(run.join("nodes")).into_iter().flatten().flatten();
-    let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let is_log = |name: &String| {
-        let rest = name.strip_prefix(node).and_then(|rest| rest.strip_prefix('.'));
-        rest.is_some_and(|rest| rest == "stderr" || rest.ends_with(".log"))
+/// When a log grew: the time of the run in ms, and its length in bytes.
+fn growth(folder: &Path, name: &str) -> Vec<(i64, usize)> {
+    let Ok(file) = open_within(folder, logs::TIMES) else { return Vec::new() };
+    let parsed = |line: String| {
+        let (time, length) = line.strip_suffix(name)?.strip_suffix(' ')?.split_once(' ')?;
+        Some((i64::from(time.parse::<u32>().ok()?), length.parse().ok()?))
     };
-    let mut names: Vec<String> = names.filter(is_log).collect();
-    names.sort();
-    names
+    BufReader::new(file.take(LOG_MAX)).lines().map_while(Result::ok).filter_map(parsed).collect()
 }
 
-/// Takes the lines of a log that have a time, in ms since the run began.
-fn read(run: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String)) {
-    let Ok(file) = open_within(&run.join("nodes"), name) else { return };
-    let mut zone = None;
+/// Takes the lines of a log with their times, in ms since the run began.
+fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String)) {
+    let Ok(file) = open_within(folder, name) else { return };
+    let (growth, mut length, mut zone) = (growth(folder, name), 0, None);
     for line in BufReader::new(file.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
+        length += line.len() + 1;
         let line = String::from_utf8_lossy(&line);
-        let Some((time, text)) = timed(&line) else { continue };
-        let since = time - began.rem_euclid(DAY_MS);
-        // The first line is about as old as the run. So what is more than a few minutes is the time zone.
-        let zone = *zone.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
-        take((since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2, text);
+        let seen = growth.get(growth.partition_point(|(_, bytes)| *bytes < length));
+        if let Some((time, text)) = timed(&line) {
+            let since = time - began.rem_euclid(DAY_MS);
+            // The first line is about as old as the run. So what is more than a few minutes is the time zone.
+            let zone = *zone.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
+            take((since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2, text);
+        } else if let (Some((seen_ms, _)), None, false) = (seen, zone, line.trim().is_empty()) {
+            // The earliest time at which it can have been written.
+            take((seen_ms - logs::TIMES_MS.cast_signed()).max(0), message(&line).unwrap_or_else(|| line.to_string()));
+        }
     }
 }
 
@@ -138,6 +149,8 @@ mod tests {
             |time: &str, text: &str| format!("{}\n", json!({ "ts": format!("2026-07-01T{time}"), "msg": text }));
         write("nodes/n2.etcd.log", &(entry("01:59:59.000+0200", "elected") + &entry("02:00:09.000+0200", "too late")));
         write("nodes/n10.etcd.log", &entry("00:00:00.000Z", "of another node"));
+        write("nodes/n2.stderr", "its start\nwithout a time\ntoo late\n");
+        write("nodes/log-times.txt", "100 10 n2.stderr\n2050 25 n2.stderr\n9000 34 n2.stderr\n");
         let step = |time: u64| json!({ "index": 1, "time": time, "process": "client 1", "what": "", "fact": "" });
         let witness =
             json!({ "sentence": "", "steps": [step(1_500_000_000), step(4_000_000_000)], "messages": [], "shape": "" });
@@ -145,6 +158,9 @@ mod tests {
         let found = around(run.path(), &["n1".to_owned(), "n2".to_owned()], &witness);
         let found: Vec<String> =
             found.iter().map(|line| format!("{} {} {}", line.time_ms, line.node, line.text)).collect();
-        assert_eq!(found, ["1000 n2 elected", "3250 n1 # Failover"]);
+        assert_eq!(
+            found,
+            ["50 n2 its start", "100 n1 * Ready", "1000 n2 elected", "2000 n2 without a time", "3250 n1 # Failover"]
+        );
     }
 }

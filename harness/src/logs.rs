@@ -1,9 +1,14 @@
-//! The end of a node's log, safe for a terminal.
+//! The nodes' logs: their names, and the end of one, safe for a terminal.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;
 
 use crate::files::open_regular;
+
+/// The file beside the logs that says when they grew. Each line has the time of the run in ms, a length in bytes, and a log's name.
+pub const TIMES: &str = "log-times.txt";
+/// The interval at which their lengths are recorded, in ms.
+pub const TIMES_MS: u64 = 50;
 
 /// The part at the end of a log to read, in bytes.
 const TAIL: u64 = 16 << 10;
@@ -11,6 +16,15 @@ const TAIL: u64 = 16 << 10;
 const BACKTRACE: usize = 40;
 /// The longest line to show, in characters.
 const WIDTH: usize = 160;
+
+/// The names of the logs in a run's `nodes` folder, sorted.
+pub fn names(folder: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    let mut names: Vec<String> = names.filter(|name| name.ends_with(".stderr") || name.ends_with(".log")).collect();
+    names.sort();
+    names
+}
 
 /// The last lines of a log, without control characters; none without a log. If a Rust program panicked shortly before the end,
 /// they begin at the panic instead, because a long backtrace may follow. The same holds for an error of another program if none of

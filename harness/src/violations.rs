@@ -11,6 +11,7 @@ pub use crate::breaches::{Violation, is_broken, violations};
 use crate::diagram::evidence::{self, Evidence};
 use crate::diagram::frames::{self, Frames, Sought};
 use crate::diagram::text::Style;
+use crate::diagram::traffic::Traffic;
 use crate::diagram::{Diagram, compose, messages_of};
 use crate::explanation;
 use crate::export::mermaid;
@@ -42,7 +43,23 @@ pub fn in_full(history: &History, (property, witness): Violation<'_>, style: Sty
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
     let evidence = evidence::read(history.bytes()?, witness).with_context(|| history.failed())?;
     let frames = frames(history, witness, &evidence)?;
-    Ok(compose(&property.property, witness, &evidence, &frames))
+    let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
+    let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
+    Ok(compose(&property.property, witness, &evidence, &frames, traffic.as_ref()))
+}
+
+/// The traffic between the steps of a witness, if there is a trace.
+fn traffic(history: &History, witness: &Witness, evidence: &Evidence) -> Result<Option<Traffic>> {
+    let (Some(path), Some(traffic)) = (history.trace(), Traffic::of(witness, evidence)) else { return Ok(None) };
+    let read = || -> Result<Option<Traffic>> {
+        let file = File::open(path)?;
+        if is_packed(&file)? {
+            return Ok(traffic.read(unpacked(&file)?, witness, evidence)?);
+        }
+        let at = frames::begin(&file, traffic.begin_ns())?;
+        Ok(traffic.read(FromStart { file: &file, at }, witness, evidence)?)
+    };
+    read().with_context(|| format!("failed to read {}", path.display()))
 }
 
 /// The frames of a witness; none where there is no trace.

@@ -144,6 +144,12 @@ pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
     words.collect::<Vec<_>>().join(", ")
 }
 
+/// The same with `and` before the last one.
+pub fn and_listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let list = listed(names);
+    list.rsplit_once(", ").map_or(list.clone(), |(others, last)| format!("{others} and {last}"))
+}
+
 /// Whether a name follows another: the same word with the next number.
 fn follows(name: &str, next: &str) -> bool {
     let split = |name: &str| {

@@ -2,7 +2,7 @@
 //! `explanations`, to be looked at as a reader of it would; `renderings` has the others.
 //!
 //! The histories are written in short: `TIME_US PROCESS WHAT ...` a line, where `!` is the nemesis and `c1` client 1; the traces
-//! as `SENT_US ARRIVED_US FROM TO KEY FATE [FAULT]`.
+//! as `SENT_US ARRIVED_US FROM TO KEY FATE [FAULT]`, with the body for `KEY` if a frame has none.
 
 #![allow(clippy::too_many_lines, reason = "a test holds the whole output that it expects")]
 
@@ -87,6 +87,10 @@ fn op(line: &str) -> (u64, String, String) {
             let kind = if f == "asks" { "invoke" } else { "ok" };
             (kind, "broadcast", format!("{{\"node\":\"{node}\",\"message\":{message}}}"))
         }
+        (client, "invoke" | "returns") if client.starts_with('c') => {
+            let (request, value) = value.split_once(' ').unwrap();
+            (if f == "invoke" { f } else { "ok" }, request, value.to_owned())
+        }
         _ => ("info", f, value.to_owned()),
     };
     let process = match process {
@@ -102,6 +106,10 @@ fn frame(line: &str) -> String {
     let [sent, arrived, from, to, key, fate] = words[..6] else { panic!("too short: {line}") };
     let arrived = arrived.parse().map_or("null".to_owned(), |us: u64| (us * 1000).to_string());
     let fault = words.get(6).map_or(String::new(), |fault| format!(",\"fault\":{fault}"));
+    let (key, fault) = match key.starts_with('{') {
+        true => ("0".repeat(16), format!("{fault},\"body\":{key:?}")),
+        false => (key.replace("tcp:", "tcp "), fault),
+    };
     format!(
         "{{\"in\":{}000,\"out\":{arrived},\"from\":\"{from}\",\"to\":\"{to}\",\"key\":\"{key}\",\"bytes\":9,\"what\":\"{fate}\"{fault}}}\n",
         sent
@@ -205,4 +213,40 @@ fn one_order_shows_the_cycle() {
         trace: "",
     };
     story.is_explained("one-order");
+}
+
+/// n3 misses a write, while a delay and a partition are in force.
+fn stale_read(trace: &'static str) -> Story {
+    let history = r#"
+        10000 ! partition {"id":1,"class":"partition","mode":"drop","cut":[["n2","n3"]]}
+        11000 ! delay {"id":2,"class":"link","links":[["n1","n3"]]}
+        20000 c1 invoke write {"node":"n1","key":0,"value":36}
+        25000 c1 returns write {"node":"n1","key":0,"value":36}
+        40000 c2 invoke read {"node":"n3","key":0}
+        41000 c2 returns read {"node":"n3","key":0,"value":null}
+        90000 ! end partition {"id":1,"class":"partition","blocked":[["n2","n3",2]]}
+        900000 ! drained {}
+    "#;
+    Story { nodes: 3, property: "linearizable", history: history.to_owned(), trace }
+}
+
+#[test]
+fn the_fault_that_dropped_a_value_is_blamed_and_not_the_one_that_was_merely_in_force() {
+    let trace = r#"
+        20100 20200 n1 n2 {"type":"forward","value":36} passed
+        21000 - n2 n3 {"type":"replicate","seq":4,"value":36} dropped 1
+        21000 21100 n2 n1 {"type":"replicate","seq":4,"value":36} passed
+        30000 - n2 n3 {"type":"ping","seq":36} dropped 1
+    "#;
+    stale_read(trace).is_explained("bodies");
+}
+
+#[test]
+fn of_a_real_system_the_flows_are_shown() {
+    let trace = "
+        5000 5100 n2 n3 tcp:41000>2380 passed
+        5000 5100 n1 n2 tcp:2380>41002 passed
+        12000 - n2 n3 tcp:41000>2380 dropped 1
+    ";
+    stale_read(trace).is_explained("flows");
 }

@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 /// The name of a protocol step: `relay/17`, `ack/relay/17`. A retransmission has the same key. Random faults use it for their
 /// decisions, so it must not depend on the number of earlier frames.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key(Arc<str>);
+pub struct Key(pub Arc<str>);
 
 impl Key {
     /// The key of this step for this message of the application.
@@ -39,13 +39,13 @@ impl Key {
 
     /// The key of the acknowledgement of a frame with this key.
     pub fn ack(&self) -> Self {
-        Self(format!("ack/{}", self.0).into())
+        Self(["ack/", &self.0].concat().into())
     }
 
     /// The key of the same message in another step: `send/17` becomes `relay/17`.
     pub fn step(&self, step: &str) -> Self {
         let message = self.0.rsplit('/').next().unwrap_or_default();
-        Self(format!("{step}/{message}").into())
+        Self([step, "/", message].concat().into())
     }
 
     /// The key as text.

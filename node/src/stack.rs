@@ -156,8 +156,9 @@ impl Stack {
     }
 
     fn run(&mut self, now: Nanos, first: Event, outputs: &mut Vec<Output>) {
-        let mut queue = VecDeque::from([first]);
-        while let Some(event) = queue.pop_front() {
+        // Most inputs cause no further event, and then the queue needs no memory.
+        let (mut first, mut queue) = (Some(first), VecDeque::new());
+        while let Some(event) = first.take().or_else(|| queue.pop_front()) {
             let mut cx = Context::new(&self.identity, now);
             let at = match event {
                 Event::Start(at) => {
@@ -200,7 +201,7 @@ impl Stack {
                         self.position = self.position.map(|position| position + 1);
                         Output::Deliver(message, self.position)
                     }
-                    Err(error) => Output::Complain(format!("{from} sent what is no message: {error}")),
+                    Err(error) => Output::Complain(format!("{from} sent an invalid message: {error}")),
                 });
             }
             Wish::Timer(timer, time) => {

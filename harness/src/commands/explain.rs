@@ -126,7 +126,7 @@ fn log(run: &Path, witness: &Witness, style: Style) -> String {
     text
 }
 
-/// What the nodes logged before a violation, if their logs have times.
+/// What the nodes logged before a violation.
 fn logged(run: &Path, nodes: &[String], witness: &Witness, style: Style) -> String {
     let mut text = String::new();
     for line in logged::around(run, nodes, witness) {

@@ -67,7 +67,7 @@ fn story_of(history: &History, style: Style) -> Result<Option<String>> {
     let Some(witness) = story::read(history.bytes()?).with_context(|| history.failed())? else { return Ok(None) };
     let evidence = evidence::read(history.bytes()?, &witness).with_context(|| history.failed())?;
     let frames = frames(history, &witness, &evidence)?;
-    let diagram = compose("", &witness, &evidence, &frames);
+    let diagram = compose("", &witness, &evidence, &frames, None);
     let sentence = lines(&witness.sentence, "", style, Paint::Strong);
     Ok(Some(format!("{sentence}{}", picture(&witness, &diagram, style))))
 }

@@ -1,9 +1,9 @@
 //! The causes of a violation: the faults that dropped, delayed or duplicated the messages of its witness, one sentence each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Diagram, Fate, Lasts, Row, Sort, Span};
-use crate::words::{capitalised, listed};
+use crate::words::{and_listed, capitalised};
 
 /// The most causes to name; the drawing shows the others.
 const NAMED: usize = 3;
@@ -23,11 +23,15 @@ impl Diagram {
                 None => causes.push((key, vec![arrow.to.0])),
             }
         }
-        let sentences = causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to));
-        let mut sentences: Vec<String> = sentences.chain(self.restarts()).chain(self.given_up()).collect();
+        let mut sentences = self.obstacles.clone();
+        if sentences.is_empty() {
+            sentences.extend(causes.iter().take(NAMED).map(|(key, to)| self.sentence(key, to)));
+        }
+        sentences.extend([self.restarts(), self.given_up()].concat());
         if sentences.is_empty() {
             sentences = self.in_force();
         }
+        sentences.extend(self.pauses());
         (!sentences.is_empty()).then(|| format!("{}.", sentences.join(". ")))
     }
 
@@ -65,6 +69,19 @@ impl Diagram {
         restarts
     }
 
+    /// The nodes that were paused between the first step of a node or client and the last one.
+    fn pauses(&self) -> Option<String> {
+        let first = self.rows.iter().position(|row| row.step.is_some() && !row.marks.is_empty()).unwrap_or(0);
+        let paused = self.spans.iter().filter_map(|span| match span.lasts {
+            Lasts::Paused(lane) if span.to.is_none_or(|to| to > first) => Some(lane),
+            _ => None,
+        });
+        let paused: BTreeSet<usize> = paused.collect();
+        let verb = if paused.len() == 1 { "was" } else { "were" };
+        let names = and_listed(paused.iter().map(|lane| self.lanes[*lane].as_str()));
+        (!paused.is_empty()).then(|| format!("{names} {verb} paused meanwhile"))
+    }
+
     /// What did not happen after a fault, though it would have helped.
     fn given_up(&self) -> Vec<String> {
         let mut sentences = Vec::new();
@@ -75,7 +92,7 @@ impl Diagram {
             }
             let message = holders.message;
             let sentence = |(fault, nodes): (&str, Vec<&str>)| {
-                let nodes = and_listed(listed(nodes.into_iter()));
+                let nodes = and_listed(nodes.into_iter());
                 format!("After the end of {fault}, no node sent m{message} to {nodes} again")
             };
             sentences.extend(faults.into_iter().map(sentence));
@@ -87,7 +104,7 @@ impl Diagram {
     /// What became of a frame on its way to these lanes, without the full stop.
     fn sentence(&self, key: &Key, to: &[usize]) -> String {
         let lanes: BTreeMap<usize, &str> = to.iter().map(|lane| (*lane, self.lanes[*lane].as_str())).collect();
-        let to = and_listed(listed(lanes.into_values()));
+        let to = and_listed(lanes.into_values());
         let what = if key.carries.is_empty() { "a message" } else { &key.carries };
         let way = format!("on its way from {} to {to}", self.lanes[key.from]);
         match (key.why.split_once(" by "), key.why.strip_prefix("lost: ")) {
@@ -107,9 +124,4 @@ struct Key {
     carries: String,
     from: usize,
     why: String,
-}
-
-/// Joins a list, with `and` before the last item.
-fn and_listed(list: String) -> String {
-    list.rsplit_once(", ").map_or(list.clone(), |(others, last)| format!("{others} and {last}"))
 }

@@ -1,8 +1,7 @@
 //! The frames that carried the messages of a witness, from the trace `messages.jsonl`.
 //!
 //! A frame belongs to a message if its key ends with the message's number (`relay/17`) and it is not an acknowledgement
-//! (`ack/relay/17`). Frames without such a key can't be recognised; then the diagram draws only the way from the broadcast to
-//! the delivery.
+//! (`ack/relay/17`). If no frame has such a key, the diagram shows the [traffic](super::traffic) instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -50,6 +49,10 @@ pub struct Frame {
     pub fate: String,
     /// The number of the responsible fault in the history.
     pub fault: Option<u64>,
+    /// Its length.
+    pub bytes: u64,
+    /// The beginning of its body; empty if it has a key of its own.
+    pub body: String,
 }
 
 /// Frames with the same message, sender and receiver that were lost for the same reason.
@@ -123,6 +126,10 @@ struct Line<'a> {
     key: &'a str,
     what: &'a str,
     fault: Option<u64>,
+    #[serde(default)]
+    bytes: u64,
+    #[serde(default)]
+    body: String,
 }
 
 /// Reads a trace; `nodes` are the names in the history. Skips all lines that are not frames between these nodes.
@@ -245,7 +252,27 @@ impl Carried {
 impl Line<'_> {
     fn into_frame(self, from: usize, to: usize) -> Frame {
         let (key, fate) = (self.key.to_owned(), self.what.to_owned());
-        Frame { from, to, key, sent: self.sent, arrived: self.arrived, fate, fault: self.fault }
+        Frame {
+            from,
+            to,
+            key,
+            sent: self.sent,
+            arrived: self.arrived,
+            fate,
+            fault: self.fault,
+            bytes: self.bytes,
+            body: self.body,
+        }
+    }
+}
+
+impl Frame {
+    /// The message or value that its key names.
+    pub fn message(&self) -> Option<u64> {
+        match Carried::of_key(&self.key)? {
+            Carried::Message(message) => Some(message),
+            Carried::Acknowledgement(_) | Carried::Step => None,
+        }
     }
 }
 

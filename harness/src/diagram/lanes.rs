@@ -5,17 +5,19 @@ use temblor_checkers::verdict::{Step, Witness};
 use super::evidence::{Evidence, Seen, What};
 use super::frames::Frames;
 use super::messages_of;
+use super::passage::Passage;
 
 /// The most lanes that fit beside their notes.
 const LANES_MAX: usize = 6;
 /// Other nodes only get a lane while there are fewer lanes than this.
 const BYSTANDERS_MAX: usize = 4;
 
-/// The nodes that get a lane, in the history's order.
-pub fn choose(witness: &Witness, evidence: &Evidence, frames: &Frames) -> Vec<usize> {
+/// The nodes that get a lane, in the history's order. `drawn` are further frames that need lanes.
+pub fn choose(witness: &Witness, evidence: &Evidence, frames: &Frames, drawn: &[Passage]) -> Vec<usize> {
     let mut chosen = Vec::new();
     let named = steps(witness, evidence).chain(sentence(witness, evidence)).chain(senders(witness, evidence));
     named.for_each(|node| add(&mut chosen, node, LANES_MAX));
+    drawn.iter().flat_map(|way| [way.from, way.to]).for_each(|node| add(&mut chosen, node, BYSTANDERS_MAX + 1));
     let leads = |seen: &&Seen| matches!(seen.what, What::Leads(_)) && is_about_requests(witness);
     for node in evidence.seen.iter().rev().filter(leads).filter_map(|seen| seen.node) {
         add(&mut chosen, node, BYSTANDERS_MAX);

@@ -13,6 +13,7 @@
 //! and spans.
 
 pub mod bars;
+mod body;
 mod cause;
 mod compose;
 mod elections;
@@ -29,6 +30,7 @@ mod probes;
 mod silence;
 pub mod story;
 pub mod text;
+pub mod traffic;
 
 use std::collections::BTreeSet;
 
@@ -64,6 +66,10 @@ pub struct Diagram {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
+    /// What came between the nodes according to their [`traffic`], in sentences; empty if the arrows show that.
+    pub obstacles: Vec<String>,
+    /// How the nodes could make the picture better.
+    pub advice: Option<String>,
 }
 
 /// A table, for data that is best seen side by side.

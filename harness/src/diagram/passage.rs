@@ -117,7 +117,7 @@ fn passage(evidence: &Evidence, frame: &Frame, Told { message, delivery, note }:
 }
 
 /// What delayed or dropped a frame; empty if nothing did.
-fn why(evidence: &Evidence, frame: &Frame) -> String {
+pub fn why(evidence: &Evidence, frame: &Frame) -> String {
     match frame.fate.as_str() {
         "passed" => String::new(),
         "down" => format!("lost: {} is down", evidence.nodes[frame.to]),

@@ -1,6 +1,5 @@
 //! `zip`: a run folder as one file. `check`, `explain` and `replay` can also read the unpacked folder.
 
-use std::fs;
 use std::io::{self, Seek, Write};
 use std::path::Path;
 
@@ -8,6 +7,7 @@ use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
 use crate::files::open_within;
+use crate::logs;
 
 /// The files of a run in the archive, in addition to the nodes' logs.
 pub const NAMES: [&str; 9] = [
@@ -31,15 +31,7 @@ pub fn zip(folder: &Path, out: impl Write + Seek) -> io::Result<()> {
     for name in NAMES {
         add(&mut archive, folder, name)?;
     }
-    let mut logs: Vec<String> = fs::read_dir(folder.join("nodes"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .filter(|name| name.ends_with(".stderr"))
-        .collect();
-    logs.sort();
-    for name in logs {
+    for name in logs::names(&folder.join("nodes")).into_iter().chain([logs::TIMES.to_owned()]) {
         add(&mut archive, folder, &format!("nodes/{name}"))?;
     }
     archive.finish()?.flush()

@@ -106,6 +106,6 @@ impl PacketJournal {
             number => format!("ip{number}"),
         };
         let key = format!("{protocol} {}>{}", from.port, to.port);
-        self.trace.add_frame(&passage, &key, usize::try_from(stretch.bytes).unwrap_or(usize::MAX));
+        self.trace.add_frame(&passage, &key, usize::try_from(stretch.bytes).unwrap_or(usize::MAX), &[]);
     }
 }

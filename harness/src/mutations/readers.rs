@@ -87,6 +87,9 @@ pub const READERS: &[FileReader] = &[
     },
     FileReader { file: "run/verdict.json", change: text, read: listed, places: &[] },
     FileReader { file: "run/nodes/n1.stderr", change: bytes, read: logged, places: &[] },
+    FileReader { file: "real/nodes/log-times.txt", change: text, read: |root| shown(&root.join("real")), places: &[] },
+    FileReader { file: "real/messages.jsonl", change: text, read: |root| shown(&root.join("real")), places: &[] },
+    FileReader { file: "store.toml", change: text, read: described, places: &["store.toml"] },
     FileReader { file: "night.toml", change: text, read: defined, places: &["line ", "night.toml"] },
     FileReader { file: "campaign/campaign.toml", change: text, read: summarised, places: &["campaign.toml"] },
     FileReader {
@@ -122,6 +125,7 @@ pub fn samples(root: &Path) -> Result<()> {
     let run = root.join("run");
     fs::create_dir_all(run.join("nodes"))?;
     fs::write(run.join("nodes/n1.stderr"), "one\nthread 'main' panicked at x:1:1\ntwo\n".repeat(9))?;
+    of_real_system(root)?;
     let history = History::open(&run)?;
     crate::export::edn::edn(history.bytes()?, &mut fs::File::create(root.join("history.edn"))?)?;
     let packed = compress_to_vec(fs::File::open(run.join("history.jsonl"))?, CompressionLevel::Fastest);
@@ -171,6 +175,28 @@ fn ran(root: &Path) -> Result<std::path::PathBuf> {
     };
     let folder = open(&order)?;
     Ok(block_on(execute(&order, folder, &Interrupts::none()))?.folder.path().to_owned())
+}
+
+/// A description, and the sample run with the logs and the trace of somebody else's nodes.
+fn of_real_system(root: &Path) -> Result<()> {
+    fs::write(root.join("store.toml"), include_str!("../../systems/redis.toml"))?;
+    let real = root.join("real");
+    fs::create_dir_all(real.join("nodes"))?;
+    for name in ["history.jsonl", "nodes/n1.stderr"] {
+        fs::copy(root.join("run").join(name), real.join(name))?;
+    }
+    fs::write(real.join("run.json"), r#"{"run":{"began_unix_ms":1782863998000}}"#)?;
+    fs::write(real.join("nodes/log-times.txt"), "50 4 n1.stderr\n100 90 n1.stderr\n")?;
+    let trace = fs::read_to_string(root.join("run/messages.jsonl"))?;
+    let unnamed = r#""key":"0000000000000000","body":"{\"type\":\"relay\",\"m\":[1,2]}","was":"#;
+    Ok(fs::write(real.join("messages.jsonl"), trace.replace(r#""key":"#, unnamed))?)
+}
+
+fn described(root: &Path) -> Result<()> {
+    let algorithm = root.join("store.toml").display().to_string();
+    let system = System::find(&SystemArgs { algorithm, over: None, fanout: None, http: false }, None)?;
+    drop((system.length_us(), system.setting(vec!["n1".to_owned()])));
+    Ok(())
 }
 
 /// The folder of a campaign, with each kind of line in its journal.

@@ -16,6 +16,9 @@ pub const LINE_MAX: usize = 16 << 20;
 /// The memory that a splitter keeps between frames, in bytes.
 const PARTIAL_KEPT: usize = 64 << 10;
 
+/// Created once, because creating it takes longer than a search.
+static BODY: LazyLock<memmem::Finder<'static>> = LazyLock::new(|| memmem::Finder::new(b"\"body\":"));
+
 /// Splits one stream into frames, and keeps the beginning of an incomplete one.
 #[derive(Debug, Default)]
 pub struct Splitter {
@@ -121,14 +124,22 @@ pub fn count(framing: FrameFormat, run: &[u8]) -> u64 {
 /// The frame's key: the one directly before the envelope's body (`"key":"relay/17","body":`), otherwise the hash of its body,
 /// written in hex into `hex`. For an HTTP message, the envelope is its body.
 pub fn key<'a>(frame: &'a [u8], hex: &'a mut [u8; 16]) -> &'a [u8] {
-    /// Created once, because creating it takes longer than a search.
-    static BODY: LazyLock<memmem::Finder<'static>> = LazyLock::new(|| memmem::Finder::new(b"\"body\":"));
     let body = BODY.find(frame);
     if let Some(own) = body.and_then(|at| own_key(&frame[..at])) {
         return own;
     }
     write_hex(of_bytes(body_of(frame, body)), hex);
     hex
+}
+
+/// Whether a key is only a hash, because the node gave its frame no name.
+pub fn is_hash(key: &[u8]) -> bool {
+    key.len() == 16 && key.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// The frame's body; empty if it is not an envelope.
+pub fn body(frame: &[u8]) -> &[u8] {
+    BODY.find(frame).map_or(&[], |at| body_of(frame, Some(at)).trim_ascii())
 }
 
 /// The key at the end of `head`, the part before the body; spaces are allowed. Keys with characters that JSON escapes are not

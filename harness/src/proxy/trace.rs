@@ -8,6 +8,8 @@
 //!
 //! `in` and `out` are ns since the run began; `out` is null for a frame that never left. `bytes` includes the LF. Lines are
 //! written in pieces of 64 KiB or after 5 ms, because a write for each line would cost more than the rest of the proxy.
+//!
+//! If the node gave a frame no key, `key` is a hash, and `body` has the beginning of the frame's body as a string.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -24,6 +26,8 @@ use crate::words::write_number;
 const PIECE: usize = 64 << 10;
 /// ... or the first line is this old.
 const AGE: Duration = Duration::from_millis(5);
+/// The longest part of a body in a line, in bytes.
+const BODY_MAX: usize = 240;
 
 /// The fate of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +108,7 @@ impl Trace {
     }
 
     /// Adds a line for one frame with a known key and length.
-    pub fn add_frame(&self, passage: &Passage<'_>, key: &str, bytes: usize) {
+    pub fn add_frame(&self, passage: &Passage<'_>, key: &str, bytes: usize, body: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
@@ -114,6 +118,9 @@ impl Trace {
         piece.extend_from_slice(key.as_bytes());
         piece.extend_from_slice(b"\",\"bytes\":");
         write_number(piece, bytes as u64);
+        if frames::is_hash(key.as_bytes()) {
+            write_body(piece, body);
+        }
         write_tail(piece, passage);
         if piece.len() >= PIECE {
             state.flush();
@@ -171,10 +178,22 @@ fn write_lines(out: &mut Vec<u8>, passage: &Passage<'_>, run: &[u8]) {
     write_tail(&mut tail, passage);
     for frame in frames::each(passage.framing, run) {
         out.extend_from_slice(&head);
-        out.extend_from_slice(frames::key(frame, &mut hex));
+        let key = frames::key(frame, &mut hex);
+        out.extend_from_slice(key);
         out.extend_from_slice(b"\",\"bytes\":");
         write_number(out, frame.len() as u64);
+        if frames::is_hash(key) {
+            write_body(out, frames::body(frame));
+        }
         out.extend_from_slice(&tail);
+    }
+}
+
+fn write_body(out: &mut Vec<u8>, body: &[u8]) {
+    if !body.is_empty() {
+        out.extend_from_slice(b",\"body\":");
+        let text = String::from_utf8_lossy(&body[..body.len().min(BODY_MAX)]);
+        serde_json::to_writer(out, &text).expect("a string is always JSON");
     }
 }
 
@@ -229,9 +248,9 @@ mod tests {
         expect![[r#"
             {"format":1,"f":"messages"}
             {"in":0,"out":18446744073709551615,"from":"n1","to":"n2","key":"relay/17","bytes":51,"what":"passed"}
-            {"in":0,"out":18446744073709551615,"from":"n1","to":"n2","key":"545aa8c54f55b7f1","bytes":11,"what":"passed"}
+            {"in":0,"out":18446744073709551615,"from":"n1","to":"n2","key":"545aa8c54f55b7f1","bytes":11,"body":"2","what":"passed"}
             {"in":0,"out":null,"from":"n1","to":"n2","key":"relay/17","bytes":51,"what":"dropped","fault":3}
-            {"in":0,"out":null,"from":"n1","to":"n2","key":"545aa8c54f55b7f1","bytes":11,"what":"dropped","fault":3}
+            {"in":0,"out":null,"from":"n1","to":"n2","key":"545aa8c54f55b7f1","bytes":11,"body":"2","what":"dropped","fault":3}
         "#]]
         .assert_eq(&std::fs::read_to_string(path).unwrap());
     }

@@ -181,7 +181,7 @@ fn holders_of(holders: &Holders) -> Markup {
 
 /// Terms, logs, charges.
 pub fn tables(diagram: &Diagram) -> Markup {
-    html! { @for table in &diagram.tables { (self::table(table)) } }
+    html! { @for table in &diagram.tables { (self::table(table)) } @if let Some(advice) = &diagram.advice { p { (advice) } } }
 }
 
 fn table(table: &Table) -> Markup {

@@ -143,7 +143,7 @@ impl Layer for Election {
     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
         match packet.payload.read() {
             Ok(message) => cx.refuse(message, "election elects leaders, and broadcasts nothing"),
-            Err(error) => cx.complain(format!("the application asked for what is no message: {error}")),
+            Err(error) => cx.complain(format!("the application sent an invalid message: {error}")),
         }
     }
 

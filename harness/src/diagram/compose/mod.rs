@@ -11,6 +11,7 @@ use temblor_checkers::verdict::Witness;
 use super::evidence::{Evidence, Seen, What};
 use super::frames::Frames;
 use super::passage::{self, Passage};
+use super::traffic::Traffic;
 use super::{Diagram, Fate, Row, lanes};
 
 /// The most rows of a diagram; rows that are not steps are dropped first.
@@ -61,22 +62,35 @@ struct Way {
 }
 
 /// The diagram of a witness of a property.
-pub fn compose(property: &str, witness: &Witness, evidence: &Evidence, frames: &Frames) -> Diagram {
+pub fn compose(
+    property: &str,
+    witness: &Witness,
+    evidence: &Evidence,
+    frames: &Frames,
+    traffic: Option<&Traffic>,
+) -> Diagram {
     let concerned = lanes::concerned(witness, evidence);
-    let lanes = lanes::choose(witness, evidence, frames);
+    let of_traffic = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
+    let lanes = lanes::choose(witness, evidence, frames, &of_traffic);
     let passages = passage::all(evidence, frames, &concerned);
     let mut scene =
         Scene { property, witness, evidence, frames, lanes, entries: Vec::new(), passages, ways: Vec::new() };
     scene.add_ops();
     scene.sort();
     scene.choose_passages();
+    scene.passages.extend(of_traffic);
     scene.add_faults();
     scene.sort();
     scene.add_passages();
     scene.sort();
     scene.merge_kills();
     scene.shorten();
-    scene.into_diagram()
+    let mut diagram = scene.into_diagram();
+    if let Some(traffic) = traffic {
+        diagram.tables.extend(traffic.table(&evidence.nodes));
+        (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
+    }
+    diagram
 }
 
 impl Scene<'_> {
@@ -126,7 +140,19 @@ impl Scene<'_> {
         let lanes = self.lanes.iter().copied().map(name).collect();
         let rows = self.entries.into_iter().map(|entry| entry.row).collect();
         let (tables, suspicion) = (self.evidence.tables.clone(), self.evidence.suspicion.clone());
-        Diagram { lanes, others, rows, arrows, spans, orders, arrangement, holders, tables, suspicion }
+        Diagram {
+            lanes,
+            others,
+            rows,
+            arrows,
+            spans,
+            orders,
+            arrangement,
+            holders,
+            tables,
+            suspicion,
+            ..Diagram::default()
+        }
     }
 
     /// From the first step to the last, ns.

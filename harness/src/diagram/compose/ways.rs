@@ -103,7 +103,11 @@ impl Scene<'_> {
         if let Some(entry) = self.entries.iter().find(just_broadcast) {
             return entry.origin;
         }
-        let note = passage.message.map_or(String::new(), |message| format!("m{message} leaves"));
+        let note = match passage.carries.as_str() {
+            "" => String::new(),
+            "packets" => "packets leave".to_owned(),
+            carries => format!("{carries} leaves"),
+        };
         let row = Row { time: passage.sent, note, ..Row::default() };
         self.entries.push(Entry { origin: Origin::Leaves(at), row });
         Origin::Leaves(at)

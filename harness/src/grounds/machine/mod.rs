@@ -9,6 +9,7 @@ mod descriptors;
 mod dispatch;
 mod events;
 mod interrupts;
+mod log_times;
 mod network;
 mod orders;
 mod output;
@@ -156,7 +157,9 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
         services: Services::new(plan.seed),
         term: 0,
     };
+    let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
     machine.go_through().await;
+    log_times.abort();
     machine.end().await
 }
 

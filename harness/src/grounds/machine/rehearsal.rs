@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::child::{self, Launch, LifeSetup, NodeProcess, status_text};
+use super::child::{Launch, LifeSetup, NodeProcess, status_text};
 use super::events::ControllerEvent;
 use super::signals::{self, ExpectedState};
 use crate::logs::last_lines;

@@ -100,11 +100,14 @@ async fn receive(connection: TcpStream, inbox: mpsc::Sender<Vec<u8>>) {
 async fn send(network: Network, node: usize, peer: usize, mut frames: mpsc::Receiver<Vec<u8>>) {
     let dial = async || network.socket(node)?.connect(network.address(node, peer)).await;
     let (mut nothing, mut waiting) = ([0; 1], Vec::new());
+    // The adapter of a real system sends nothing to peers. An idle connection of ours would count as the system's traffic.
+    if matches!(network, Network::Packets(_)) && frames.recv_many(&mut waiting, 1).await == 0 {
+        return;
+    }
     loop {
         if let Ok(mut connection) = dial().await {
             let _ = connection.set_nodelay(true);
-            loop {
-                waiting.clear();
+            while connection.write_all(&std::mem::take(&mut waiting).concat()).await.is_ok() {
                 let taken = tokio::select! {
                     biased;
                     // This connection never brings anything except its end.
@@ -113,9 +116,6 @@ async fn send(network: Network, node: usize, peer: usize, mut frames: mpsc::Rece
                 };
                 if taken == 0 {
                     return;
-                }
-                if connection.write_all(&waiting.concat()).await.is_err() {
-                    break;
                 }
             }
         }

@@ -4,6 +4,7 @@
 //! process with a virtual clock (PROTOCOL.md) are the same.
 
 use std::io;
+use std::sync::Arc;
 
 use serde_json::Value;
 use temblor_node::journal::Files;
@@ -16,6 +17,11 @@ use crate::run::said::Said;
 pub trait Cluster {
     /// The content of a frame.
     type Body: Clone;
+
+    /// The content as text, for the trace. Only frames without a key need it.
+    fn text(_body: &Self::Body) -> &[u8] {
+        &[]
+    }
 
     /// Starts `node` at time `now_ns`, with `init` as its first input.
     fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<Self::Body>;
@@ -71,7 +77,7 @@ pub struct PeerFrame<B> {
     /// Its receiver.
     pub to: usize,
     /// The name of the protocol step.
-    pub key: Box<str>,
+    pub key: Arc<str>,
     /// Its content.
     pub body: B,
     /// Its length on the wire, in bytes.

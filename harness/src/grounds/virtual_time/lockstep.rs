@@ -101,6 +101,10 @@ impl Lockstep {
 impl Cluster for Lockstep {
     type Body = RawBody;
 
+    fn text(body: &RawBody) -> &[u8] {
+        body
+    }
+
     fn start(&mut self, node: usize, life: Life, now_ns: u64) -> Reaction<RawBody> {
         match self.spawn(node) {
             Ok(process) => self.lives[node] = Some(process),

@@ -60,6 +60,8 @@ pub struct VirtualNetwork<B> {
     /// Frames that nodes have sent, and their bytes.
     pub sent: (u64, u64),
     trace: Option<Trace>,
+    /// The text of a body, for the trace.
+    text: fn(&B) -> &[u8],
 }
 
 #[derive(Debug)]
@@ -89,10 +91,10 @@ struct Held<B> {
 
 impl<B: Clone> VirtualNetwork<B> {
     /// Links between all pairs of these nodes; `trace` gets a line for every frame.
-    pub fn new(seed: u64, names: &[String], trace: Option<Trace>) -> Self {
+    pub fn new(seed: u64, names: &[String], trace: Option<Trace>, text: fn(&B) -> &[u8]) -> Self {
         let pairs = names.iter().flat_map(|from| names.iter().map(move |to| (from, to)));
         let links = pairs.map(|(from, to)| Link::new(ends(from, to))).collect();
-        Self { seed, nodes: names.len(), links, sent: (0, 0), trace }
+        Self { seed, nodes: names.len(), links, sent: (0, 0), trace, text }
     }
 
     /// Sends a frame. Returns the future arrivals: none, one, or two.
@@ -234,6 +236,7 @@ impl<B: Clone> VirtualNetwork<B> {
             &Passage { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
             &frame.key,
             frame.bytes,
+            (self.text)(&frame.body),
         );
     }
 }

@@ -92,7 +92,7 @@ impl Simulated {
         let to = self.ids.iter().position(|id| *id == to).expect("a stack sends to nodes of its cluster");
         let names = self.names[from].len() + self.names[to].len();
         let bytes = ENVELOPE + names + key.as_str().len() + body.raw().get().len();
-        PeerFrame { from, to, key: key.as_str().into(), body, bytes }
+        PeerFrame { from, to, key: key.0, body, bytes }
     }
 }
 
@@ -120,7 +120,7 @@ impl Cluster for Simulated {
                 self.step(node, |node| node.request(now_ns, (client, msg_id), asked.kind(), &body))
             }
             Input::Frame(frame) => {
-                let packet = Packet { key: Key::from_wire(&frame.key), payload: frame.body };
+                let packet = Packet { key: Key(frame.key), payload: frame.body };
                 let from = self.ids[frame.from];
                 self.step(node, |node| node.receive(now_ns, from, packet))
             }

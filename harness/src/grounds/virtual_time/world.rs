@@ -114,7 +114,7 @@ impl<'a, C: Cluster> World<'a, C> {
     pub fn new(conductor: Conductor<'a>, plan: &'a Plan, trace: Option<Trace>, cluster: C) -> Self {
         Self {
             conductor,
-            network: VirtualNetwork::new(plan.seed, &plan.nodes, trace),
+            network: VirtualNetwork::new(plan.seed, &plan.nodes, trace, C::text),
             now_ns: 0,
             inputs: 0,
             notes: Vec::new(),

@@ -1,0 +1,331 @@
+//! The traffic between the steps of a witness: how much each link carried, and what the faults did to it.
+//!
+//! Often no key says which frames belong to a witness: only clients saw the violation, or the nodes don't name their frames, or a real
+//! system sent packets. The trace still shows which fault really came between the nodes, and which one was merely in force.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+
+use temblor_checkers::verdict::Witness;
+
+use super::evidence::Evidence;
+use super::frames::{self, Frame};
+use super::passage::{self, Passage};
+use super::{Table, TableRow, body, lanes, messages_of};
+use crate::words::{and_listed, capitalised, counted};
+
+/// A line of packets covers up to this long, and lines are out of order by up to this much, in ns.
+const LINE_NS: u64 = 1_000_000_000;
+/// The most frames to draw, faults to name, and links to list.
+const DRAWN: usize = 4;
+const NAMED: usize = 2;
+const LISTED: usize = 8;
+/// The most frames to keep that contain a value of the witness.
+const CARRIERS_MAX: usize = 256;
+/// The fate of a frame that no fault touched, but that arrived after the last step.
+const IN_FLIGHT: &str = "still in flight";
+
+/// The traffic of the nodes in a witness.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    /// The first and the last step that is not a fault, from 1.
+    steps: (usize, usize),
+    /// From the first request to the last step, in ns.
+    window: (u64, u64),
+    /// The node of the last step. It usually lacks something.
+    target: Option<usize>,
+    /// The messages and written values in the witness.
+    values: BTreeSet<u64>,
+    naming: Naming,
+    /// By sender and receiver.
+    links: BTreeMap<(usize, usize), LinkTraffic>,
+    /// The first frames that contain one of the values, each with that value.
+    carriers: Vec<(u64, Frame)>,
+}
+
+/// How much a trace says about its frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Naming {
+    /// The nodes gave them keys.
+    #[default]
+    Keys,
+    /// It has the beginnings of their bodies.
+    Bodies,
+    /// It only has flows of packets.
+    Flows,
+}
+
+/// The traffic of one link: frames, or bytes of flows.
+#[derive(Debug, Default)]
+struct LinkTraffic {
+    undisturbed: u64,
+    /// By their fate in words: the amount, and the first frame.
+    disturbed: BTreeMap<String, (u64, Frame)>,
+    /// The lower port of each flow, which is usually the server's.
+    ports: BTreeSet<u16>,
+}
+
+impl Traffic {
+    /// The traffic of a witness before any frame was read; `None` if the witness has no two steps.
+    pub fn of(witness: &Witness, evidence: &Evidence) -> Option<Self> {
+        let steps = witness.steps.iter().zip(1..);
+        let steps = steps.filter(|(step, _)| step.process != "nemesis" || step.what.contains("drained"));
+        let (first, last) =
+            (steps.clone().min_by_key(|(step, _)| step.time)?, steps.max_by_key(|(step, _)| step.time)?);
+        let begin = witness.bars.iter().map(|bar| bar.begin_ns).fold(first.0.time, u64::min);
+        let writes = witness.bars.iter().filter(|bar| !bar.what.starts_with("read"));
+        let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
+        let acted = evidence.seen.iter().find(|seen| seen.index == last.0.index).and_then(|seen| seen.node);
+        (first.1 != last.1).then(|| Self {
+            steps: (first.1, last.1),
+            window: (begin, last.0.time),
+            target: acted.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
+            values: messages_of(witness).into_iter().chain(written).collect(),
+            ..Self::default()
+        })
+    }
+
+    /// The earliest time that matters, in ns.
+    pub fn begin_ns(&self) -> u64 {
+        self.window.0.saturating_sub(LINE_NS)
+    }
+
+    /// Reads a trace. `None` if it adds nothing: there was no traffic, or the nodes report their own steps and name their frames.
+    ///
+    /// # Errors
+    /// The trace can't be read.
+    pub fn read(mut self, trace: impl Read, witness: &Witness, evidence: &Evidence) -> io::Result<Option<Self>> {
+        let (concerned, (begin, end)) = (lanes::concerned(witness, evidence), self.window);
+        let needs_keys = lanes::is_about_requests(witness);
+        // A held frame gets its line when its fault ends.
+        let ends = evidence.faults.iter().filter(|fault| fault.began.1 <= end).filter_map(|fault| fault.ended);
+        let until = ends.map(|(_, time)| time).fold(end, u64::max).saturating_add(LINE_NS);
+        let was_over = |id| evidence.faults.iter().any(|f| f.id == id && f.ended.is_some_and(|(_, time)| time < begin));
+        frames::each(trace, &evidence.nodes, |frame| {
+            let (naming, sent) = (Naming::of(&frame), frame.sent);
+            let reaches_in = naming == Naming::Flows && sent >= self.begin_ns() && !frame.fault.is_some_and(was_over);
+            let is_near = concerned.contains(&frame.from) || concerned.contains(&frame.to);
+            if is_near && (sent >= begin || reaches_in) && sent <= end {
+                self.naming = if naming == Naming::Keys { self.naming } else { naming };
+                self.count(frame, evidence);
+            }
+            sent <= until
+        })?;
+        Ok((!self.links.is_empty() && (needs_keys || self.naming != Naming::Keys)).then_some(self))
+    }
+
+    fn count(&mut self, frame: Frame, evidence: &Evidence) {
+        for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
+            let way = |frame: &Frame| (frame.to, frame.arrived.is_some(), frame.fault);
+            let is_new = self.carriers.iter().all(|(other, first)| (*other, way(first)) != (value, way(&frame)));
+            if is_new && self.carriers.len() < CARRIERS_MAX {
+                self.carriers.push((value, frame.clone()));
+            }
+        }
+        let (fate, amount) = (self.fate(&frame, evidence), if self.naming == Naming::Flows { frame.bytes } else { 1 });
+        let link = self.links.entry((frame.from, frame.to)).or_default();
+        link.ports.extend(port(&frame.key));
+        let sum = if fate.is_empty() {
+            &mut link.undisturbed
+        } else {
+            &mut link.disturbed.entry(fate).or_insert((0, frame)).0
+        };
+        *sum = sum.saturating_add(amount);
+    }
+
+    /// `dropped by partition #1`; empty if the frame arrived in time and untouched.
+    fn fate(&self, frame: &Frame, evidence: &Evidence) -> String {
+        let why = passage::why(evidence, frame);
+        if why.is_empty() && self.is_missed(frame) && self.naming != Naming::Flows { IN_FLIGHT.to_owned() } else { why }
+    }
+
+    /// Whether a frame had not arrived by the last step.
+    fn is_missed(&self, frame: &Frame) -> bool {
+        frame.arrived.is_none_or(|arrived| arrived > self.window.1)
+    }
+
+    /// Links to the target matter most, then those from it.
+    fn rank(&self, (from, to): (usize, usize)) -> (bool, bool) {
+        (Some(to) != self.target, Some(from) != self.target)
+    }
+
+    /// The frames that should have brought the values to the target; if there are none, those that were lost elsewhere.
+    fn carriers(&self) -> Vec<&(u64, Frame)> {
+        let mut all: Vec<_> = self.carriers.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
+        if all.is_empty() {
+            all = self.carriers.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
+        }
+        all.dedup_by_key(|(_, frame)| frame);
+        all.sort_by_key(|(_, frame)| !self.is_missed(frame));
+        all.truncate(DRAWN);
+        all
+    }
+
+    /// The first frame of each fault that did most to keep the nodes apart, with its fate.
+    fn casualties(&self) -> Vec<(&String, &Frame)> {
+        let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
+        let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some()).collect();
+        let weight = |frame: &Frame| (!self.is_missed(frame), self.rank((frame.from, frame.to)));
+        all.sort_by_key(|(_, frame)| (weight(frame), frame.sent));
+        let Some((_, first)) = all.first().copied() else { return all };
+        // Another fault only counts if it did the same at about the same time.
+        let is_alike = |frame: &Frame| weight(frame) == weight(first) && frame.sent - first.sent < LINE_NS / 2;
+        let mut named = BTreeSet::new();
+        all.retain(|(_, frame)| is_alike(frame) && named.insert(frame.fault));
+        all.truncate(NAMED);
+        all
+    }
+
+    /// Whether a frame with one of the values shows the cause.
+    fn has_culprit(&self) -> bool {
+        self.carriers().iter().any(|(_, frame)| self.is_missed(frame) || frame.fault.is_some())
+    }
+
+    /// The frames to draw.
+    pub fn passages(&self, evidence: &Evidence) -> Vec<Passage> {
+        let casualties = self.casualties().into_iter().map(|(_, frame)| frame).filter(|_| !self.has_culprit());
+        let passage = |frame: &Frame| {
+            let (carries, content) = match Naming::of(frame) {
+                Naming::Keys => (frame.key.clone(), frame.key.clone()),
+                Naming::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
+                Naming::Flows => ("packets".to_owned(), "packets".to_owned()),
+            };
+            let why = passage::why(evidence, frame);
+            let note = if why.is_empty() { content } else { format!("{content} {why}") };
+            let Frame { from, to, sent, arrived, fault, .. } = *frame;
+            let (ended, arrived) = (arrived.unwrap_or(sent).max(sent), arrived.is_some());
+            Passage { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
+        };
+        self.carriers().into_iter().map(|(_, frame)| frame).chain(casualties).map(passage).collect()
+    }
+
+    /// What came between the nodes, in sentences without full stops.
+    pub fn causes(&self, evidence: &Evidence) -> Vec<String> {
+        if self.has_culprit() {
+            let carriers = self.carriers().into_iter();
+            return carriers
+                .filter_map(|(value, frame)| self.of_carrier(*value, frame, evidence))
+                .take(NAMED)
+                .collect();
+        }
+        let mut sentences: Vec<String> =
+            self.casualties().into_iter().map(|(fate, first)| self.of_fault(fate, first, evidence)).collect();
+        // A connection that has been cut for a while sends hardly any packets.
+        if sentences.is_empty() && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
+            sentences.push("no link fault touched a message of these nodes".to_owned());
+        }
+        let begun = |(at, text): (usize, &String)| {
+            capitalised(&if at == 0 { format!("{}, {text}", self.when()) } else { text.clone() })
+        };
+        sentences.iter().enumerate().map(begun).collect()
+    }
+
+    fn of_carrier(&self, value: u64, frame: &Frame, evidence: &Evidence) -> Option<String> {
+        let (from, to) = (&evidence.nodes[frame.from], &evidence.nodes[frame.to]);
+        let name = if frame.body.is_empty() { frame.key.clone() } else { body::kind(&frame.body) };
+        let (what, fate) = (
+            format!("a message ({name}) containing {value} on its way from {from} to {to}"),
+            self.fate(frame, evidence),
+        );
+        let sentence = match fate.split_once(" by ") {
+            Some((did, fault)) => format!("{fault} {did} {what}"),
+            None if fate == IN_FLIGHT => {
+                format!("at step {}, {}", self.steps.1, what.replace(" on its way", " was still on its way"))
+            }
+            None => format!("{what} was {fate}"),
+        };
+        (!fate.is_empty()).then(|| capitalised(&sentence))
+    }
+
+    /// `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`, for the links that matter as much as that of `first`.
+    fn of_fault(&self, fate: &str, first: &Frame, evidence: &Evidence) -> String {
+        let is_alike = |(from, to): (usize, usize)| {
+            if Some(first.to) == self.target { to == first.to } else { from == first.from }
+        };
+        let (mut senders, mut receivers, mut hit, mut all) = (BTreeSet::new(), BTreeSet::new(), 0_u64, 0_u64);
+        for (&(from, to), link) in self.links.iter().filter(|(ends, _)| is_alike(**ends)) {
+            let Some((amount, _)) = link.disturbed.get(fate) else { continue };
+            senders.insert(from);
+            receivers.insert(to);
+            hit = hit.saturating_add(*amount);
+            all = link
+                .disturbed
+                .values()
+                .map(|(amount, _)| *amount)
+                .chain([link.undisturbed])
+                .fold(all, u64::saturating_add);
+        }
+        let amount = match self.naming {
+            Naming::Flows => "packets".to_owned(),
+            _ if hit == all => "every message".to_owned(),
+            _ => format!("{hit} of {}", counted(all, "message", "messages")),
+        };
+        let names = |nodes: BTreeSet<usize>| and_listed(nodes.into_iter().map(|node| evidence.nodes[node].as_str()));
+        let (did, fault) = fate.split_once(" by ").unwrap_or(("hit", "a fault"));
+        format!("{fault} {did} {amount} from {} to {}", names(senders), names(receivers))
+    }
+
+    fn when(&self) -> String {
+        let (first, last) = self.steps;
+        match self.naming {
+            Naming::Flows => format!("around steps {first} to {last}"),
+            _ => format!("during steps {first} to {last}"),
+        }
+    }
+
+    /// The links that matter most, with a row for each fate; `None` if single frames show the cause.
+    pub fn table(&self, nodes: &[String]) -> Option<Table> {
+        if self.has_culprit() {
+            return None;
+        }
+        let mut links: Vec<_> = self.links.iter().collect();
+        links.sort_by_key(|(ends, link)| (self.rank(**ends), link.disturbed.is_empty()));
+        let is_of_flows = self.naming == Naming::Flows;
+        let mut rows = Vec::new();
+        for ((from, to), link) in links.iter().take(LISTED) {
+            let ports: Vec<String> = link.ports.iter().take(2).map(u16::to_string).collect();
+            let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
+            front.extend(is_of_flows.then(|| ports.join(", ")).into_iter().chain([link.undisturbed.to_string()]));
+            let mut fates: Vec<_> = link.disturbed.iter().collect();
+            fates.sort_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
+            let others = fates.split_off(fates.len().min(NAMED));
+            let mut fates: Vec<String> = fates.iter().map(|(fate, (amount, _))| format!("{amount} {fate}")).collect();
+            let others = others.iter().map(|(_, (amount, _))| *amount).reduce(u64::saturating_add);
+            fates.extend(others.map(|amount| format!("{amount} more")));
+            fates.resize(fates.len().max(1), String::new());
+            for fate in fates {
+                rows.push(TableRow { cells: [front.as_slice(), &[fate]].concat(), ..TableRow::default() });
+                front.fill(String::new());
+            }
+        }
+        let part = if links.len() > LISTED { format!(" ({LISTED} of {} links)", links.len()) } else { String::new() };
+        let title = format!("{} {}{part}", if is_of_flows { "Bytes sent" } else { "Messages sent" }, self.when());
+        let head = ["link", "ports", "passed", "others"].into_iter().filter(|title| is_of_flows || *title != "ports");
+        Some(Table { title, head: head.map(str::to_owned).collect(), rows })
+    }
+
+    /// What one more field in the nodes' frames would bring.
+    pub fn advice(&self) -> Option<String> {
+        let value = self.values.first().filter(|_| self.naming == Naming::Bodies)?;
+        Some(format!(
+            "These nodes don't name their messages, so temblor searched the beginning of each body. To see exactly the messages \
+             that carry {value}, put a name such as \"key\":\"send/{value}\" before \"body\" in their envelopes."
+        ))
+    }
+}
+
+impl Naming {
+    fn of(frame: &Frame) -> Self {
+        match port(&frame.key) {
+            Some(_) => Self::Flows,
+            None if frame.body.is_empty() => Self::Keys,
+            None => Self::Bodies,
+        }
+    }
+}
+
+/// The lower port in the key of a flow, such as `tcp 41000>2380`.
+fn port(key: &str) -> Option<u16> {
+    let (from, to) = key.split_once(' ')?.1.split_once('>')?;
+    Some(from.parse::<u16>().ok()?.min(to.parse().ok()?))
+}
