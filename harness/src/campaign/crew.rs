@@ -27,7 +27,7 @@ use crate::cli::{Executor, Keep};
 use crate::execution::{Execution, RunSpec, block_on, execute, open_as};
 use crate::grounds::machine::Interrupts;
 use crate::judging::History;
-use crate::mark::Mark;
+use crate::mark::RunMark;
 use crate::results::RunFolder;
 use crate::system::Subject;
 use crate::terminal::{is_followed, progress};
@@ -109,7 +109,7 @@ struct Board {
 }
 
 /// The end of a crew's work.
-pub struct Outcome {
+pub struct CrewResult {
     /// The smallest and largest number of simultaneous runs.
     pub at_once: (usize, usize),
     /// The journal.
@@ -150,7 +150,7 @@ impl<'a> Crew<'a> {
     ///
     /// # Errors
     /// The journal can't be written, or one run after the other can't be made.
-    pub fn work(self, width: usize) -> Result<Outcome> {
+    pub fn work(self, width: usize) -> Result<CrewResult> {
         let crew = &self;
         let results: Vec<Result<()>> = thread::scope(|scope| {
             // If the system allows fewer threads, there are fewer simultaneous runs.
@@ -164,7 +164,7 @@ impl<'a> Crew<'a> {
         results.into_iter().collect::<Result<()>>()?;
         let at_once = self.pace.range();
         let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
-        Ok(Outcome { at_once, journal })
+        Ok(CrewResult { at_once, journal })
     }
 
     /// Whether no new runs begin. Those on real processes hear of an interrupt too, and end early.
@@ -227,7 +227,7 @@ impl<'a> Crew<'a> {
             let round = schedule::round(k, cells.len()) + attempt;
             let plan = cell.plan(round, schedule::seed(self.ground.seed, k, attempt))?;
             line = self.attempts(k, cell, &plan)?;
-            if line.as_ref().is_none_or(|line| line.mark != Mark::Idle) || !self.has_time(k, &self.board()) {
+            if line.as_ref().is_none_or(|line| line.mark != RunMark::Idle) || !self.has_time(k, &self.board()) {
                 break;
             }
         }
@@ -277,16 +277,16 @@ impl<'a> Crew<'a> {
                 Ok(made) => made,
                 Err(error) => (RunLine::failed(k, cell, plan, &format!("{error:#}")), false),
             };
-            if self.is_over() && line.mark != Mark::Violation {
+            if self.is_over() && line.mark != RunMark::Violation {
                 self.ground.folder.remove(&CampaignFolder::run(k))?;
                 return Ok(None);
             }
             self.pace.heed(late);
             let excused = match line.mark {
-                Mark::Failed => true,
-                Mark::Undecided => late,
+                RunMark::Failed => true,
+                RunMark::Undecided => late,
                 // On real processes, the plan that shows a bug may fail to do so.
-                Mark::Missed => cell.executor == Executor::Processes,
+                RunMark::Missed => cell.executor == Executor::Processes,
                 _ => false,
             };
             if excused && again < RETRIES && self.has_time(k, &self.board()) {
@@ -316,7 +316,7 @@ impl<'a> Crew<'a> {
         let history = History::open(execution.folder.path())?;
         let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
         if let Some(failure) = execution.failures.first()
-            && line.mark != Mark::Violation
+            && line.mark != RunMark::Violation
         {
             return Err(anyhow!("{failure:#}"));
         }
@@ -354,8 +354,8 @@ impl<'a> Crew<'a> {
         board.journal.append(&Line::Run(Box::new(line.clone())))?;
         board.finished += 1;
         board.longest = board.longest.max(Duration::from_millis(line.took_ms));
-        board.violations += u64::from(line.mark == Mark::Violation);
-        board.failed_in_a_row = if line.mark == Mark::Failed { board.failed_in_a_row + 1 } else { 0 };
+        board.violations += u64::from(line.mark == RunMark::Violation);
+        board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
         let is_followed = is_followed();
         let telling = is_followed && (is_kept(line.mark) || line.executor == Executor::Processes.name());
         if telling || board.told.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
@@ -404,8 +404,8 @@ pub fn done(lines: &[Line]) -> BTreeSet<u64> {
 }
 
 /// Whether to keep the files of a run.
-fn is_kept(mark: Mark) -> bool {
-    !matches!(mark, Mark::Held | Mark::Idle)
+fn is_kept(mark: RunMark) -> bool {
+    !matches!(mark, RunMark::Held | RunMark::Idle)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::earlier::in_words;
 use super::record::Today;
 use super::report::{closing, details, headline};
 use super::summary::{CellSummary, Summary};
-use crate::mark::Mark;
+use crate::mark::RunMark;
 use crate::words::harmless;
 
 /// The whole file; `folder` is that of the campaign.
@@ -18,7 +18,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     let mut cases = String::new();
     let (mut tests, mut failed, mut errors, mut skipped) = (0, 0, 0, 0);
     // One bug may break many cells. It is one failed test.
-    for cell in summary.matrix.iter().filter(|cell| cell.mark != Mark::Violation || summary.failures.is_empty()) {
+    for cell in summary.matrix.iter().filter(|cell| cell.mark != RunMark::Violation || summary.failures.is_empty()) {
         tests += 1;
         let (kind, text) = outcome_of(cell);
         match kind {
@@ -86,12 +86,12 @@ fn beside(summary: &Summary) -> Vec<(String, Option<(&'static str, String)>)> {
 
 fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
     let kind = match cell.mark {
-        Mark::Held | Mark::Found => None,
-        Mark::Violation => Some("failure"),
-        Mark::Undecided | Mark::Failed | Mark::Idle | Mark::Missed => Some("error"),
+        RunMark::Held | RunMark::Found => None,
+        RunMark::Violation => Some("failure"),
+        RunMark::Undecided | RunMark::Failed | RunMark::Idle | RunMark::Missed => Some("error"),
     };
     let text = match cell.mark {
-        Mark::Violation => cell.result(),
+        RunMark::Violation => cell.result(),
         mark if cell.runs.is_empty() => format!("{}: no run", mark.name()),
         mark => {
             let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();

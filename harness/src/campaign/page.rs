@@ -10,7 +10,7 @@ use super::folder::{before, name};
 use super::matrix::Matrix;
 use super::report::{closing, commands, details, headline};
 use super::summary::{CellSummary, Summary};
-use crate::mark::Mark;
+use crate::mark::RunMark;
 use crate::report::{self, document, safe_text, word};
 
 /// The most distinct failures to show.
@@ -112,8 +112,8 @@ fn matrix(cells: &[CellSummary]) -> Markup {
 
 fn cell(cell: &CellSummary) -> Markup {
     let class = match cell.mark {
-        Mark::Held | Mark::Found => "",
-        Mark::Violation | Mark::Failed => "wrong",
+        RunMark::Held | RunMark::Found => "",
+        RunMark::Violation | RunMark::Failed => "wrong",
         _ => "doubtful",
     };
     let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();

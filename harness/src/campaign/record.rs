@@ -12,7 +12,7 @@ use super::cells::Cell;
 use super::identity::{Identity, Symptom, Trouble};
 use crate::breaches::violations;
 use crate::hunt::violates;
-use crate::mark::{Mark, of_run};
+use crate::mark::{RunMark, of_run};
 use crate::trial::{Failure, first_failure};
 
 /// One line.
@@ -127,7 +127,7 @@ pub struct RunLine {
     /// A hash of the plan.
     pub plan: String,
     /// The result.
-    pub mark: Mark,
+    pub mark: RunMark,
     /// The result in one sentence.
     pub why: String,
     /// Its failure, if any.
@@ -211,18 +211,18 @@ impl RunLine {
     pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
         let (mark, why) = match cell.planted {
             Some(entry) if violates(verdict, entry.property) => {
-                (Mark::Found, format!("{} broke {}", entry.name, entry.property))
+                (RunMark::Found, format!("{} broke {}", entry.name, entry.property))
             }
-            Some(entry) => (Mark::Missed, format!("{} did not break {}", entry.name, entry.property)),
+            Some(entry) => (RunMark::Missed, format!("{} did not break {}", entry.name, entry.property)),
             None => match of_run(&cell.classes(), verdict) {
-                (Mark::Held, why) => too_few(history).map_or((Mark::Held, why), |why| (Mark::Idle, why)),
+                (RunMark::Held, why) => too_few(history).map_or((RunMark::Held, why), |why| (RunMark::Idle, why)),
                 marked => marked,
             },
         };
         let promised = verdict.properties.iter().filter(|property| crate::mark::is_promised(property));
         let exercised = promised.map(|property| (property.property.clone(), property.exercised)).collect();
         let recoveries = verdict.counts.recoveries.iter().filter(|(_, times)| times.seen > 0);
-        let failure = first_failure(verdict).filter(|_| mark == Mark::Violation);
+        let failure = first_failure(verdict).filter(|_| mark == RunMark::Violation);
         Self {
             mark,
             why,
@@ -247,7 +247,7 @@ impl RunLine {
             workload: plan.workload.clone(),
             seed: plan.seed,
             plan: hash(plan),
-            mark: Mark::Failed,
+            mark: RunMark::Failed,
             why: why.to_owned(),
             failure: None,
             ops: 0,

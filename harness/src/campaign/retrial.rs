@@ -55,7 +55,7 @@ impl TimeLeft {
 
 /// What some runs of a plan showed.
 #[derive(Clone, Debug, Default)]
-pub struct Evidence {
+pub struct RetrialResult {
     /// How often it broke the property.
     pub tries: Tries,
     /// The first violation in words, or why there is none.
@@ -72,7 +72,8 @@ impl Regression {
         let (mut identity, name) = (self.identity(), self.name());
         let is_changed = launch.as_ref().is_ok_and(|launch| self.is_changed(launch));
         let tried = launch.and_then(|launch| self.run(&launch, scratch, times, time));
-        let (today, evidence) = tried.unwrap_or_else(|error| (Today::Unclear, Evidence::saying(format!("{error:#}"))));
+        let (today, evidence) =
+            tried.unwrap_or_else(|error| (Today::Unclear, RetrialResult::saying(format!("{error:#}"))));
         if identity.is_small && today == Today::Fails {
             identity.shows = evidence.symptoms;
         }
@@ -82,17 +83,17 @@ impl Regression {
         RegressionLine { name, identity, today, is_changed, why: evidence.sentence }
     }
 
-    fn run(&self, launch: &Launch, scratch: &Path, times: u32, time: &TimeLeft) -> Result<(Today, Evidence)> {
+    fn run(&self, launch: &Launch, scratch: &Path, times: u32, time: &TimeLeft) -> Result<(Today, RetrialResult)> {
         let system = self.system()?;
         let trials = self.trials(Subject { system: &system, launch }, scratch)?;
         let again = self.observe(&trials, &self.plan, times, time, Until::Fails)?;
         if again.tries.of == 0 {
             let why = format!("it could not be judged: {}", again.unjudged);
-            return Ok((Today::Unclear, Evidence::saying(why)));
+            return Ok((Today::Unclear, RetrialResult::saying(why)));
         }
         if again.tries.failed == 0 {
             let (today, why) = self.holds(again.tries);
-            return Ok((today, Evidence::saying(why)));
+            return Ok((today, RetrialResult::saying(why)));
         }
         if self.needs_faults {
             let calm = self.observe(&trials, &calm(&self.plan), self.attempts(), time, Until::Fails)?;
@@ -174,8 +175,15 @@ impl Regression {
     }
 
     /// Runs a plan several times.
-    fn observe(&self, trials: &Trials<'_>, plan: &Plan, times: u32, time: &TimeLeft, until: Until) -> Result<Evidence> {
-        let mut evidence = Evidence::default();
+    fn observe(
+        &self,
+        trials: &Trials<'_>,
+        plan: &Plan,
+        times: u32,
+        time: &TimeLeft,
+        until: Until,
+    ) -> Result<RetrialResult> {
+        let mut evidence = RetrialResult::default();
         for _ in 0..times {
             if !time.is_enough() {
                 break;
@@ -211,7 +219,7 @@ enum Until {
     Over,
 }
 
-impl Evidence {
+impl RetrialResult {
     /// None, for this reason.
     fn saying(sentence: String) -> Self {
         Self { sentence, ..Self::default() }

@@ -13,7 +13,7 @@ use super::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
 use super::schedule;
 use super::shard::Shard;
 use crate::exit::Exit;
-use crate::mark::{Mark, combine};
+use crate::mark::{RunMark, combine};
 use crate::words::counted;
 
 /// The format version of `campaign.json`.
@@ -71,7 +71,7 @@ pub struct CellSummary {
     /// The faults.
     pub under: String,
     /// The result.
-    pub mark: Mark,
+    pub mark: RunMark,
     /// Why it proves nothing, if so.
     #[serde(default)]
     pub why: String,
@@ -153,13 +153,13 @@ pub struct Here {
 impl CellSummary {
     /// What its runs came to, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
-        let of = |mark: Mark| self.runs.get(mark.name()).copied().unwrap_or(0);
+        let of = |mark: RunMark| self.runs.get(mark.name()).copied().unwrap_or(0);
         let all: u64 = self.runs.values().sum();
         match self.mark {
             _ if all == 0 => "no run".to_owned(),
-            Mark::Violation => format!("{} of {all} failed", of(Mark::Violation)),
+            RunMark::Violation => format!("{} of {all} failed", of(RunMark::Violation)),
             mark if all == 1 => mark.sign().to_owned(),
-            mark => format!("{} {}/{all}", mark.sign(), of(Mark::Held) + of(Mark::Found)),
+            mark => format!("{} {}/{all}", mark.sign(), of(RunMark::Held) + of(RunMark::Found)),
         }
     }
 }
@@ -214,15 +214,15 @@ impl Summary {
             exit = exit.worst(worse);
             reasons.push(reason);
         };
-        let of = |mark: Mark| self.runs.get(mark.name()).copied().unwrap_or(0);
+        let of = |mark: RunMark| self.runs.get(mark.name()).copied().unwrap_or(0);
         let several = |count: u64, what: &str| format!("{count} {} {what}", if count == 1 { "run" } else { "runs" });
-        if !self.failures.is_empty() || of(Mark::Violation) > 0 {
+        if !self.failures.is_empty() || of(RunMark::Violation) > 0 {
             let runs = counted(self.finished, "run", "runs");
             say(
                 Exit::Violation,
                 match self.finished {
                     0 => "only plans of earlier failures ran".to_owned(),
-                    _ => format!("{} of {runs} broke a promise", of(Mark::Violation)),
+                    _ => format!("{} of {runs} broke a promise", of(RunMark::Violation)),
                 },
             );
         }
@@ -234,28 +234,28 @@ impl Summary {
             let those = counted(untried, "earlier failure was", "earlier failures were");
             say(Exit::Inconclusive, format!("{those} not tried again"));
         }
-        if of(Mark::Failed) > 0 {
-            say(Exit::Failed, several(of(Mark::Failed), "could not be made"));
+        if of(RunMark::Failed) > 0 {
+            say(Exit::Failed, several(of(RunMark::Failed), "could not be made"));
         }
         let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());
         if let Some(signal) = interrupted {
             say(Exit::Inconclusive, format!("interrupted by {signal}"));
         } else if self.finished == 0 {
             say(Exit::Nothing, "nothing ran".to_owned());
-        } else if of(Mark::Idle) == self.finished {
+        } else if of(RunMark::Idle) == self.finished {
             say(Exit::Nothing, "no run tested anything".to_owned());
         }
         for canary in self.canaries.iter().filter(|canary| !canary.found) {
             let text = format!("temblor missed the planted bug {} in {}", canary.bug, canary.executor);
             say(Exit::Inconclusive, text);
         }
-        if of(Mark::Missed) > 0 {
-            say(Exit::Inconclusive, several(of(Mark::Missed), "missed a planted bug"));
+        if of(RunMark::Missed) > 0 {
+            say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
         }
-        if of(Mark::Undecided) > 0 {
-            say(Exit::Inconclusive, several(of(Mark::Undecided), "could not be judged"));
+        if of(RunMark::Undecided) > 0 {
+            say(Exit::Inconclusive, several(of(RunMark::Undecided), "could not be judged"));
         }
-        let idle = self.matrix.iter().filter(|cell| cell.mark == Mark::Idle);
+        let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
         let idle = idle.map(|cell| format!("{} under {} ({})", cell.system, cell.under, cell.why));
         if let Some(named) = named(&idle.collect::<Vec<_>>()) {
             say(
@@ -358,9 +358,9 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         let mark = here.iter().map(|run| run.mark).reduce(combine);
         // A part of the runs need not test everything.
         let mark = match mark {
-            None if expected.contains(&place) && all_shards => Mark::Missed,
+            None if expected.contains(&place) && all_shards => RunMark::Missed,
             None => continue,
-            Some(Mark::Idle) if !all_shards => continue,
+            Some(RunMark::Idle) if !all_shards => continue,
             Some(mark) => mark,
         };
         let sum = |of: fn(&RunLine) -> &BTreeMap<String, u64>| {
@@ -372,7 +372,7 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
             sum
         };
         let (bites, exercised) = (sum(|run| &run.bites), sum(|run| &run.exercised));
-        let proves = matches!(mark, Mark::Held | Mark::Found | Mark::Violation);
+        let proves = matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation);
         let why = here.iter().find(|run| run.mark == mark && !proves).map_or(String::new(), |run| run.why.clone());
         let (system, under) = (place.0.to_owned(), place.1.to_owned());
         matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised });

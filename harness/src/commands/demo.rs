@@ -11,7 +11,7 @@ use crate::campaign::presets;
 use crate::campaign::record::Line;
 use crate::cli::{CampaignArgs, DemoArgs, Executor, SystemArgs};
 use crate::exit::Exit;
-use crate::mark::Mark;
+use crate::mark::RunMark;
 use crate::results::point_latest;
 use crate::system::System;
 
@@ -28,7 +28,7 @@ pub fn demo(args: &DemoArgs) -> Result<Exit> {
     let lines = journal::read(&prepared.folder.journal())?;
     let runs = lines.iter().filter_map(|line| if let Line::Run(run) = line { Some(run) } else { None });
     // A violation by a correct algorithm matters more than a planted bug.
-    let shown = runs.filter(|run| matches!(run.mark, Mark::Found | Mark::Violation)).max_by_key(|run| run.mark);
+    let shown = runs.filter(|run| matches!(run.mark, RunMark::Found | RunMark::Violation)).max_by_key(|run| run.mark);
     if let Some(below) = shown.and_then(|run| run.folder.as_ref()) {
         let run = prepared.folder.below(below);
         point_latest(&args.out, &run)?;

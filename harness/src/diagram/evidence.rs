@@ -15,7 +15,7 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_checkers::verdict::Witness;
 
 use super::elections::Elections;
-use super::faults::{Fault, Faults, Kill};
+use super::faults::{FaultSpan, Faults, Kill};
 use super::logs::Logs;
 use super::orders::Track;
 use super::payments::Payments;
@@ -38,9 +38,9 @@ pub struct Evidence {
     /// All nodes, by the history's names.
     pub nodes: Vec<String>,
     /// The ops that matter, in the order of the file.
-    pub seen: Vec<Seen>,
+    pub seen: Vec<RelevantOp>,
     /// All faults that had begun.
-    pub faults: Vec<Fault>,
+    pub faults: Vec<FaultSpan>,
     /// The kills that belong to larger faults.
     pub kills: Vec<Kill>,
     /// Pieces of orders.
@@ -53,7 +53,7 @@ pub struct Evidence {
 
 /// An op that matters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct RelevantOp {
     /// Its line, counted from 0.
     pub index: u64,
     /// ns since the run began.
@@ -61,12 +61,12 @@ pub struct Seen {
     /// The node concerned, as a position in [`Evidence::nodes`]; `None` if it concerns all.
     pub node: Option<usize>,
     /// What happened.
-    pub what: What,
+    pub what: OpMeaning,
 }
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum OpMeaning {
     /// The node took a message for broadcast.
     Broadcast(u64),
     /// The node delivered a message.
@@ -112,7 +112,8 @@ impl Evidence {
     /// unknown for one of them.
     pub fn first(&self, messages: &BTreeSet<u64>) -> Option<u64> {
         let begun = |message: &u64| {
-            let of = |what: &What| matches!(what, What::Broadcast(m) | What::Client(Some(m)) if m == message);
+            let of =
+                |what: &OpMeaning| matches!(what, OpMeaning::Broadcast(m) | OpMeaning::Client(Some(m)) if m == message);
             self.seen.iter().filter(|seen| of(&seen.what)).map(|seen| seen.time).min()
         };
         let begun: Option<Vec<u64>> = messages.iter().map(begun).collect();
@@ -122,11 +123,11 @@ impl Evidence {
     /// Steps without a visible cause, each as a node and a time: the delivery of a message that no node broadcast, or an exit
     /// without a fault. The last frame that arrived there may be the cause.
     pub fn unexplained(&self, witness: &Witness) -> Vec<(usize, u64)> {
-        let broadcast = |message: u64| self.seen.iter().any(|seen| seen.what == What::Broadcast(message));
+        let broadcast = |message: u64| self.seen.iter().any(|seen| seen.what == OpMeaning::Broadcast(message));
         let steps = self.seen.iter().filter(|seen| witness.steps.iter().any(|step| step.index == seen.index));
         let puzzling = steps.filter(|seen| match &seen.what {
-            What::Deliver(message) => witness.shape == "creation" && !broadcast(*message),
-            What::Exits(_) => true,
+            OpMeaning::Deliver(message) => witness.shape == "creation" && !broadcast(*message),
+            OpMeaning::Exits(_) => true,
             _ => false,
         });
         puzzling.filter_map(|seen| Some((seen.node?, seen.time))).collect()
@@ -165,7 +166,7 @@ struct Reading {
     /// The processes whose orders matter: those that deliver or broadcast in a step.
     orders: Vec<(String, OrderOf)>,
     tracks: Vec<Track>,
-    seen: Vec<Seen>,
+    seen: Vec<RelevantOp>,
     /// The number of ops kept for each node.
     kept: Vec<usize>,
     faults: Faults,
@@ -219,7 +220,7 @@ impl Reading {
                 self.faults.take(op, other, names);
                 let drained = other.f == "drained" && self.steps.contains(&op.index);
                 if drained {
-                    self.see(op, None, What::Drained);
+                    self.see(op, None, OpMeaning::Drained);
                 }
             }
             (Process::Node(node), Event::Deliver { message, .. }) if past => {
@@ -237,15 +238,15 @@ impl Reading {
                 }
                 let number = |key: &str| other.value.get(key).and_then(serde_json::Value::as_u64);
                 let node = other.value.get("node").and_then(|name| names.find(name.as_str()?));
-                self.see(op, node.map(Node::at), What::Client(number("charge")));
+                self.see(op, node.map(Node::at), OpMeaning::Client(number("charge")));
             }
             (_, Event::Request { node, message }) if self.steps.contains(&op.index) => {
-                self.see(op, Some(node.at()), What::Client(Some(*message)));
+                self.see(op, Some(node.at()), OpMeaning::Client(Some(*message)));
             }
             (_, Event::Read { node, .. } | Event::Write { node, .. } | Event::Cas { node, .. })
                 if self.steps.contains(&op.index) =>
             {
-                self.see(op, Some(node.at()), What::Client(None));
+                self.see(op, Some(node.at()), OpMeaning::Client(None));
             }
             _ => {}
         }
@@ -275,26 +276,26 @@ impl Reading {
         let what = match event {
             Event::Broadcast(message) => {
                 self.track(node, OrderOf::Broadcasts, *message, names);
-                What::Broadcast(*message)
+                OpMeaning::Broadcast(*message)
             }
             Event::Deliver { message, .. } => {
                 self.track(node, OrderOf::Deliveries, *message, names);
-                What::Deliver(*message)
+                OpMeaning::Deliver(*message)
             }
-            Event::Start { incarnation } => What::Starts(*incarnation),
-            Event::Leader { term } => What::Leads(*term),
+            Event::Start { incarnation } => OpMeaning::Starts(*incarnation),
+            Event::Leader { term } => OpMeaning::Leads(*term),
             Event::Other(other) if other.f == "exit" => {
-                What::Exits(other.value.get("status").and_then(|s| s.as_str()).unwrap_or_default().to_owned())
+                OpMeaning::Exits(other.value.get("status").and_then(|s| s.as_str()).unwrap_or_default().to_owned())
             }
-            Event::Other(other) => What::Other(deed(other)),
+            Event::Other(other) => OpMeaning::Other(deed(other)),
             // Only clients send requests.
             Event::Request { .. } | Event::Unavailable { .. } => return,
             Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } => return,
         };
         let concerns = match &what {
-            What::Broadcast(message) | What::Deliver(message) => self.messages.contains(message),
-            What::Starts(_) | What::Exits(_) => true,
-            What::Leads(_) => self.wants_leader(op.index),
+            OpMeaning::Broadcast(message) | OpMeaning::Deliver(message) => self.messages.contains(message),
+            OpMeaning::Starts(_) | OpMeaning::Exits(_) => true,
+            OpMeaning::Leads(_) => self.wants_leader(op.index),
             _ => false,
         };
         if concerns || self.steps.contains(&op.index) {
@@ -305,21 +306,22 @@ impl Reading {
     /// Of the leaders that are no steps only a few matter: who led at the first step, and who followed.
     fn wants_leader(&mut self, index: u64) -> bool {
         let first = self.steps.first().copied().unwrap_or(0);
-        let is_bystander = |seen: &Seen| matches!(seen.what, What::Leads(_)) && !self.steps.contains(&seen.index);
+        let is_bystander =
+            |seen: &RelevantOp| matches!(seen.what, OpMeaning::Leads(_)) && !self.steps.contains(&seen.index);
         if index < first {
             self.seen.retain(|seen| !is_bystander(seen));
         }
         self.seen.iter().filter(|seen| is_bystander(seen) && seen.index > first).count() < LEADERS_AFTER
     }
 
-    fn see(&mut self, op: &Op, node: Option<usize>, what: What) {
+    fn see(&mut self, op: &Op, node: Option<usize>, what: OpMeaning) {
         let at = node.unwrap_or(0);
         if at >= self.kept.len() {
             self.kept.resize(at + 1, 0);
         }
         if self.kept[at] < KEPT_A_NODE || self.steps.contains(&op.index) {
             self.kept[at] += 1;
-            self.seen.push(Seen { index: op.index, time: op.time, node, what });
+            self.seen.push(RelevantOp { index: op.index, time: op.time, node, what });
         }
     }
 

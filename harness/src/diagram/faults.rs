@@ -14,7 +14,7 @@ const KEPT: usize = 4096;
 
 /// One fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct FaultSpan {
     /// What it was: `kill`, `partition`, ...
     pub f: String,
     /// Its number in the history.
@@ -38,7 +38,7 @@ pub struct Fault {
 /// The faults that have been read so far.
 #[derive(Debug, Default)]
 pub struct Faults {
-    all: Vec<Fault>,
+    all: Vec<FaultSpan>,
     kills: Vec<Kill>,
 }
 
@@ -80,12 +80,12 @@ impl Faults {
     }
 
     /// All faults in the order in which they began.
-    pub fn all(&self) -> &[Fault] {
+    pub fn all(&self) -> &[FaultSpan] {
         &self.all
     }
 
     /// All faults in the order in which they began, and the kills that belong to larger faults.
-    pub fn into_all(self) -> (Vec<Fault>, Vec<Kill>) {
+    pub fn into_all(self) -> (Vec<FaultSpan>, Vec<Kill>) {
         (self.all, self.kills)
     }
 
@@ -105,7 +105,7 @@ impl Faults {
         let node = text("node").and_then(|name| names.find(name)).map(|node| node.at());
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
         let (f, mode) = (other.f.clone(), text("mode").unwrap_or_default().to_owned());
-        self.all.push(Fault {
+        self.all.push(FaultSpan {
             f,
             id,
             began: (op.index, op.time),
@@ -143,7 +143,7 @@ impl Faults {
     }
 }
 
-impl Fault {
+impl FaultSpan {
     /// `partition #3`, as the notes of a diagram call it.
     pub fn name(&self) -> String {
         format!("{} #{}", self.f, self.id)

@@ -34,7 +34,7 @@ pub struct Sought {
 
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frame {
+pub struct TracedFrame {
     /// The sender, as a position in the history's names.
     pub from: usize,
     /// The receiver.
@@ -59,7 +59,7 @@ pub struct Frame {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     /// The first of them.
-    pub first: Frame,
+    pub first: TracedFrame,
     /// How many.
     pub count: u64,
     /// When the last of them was sent, ns.
@@ -70,11 +70,11 @@ pub struct Lost {
 #[derive(Clone, Debug, Default)]
 pub struct Frames {
     /// By message and receiver, in the order of the trace.
-    pub arrived: BTreeMap<(u64, usize), Vec<Frame>>,
+    pub arrived: BTreeMap<(u64, usize), Vec<TracedFrame>>,
     /// By message and receiver.
     pub lost: BTreeMap<(u64, usize), Vec<Lost>>,
     /// For each of [`Sought::last_before`].
-    pub last_before: Vec<Option<Frame>>,
+    pub last_before: Vec<Option<TracedFrame>>,
 }
 
 /// The steps whose one number is a term, a ballot, a view or an epoch, and not a message.
@@ -172,7 +172,7 @@ pub fn read(input: impl Read, nodes: &[String], sought: &Sought) -> io::Result<F
 ///
 /// # Errors
 /// The trace can't be read.
-pub fn each(input: impl Read, nodes: &[String], mut take: impl FnMut(Frame) -> bool) -> io::Result<()> {
+pub fn each(input: impl Read, nodes: &[String], mut take: impl FnMut(TracedFrame) -> bool) -> io::Result<()> {
     let mut input = BufReader::with_capacity(1 << 18, input);
     let mut line = Vec::new();
     let node = |name: &str| nodes.iter().position(|node| node == name);
@@ -250,9 +250,9 @@ impl Carried {
 }
 
 impl Line<'_> {
-    fn into_frame(self, from: usize, to: usize) -> Frame {
+    fn into_frame(self, from: usize, to: usize) -> TracedFrame {
         let (key, fate) = (self.key.to_owned(), self.what.to_owned());
-        Frame {
+        TracedFrame {
             from,
             to,
             key,
@@ -266,7 +266,7 @@ impl Line<'_> {
     }
 }
 
-impl Frame {
+impl TracedFrame {
     /// The message or value that its key names.
     pub fn message(&self) -> Option<u64> {
         match Carried::of_key(&self.key)? {
@@ -277,7 +277,7 @@ impl Frame {
 }
 
 impl Frames {
-    fn note(&mut self, frame: Frame, message: u64) {
+    fn note(&mut self, frame: TracedFrame, message: u64) {
         let place = (message, frame.to);
         if frame.arrived.is_some() {
             let arrived = self.arrived.entry(place).or_default();
@@ -286,7 +286,7 @@ impl Frames {
             }
             return;
         }
-        let kind = |frame: &Frame| (frame.from, Carried::of_key(&frame.key), frame.fate.clone(), frame.fault);
+        let kind = |frame: &TracedFrame| (frame.from, Carried::of_key(&frame.key), frame.fate.clone(), frame.fault);
         let alike = |lost: &&mut Lost| kind(&lost.first) == kind(&frame);
         let lost = self.lost.entry(place).or_default();
         match lost.iter_mut().find(alike) {
@@ -298,7 +298,7 @@ impl Frames {
         }
     }
 
-    fn note_last(&mut self, frame: &Frame, sought: &Sought) {
+    fn note_last(&mut self, frame: &TracedFrame, sought: &Sought) {
         let Some(arrived) = frame.arrived else { return };
         for ((node, before), last) in sought.last_before.iter().zip(&mut self.last_before) {
             let later = last.as_ref().is_none_or(|last| last.arrived <= frame.arrived);

@@ -2,7 +2,7 @@
 
 use temblor_checkers::verdict::{Step, Witness};
 
-use super::evidence::{Evidence, Seen, What};
+use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::messages_of;
 use super::passage::Passage;
@@ -18,7 +18,7 @@ pub fn choose(witness: &Witness, evidence: &Evidence, frames: &Frames, drawn: &[
     let named = steps(witness, evidence).chain(sentence(witness, evidence)).chain(senders(witness, evidence));
     named.for_each(|node| add(&mut chosen, node, LANES_MAX));
     drawn.iter().flat_map(|way| [way.from, way.to]).for_each(|node| add(&mut chosen, node, BYSTANDERS_MAX + 1));
-    let leads = |seen: &&Seen| matches!(seen.what, What::Leads(_)) && is_about_requests(witness);
+    let leads = |seen: &&RelevantOp| matches!(seen.what, OpMeaning::Leads(_)) && is_about_requests(witness);
     for node in evidence.seen.iter().rev().filter(leads).filter_map(|seen| seen.node) {
         add(&mut chosen, node, BYSTANDERS_MAX);
     }
@@ -65,7 +65,7 @@ fn sentence<'a>(witness: &'a Witness, evidence: &'a Evidence) -> impl Iterator<I
 fn senders<'a>(witness: &Witness, evidence: &'a Evidence) -> impl Iterator<Item = usize> + 'a {
     let messages = messages_of(witness);
     let sent =
-        evidence.seen.iter().filter(move |seen| matches!(&seen.what, What::Broadcast(m) if messages.contains(m)));
+        evidence.seen.iter().filter(move |seen| matches!(&seen.what, OpMeaning::Broadcast(m) if messages.contains(m)));
     sent.filter_map(|seen| seen.node)
 }
 

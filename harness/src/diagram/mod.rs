@@ -57,7 +57,7 @@ pub struct Diagram {
     /// What was in force at nodes and links.
     pub spans: Vec<Span>,
     /// The orders in which nodes broadcast and delivered: empty but for properties of order.
-    pub orders: Vec<Order>,
+    pub orders: Vec<NodeOrder>,
     /// How these are to be compared.
     pub arrangement: Arrangement,
     /// Who delivered a message and who did not: empty but for properties of liveness.
@@ -193,7 +193,7 @@ pub enum Lasts {
 
 /// A part of the order in which one node broadcast or delivered messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
+pub struct NodeOrder {
     /// The node's name.
     pub node: String,
     /// Whether these are broadcasts or deliveries.

@@ -4,8 +4,8 @@
 //! **Why does the reading begin in the middle of a long trace?** The lines are almost in the order of time, so a binary search
 //! finds a moment. Each message of a witness was broadcast at a known time, and no earlier frame carried it.
 
-use super::evidence::{Evidence, What};
-use super::frames::{Frame, Frames, Lost};
+use super::evidence::{Evidence, OpMeaning};
+use super::frames::{Frames, Lost, TracedFrame};
 use crate::words::counted;
 
 /// The largest difference between the harness's clocks, in ns. The history has the time at which temblor read a node's line;
@@ -74,7 +74,7 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Pas
 }
 
 /// The frame that caused each delivery of a message at a node; if the node never delivered it, the first frame that arrived.
-fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[Frame]) -> Vec<Passage> {
+fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame]) -> Vec<Passage> {
     let mut passages = Vec::new();
     let mut earlier = None;
     for (delivery, time) in deliveries(evidence, message, to) {
@@ -93,7 +93,7 @@ fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[Frame]) -> 
 }
 
 /// The frame that caused a delivery: the first one that arrived after the cause of the previous delivery.
-fn carrier(arrived: &[Frame], earlier: Option<u64>, by: u64) -> Option<&Frame> {
+fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&TracedFrame> {
     arrived.iter().filter(|frame| frame.arrived > earlier).find(|frame| frame.arrived.is_some_and(|at| at <= by))
 }
 
@@ -106,7 +106,7 @@ struct Told {
     note: String,
 }
 
-fn passage(evidence: &Evidence, frame: &Frame, Told { message, delivery, note }: Told) -> Passage {
+fn passage(evidence: &Evidence, frame: &TracedFrame, Told { message, delivery, note }: Told) -> Passage {
     let begun = message.and_then(|message| broadcast(evidence, message)).filter(|(node, _)| *node == frame.from);
     let sent = frame.sent.max(begun.map_or(0, |(_, time)| time));
     let ended = frame.arrived.unwrap_or(sent).max(sent);
@@ -117,7 +117,7 @@ fn passage(evidence: &Evidence, frame: &Frame, Told { message, delivery, note }:
 }
 
 /// What delayed or dropped a frame; empty if nothing did.
-pub fn why(evidence: &Evidence, frame: &Frame) -> String {
+pub fn why(evidence: &Evidence, frame: &TracedFrame) -> String {
     match frame.fate.as_str() {
         "passed" => String::new(),
         "down" => format!("lost: {} is down", evidence.nodes[frame.to]),
@@ -126,7 +126,7 @@ pub fn why(evidence: &Evidence, frame: &Frame) -> String {
 }
 
 /// What happened to a frame that arrived, if anything did.
-fn manner(evidence: &Evidence, frame: &Frame, message: u64) -> String {
+fn manner(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     let by = by_fault(evidence, frame.fault);
     let kept = frame.arrived.unwrap_or(frame.sent).saturating_sub(frame.sent);
     match frame.fate.as_str() {
@@ -143,7 +143,7 @@ fn manner(evidence: &Evidence, frame: &Frame, message: u64) -> String {
 }
 
 /// How a frame was lost.
-fn fate(evidence: &Evidence, frame: &Frame, message: u64) -> String {
+fn fate(evidence: &Evidence, frame: &TracedFrame, message: u64) -> String {
     let by = by_fault(evidence, frame.fault);
     if frame.key.starts_with("ack/") {
         return format!("{} {}{by}", frame.key, frame.fate);
@@ -158,19 +158,19 @@ fn fate(evidence: &Evidence, frame: &Frame, message: u64) -> String {
 fn by_fault(evidence: &Evidence, id: Option<u64>) -> String {
     let Some(id) = id else { return String::new() };
     let known = evidence.faults.iter().find(|fault| fault.id == id);
-    format!(" by {}", known.map_or_else(|| format!("fault {id}"), super::faults::Fault::name))
+    format!(" by {}", known.map_or_else(|| format!("fault {id}"), super::faults::FaultSpan::name))
 }
 
 /// The broadcast of a message: the node and the time, in ns.
 pub fn broadcast(evidence: &Evidence, message: u64) -> Option<(usize, u64)> {
-    let found = evidence.seen.iter().find(|seen| seen.what == What::Broadcast(message))?;
+    let found = evidence.seen.iter().find(|seen| seen.what == OpMeaning::Broadcast(message))?;
     Some((found.node?, found.time))
 }
 
 /// The deliveries of a message at a node: their positions in [`Evidence::seen`], and their times, in ns.
 pub fn deliveries(evidence: &Evidence, message: u64, node: usize) -> impl Iterator<Item = (usize, u64)> {
     let seen = evidence.seen.iter().enumerate();
-    let here = seen.filter(move |(_, seen)| seen.what == What::Deliver(message) && seen.node == Some(node));
+    let here = seen.filter(move |(_, seen)| seen.what == OpMeaning::Deliver(message) && seen.node == Some(node));
     here.map(|(at, seen)| (at, seen.time))
 }
 

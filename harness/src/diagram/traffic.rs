@@ -9,7 +9,7 @@ use std::io::{self, Read};
 use temblor_checkers::verdict::Witness;
 
 use super::evidence::Evidence;
-use super::frames::{self, Frame};
+use super::frames::{self, TracedFrame};
 use super::passage::{self, Passage};
 use super::{Table, TableRow, body, lanes, messages_of};
 use crate::words::{and_listed, capitalised, counted};
@@ -40,7 +40,7 @@ pub struct Traffic {
     /// By sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
     /// The first frames that contain one of the values, each with that value.
-    carriers: Vec<(u64, Frame)>,
+    carriers: Vec<(u64, TracedFrame)>,
 }
 
 /// How much a trace says about its frames.
@@ -60,7 +60,7 @@ enum Naming {
 struct LinkTraffic {
     undisturbed: u64,
     /// By their fate in words: the amount, and the first frame.
-    disturbed: BTreeMap<String, (u64, Frame)>,
+    disturbed: BTreeMap<String, (u64, TracedFrame)>,
     /// The lower port of each flow, which is usually the server's.
     ports: BTreeSet<u16>,
 }
@@ -114,9 +114,9 @@ impl Traffic {
         Ok((!self.links.is_empty() && (needs_keys || self.naming != Naming::Keys)).then_some(self))
     }
 
-    fn count(&mut self, frame: Frame, evidence: &Evidence) {
+    fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
-            let way = |frame: &Frame| (frame.to, frame.arrived.is_some(), frame.fault);
+            let way = |frame: &TracedFrame| (frame.to, frame.arrived.is_some(), frame.fault);
             let is_new = self.carriers.iter().all(|(other, first)| (*other, way(first)) != (value, way(&frame)));
             if is_new && self.carriers.len() < CARRIERS_MAX {
                 self.carriers.push((value, frame.clone()));
@@ -134,13 +134,13 @@ impl Traffic {
     }
 
     /// `dropped by partition #1`; empty if the frame arrived in time and untouched.
-    fn fate(&self, frame: &Frame, evidence: &Evidence) -> String {
+    fn fate(&self, frame: &TracedFrame, evidence: &Evidence) -> String {
         let why = passage::why(evidence, frame);
         if why.is_empty() && self.is_missed(frame) && self.naming != Naming::Flows { IN_FLIGHT.to_owned() } else { why }
     }
 
     /// Whether a frame had not arrived by the last step.
-    fn is_missed(&self, frame: &Frame) -> bool {
+    fn is_missed(&self, frame: &TracedFrame) -> bool {
         frame.arrived.is_none_or(|arrived| arrived > self.window.1)
     }
 
@@ -150,7 +150,7 @@ impl Traffic {
     }
 
     /// The frames that should have brought the values to the target; if there are none, those that were lost elsewhere.
-    fn carriers(&self) -> Vec<&(u64, Frame)> {
+    fn carriers(&self) -> Vec<&(u64, TracedFrame)> {
         let mut all: Vec<_> = self.carriers.iter().filter(|(_, frame)| Some(frame.to) == self.target).collect();
         if all.is_empty() {
             all = self.carriers.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
@@ -162,14 +162,14 @@ impl Traffic {
     }
 
     /// The first frame of each fault that did most to keep the nodes apart, with its fate.
-    fn casualties(&self) -> Vec<(&String, &Frame)> {
+    fn casualties(&self) -> Vec<(&String, &TracedFrame)> {
         let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
         let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some()).collect();
-        let weight = |frame: &Frame| (!self.is_missed(frame), self.rank((frame.from, frame.to)));
+        let weight = |frame: &TracedFrame| (!self.is_missed(frame), self.rank((frame.from, frame.to)));
         all.sort_by_key(|(_, frame)| (weight(frame), frame.sent));
         let Some((_, first)) = all.first().copied() else { return all };
         // Another fault only counts if it did the same at about the same time.
-        let is_alike = |frame: &Frame| weight(frame) == weight(first) && frame.sent - first.sent < LINE_NS / 2;
+        let is_alike = |frame: &TracedFrame| weight(frame) == weight(first) && frame.sent - first.sent < LINE_NS / 2;
         let mut named = BTreeSet::new();
         all.retain(|(_, frame)| is_alike(frame) && named.insert(frame.fault));
         all.truncate(NAMED);
@@ -184,7 +184,7 @@ impl Traffic {
     /// The frames to draw.
     pub fn passages(&self, evidence: &Evidence) -> Vec<Passage> {
         let casualties = self.casualties().into_iter().map(|(_, frame)| frame).filter(|_| !self.has_culprit());
-        let passage = |frame: &Frame| {
+        let passage = |frame: &TracedFrame| {
             let (carries, content) = match Naming::of(frame) {
                 Naming::Keys => (frame.key.clone(), frame.key.clone()),
                 Naming::Bodies => (body::kind(&frame.body), body::summary(&frame.body)),
@@ -192,7 +192,7 @@ impl Traffic {
             };
             let why = passage::why(evidence, frame);
             let note = if why.is_empty() { content } else { format!("{content} {why}") };
-            let Frame { from, to, sent, arrived, fault, .. } = *frame;
+            let TracedFrame { from, to, sent, arrived, fault, .. } = *frame;
             let (ended, arrived) = (arrived.unwrap_or(sent).max(sent), arrived.is_some());
             Passage { message: None, from, to, sent, ended, arrived, delivery: None, fault, note, carries, why }
         };
@@ -220,7 +220,7 @@ impl Traffic {
         sentences.iter().enumerate().map(begun).collect()
     }
 
-    fn of_carrier(&self, value: u64, frame: &Frame, evidence: &Evidence) -> Option<String> {
+    fn of_carrier(&self, value: u64, frame: &TracedFrame, evidence: &Evidence) -> Option<String> {
         let (from, to) = (&evidence.nodes[frame.from], &evidence.nodes[frame.to]);
         let name = if frame.body.is_empty() { frame.key.clone() } else { body::kind(&frame.body) };
         let (what, fate) = (
@@ -238,7 +238,7 @@ impl Traffic {
     }
 
     /// `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`, for the links that matter as much as that of `first`.
-    fn of_fault(&self, fate: &str, first: &Frame, evidence: &Evidence) -> String {
+    fn of_fault(&self, fate: &str, first: &TracedFrame, evidence: &Evidence) -> String {
         let is_alike = |(from, to): (usize, usize)| {
             if Some(first.to) == self.target { to == first.to } else { from == first.from }
         };
@@ -315,7 +315,7 @@ impl Traffic {
 }
 
 impl Naming {
-    fn of(frame: &Frame) -> Self {
+    fn of(frame: &TracedFrame) -> Self {
         match port(&frame.key) {
             Some(_) => Self::Flows,
             None if frame.body.is_empty() => Self::Keys,

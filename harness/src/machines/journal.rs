@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::packet::{Endpoint, PacketHeaders};
 use crate::proxy::FrameFormat;
-use crate::proxy::trace::{Passage, Trace, What, ends};
+use crate::proxy::trace::{FrameFate, Trace, TraceEntry, ends};
 
 /// The longest time for one line, in ns.
 const LENGTH_NS: u64 = 1_000_000_000;
@@ -26,7 +26,7 @@ pub struct PacketJournal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PacketOutcome {
     /// In a word.
-    pub what: What,
+    pub what: FrameFate,
     /// The fault that did it.
     pub fault: Option<u32>,
     /// When it left, in ns, if known.
@@ -98,7 +98,7 @@ impl PacketJournal {
     fn write(&self, (protocol, from, to): Flow, stretch: &Stretch) {
         let PacketOutcome { what, fault, out_ns } = stretch.outcome;
         let ends = &self.links[from.machine * self.machines + to.machine];
-        let passage = Passage { ends, in_ns: stretch.in_ns, out_ns, what, fault, framing: FrameFormat::Lines };
+        let passage = TraceEntry { ends, in_ns: stretch.in_ns, out_ns, what, fault, framing: FrameFormat::Lines };
         let protocol = match protocol {
             1 | 58 => "icmp".to_owned(),
             6 => "tcp".to_owned(),

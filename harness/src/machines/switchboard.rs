@@ -16,7 +16,7 @@ use super::packet::{HEADERS, PacketHeaders};
 use super::tap::Tap;
 use crate::clock::RunClock;
 use crate::proxy::policy::Marks;
-use crate::proxy::trace::{Trace, What};
+use crate::proxy::trace::{FrameFate, Trace};
 use crate::proxy::{Bites, FaultImpact, LinkCounters};
 
 /// The settings of a network between machines.
@@ -116,22 +116,22 @@ impl Switchboard {
         let (what, fault, out_ns) = match fate {
             Forwarding::Lost(id) => {
                 self.connections.lost(&packet, frame);
-                (What::Dropped, Some(id), None)
+                (FrameFate::Dropped, Some(id), None)
             }
             Forwarding::Reset(id) => {
                 self.reset(&packet, Some((id, at)));
-                (What::Reset, Some(id), None)
+                (FrameFate::Reset, Some(id), None)
             }
             _ if !is_open && packet.segment.is_some_and(|segment| !segment.resets) => {
                 self.reset(&packet, None);
-                (What::Reset, None, None)
+                (FrameFate::Reset, None, None)
             }
             Forwarding::Waits(fault, until_ns) => {
                 self.connections.passed(&packet);
                 self.waiting.insert(at);
-                (if until_ns.is_some() { What::Delayed } else { What::Held }, fault, until_ns)
+                (if until_ns.is_some() { FrameFate::Delayed } else { FrameFate::Held }, fault, until_ns)
             }
-            Forwarding::Passes(copies) => (What::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies))),
+            Forwarding::Passes(copies) => (FrameFate::Passed, None, Some(self.pass(&packet, at, in_ns, frame, copies))),
         };
         self.journal.add(&packet, in_ns, bytes, PacketOutcome { what, fault, out_ns });
     }

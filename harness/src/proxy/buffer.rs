@@ -133,14 +133,20 @@ impl Buffer {
 mod tests {
     use super::{Buffer, Release};
     use crate::proxy::queue::{After, Gate, Label};
-    use crate::proxy::trace::What;
+    use crate::proxy::trace::FrameFate;
 
     fn passing(in_ns: u64) -> Label {
         Label::passing(in_ns)
     }
 
     fn kept(fault: u32, due_ns: u64) -> Label {
-        Label { gate: Gate::Until(fault, due_ns), what: What::Delayed, fault: Some(fault), kept: true, ..passing(0) }
+        Label {
+            gate: Gate::Until(fault, due_ns),
+            what: FrameFate::Delayed,
+            fault: Some(fault),
+            kept: true,
+            ..passing(0)
+        }
     }
 
     fn by_seven(due_ns: u64) -> Release {

@@ -19,7 +19,7 @@ use super::policy::{Marks, Policy};
 use super::queue::{After, Gate, Label};
 use super::room::Room;
 use super::target::Target;
-use super::trace::{Passage, Trace, What, ends};
+use super::trace::{FrameFate, Trace, TraceEntry, ends};
 use crate::clock::RunClock;
 
 /// The state that all links of a network share.
@@ -281,16 +281,16 @@ impl ProxyLink {
     pub fn lose(&self, FrameBatch { frames: run, in_ns }: FrameBatch<'_>, cause: BreakCause) {
         let frames = self.network.count(run);
         let (what, fault) = match cause {
-            BreakCause::Down => (What::Down, None),
-            BreakCause::Oversized => (What::Reset, None),
-            BreakCause::Fault(id) => (What::Reset, Some(id)),
-            BreakCause::HalfOpen(id) => (What::Dropped, Some(id)),
+            BreakCause::Down => (FrameFate::Down, None),
+            BreakCause::Oversized => (FrameFate::Reset, None),
+            BreakCause::Fault(id) => (FrameFate::Reset, Some(id)),
+            BreakCause::HalfOpen(id) => (FrameFate::Dropped, Some(id)),
         };
         {
             let State { policy, counters, .. } = &mut *self.state.borrow_mut();
             let lost = match what {
-                What::Down => &mut counters.tally.down,
-                What::Dropped => &mut counters.tally.dropped,
+                FrameFate::Down => &mut counters.tally.down,
+                FrameFate::Dropped => &mut counters.tally.dropped,
                 _ => &mut counters.tally.reset,
             };
             *lost += frames;
@@ -321,13 +321,13 @@ impl ProxyLink {
         let label = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
                 self.count(|tally| tally.held += 1);
-                Label { in_ns, gate: Gate::Lift(id), what: What::Held, fault: Some(id), kept: true }
+                Label { in_ns, gate: Gate::Lift(id), what: FrameFate::Held, fault: Some(id), kept: true }
             }
             (Some((id, mode)), _) => return self.write_off(frame, id, mode),
             (None, Some(id)) => {
                 self.count(|tally| tally.delayed += 1);
                 let gate = Gate::Until(id, in_ns.saturating_add(decision.delay_ns));
-                Label { in_ns, gate, what: What::Delayed, fault: Some(id), kept: true }
+                Label { in_ns, gate, what: FrameFate::Delayed, fault: Some(id), kept: true }
             }
             (None, None) => Label::passing(in_ns),
         };
@@ -338,7 +338,7 @@ impl ProxyLink {
         wait(label);
         if let (None, Some(id)) = (decision.blocked, decision.doubled_by) {
             self.count(|tally| tally.doubled += 1);
-            wait(Label { what: What::Doubled, fault: Some(id), ..label });
+            wait(Label { what: FrameFate::Doubled, fault: Some(id), ..label });
         }
     }
 
@@ -353,7 +353,7 @@ impl ProxyLink {
         let frames = self.network.count(run);
         let resets = mode == PartitionMode::Reset;
         self.count(|tally| *if resets { &mut tally.reset } else { &mut tally.dropped } += frames);
-        let what = if resets { What::Reset } else { What::Dropped };
+        let what = if resets { FrameFate::Reset } else { FrameFate::Dropped };
         self.write_down(&Label { in_ns, gate: Gate::Open, what, fault: Some(id), kept: false }, None, run);
     }
 
@@ -361,7 +361,7 @@ impl ProxyLink {
         let Label { in_ns, what, fault, .. } = *label;
         self.network
             .trace
-            .add(&Passage { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing }, run);
+            .add(&TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing }, run);
     }
 
     fn ring(&self) {

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::mem::size_of;
 use std::ops::Range;
 
-use super::trace::What;
+use super::trace::FrameFate;
 
 /// The most bytes of one write.
 const WRITE_MAX: usize = 256 << 10;
@@ -37,7 +37,7 @@ pub struct Label {
     /// The reason why they wait.
     pub gate: Gate,
     /// Their fate in the trace.
-    pub what: What,
+    pub what: FrameFate,
     /// Their fault in the trace.
     pub fault: Option<u32>,
     /// Whether a fault made them wait: their own, or that of frames before them. [`Queue::push`] sets the latter.
@@ -47,7 +47,7 @@ pub struct Label {
 impl Label {
     /// The metadata of frames without delay.
     pub fn passing(in_ns: u64) -> Self {
-        Self { in_ns, gate: Gate::Open, what: What::Passed, fault: None, kept: false }
+        Self { in_ns, gate: Gate::Open, what: FrameFate::Passed, fault: None, kept: false }
     }
 }
 
@@ -231,10 +231,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{After, Gate, Label, Queue};
-    use crate::proxy::trace::What;
+    use crate::proxy::trace::FrameFate;
 
     fn label(in_ns: u64, gate: Gate) -> Label {
-        Label { in_ns, gate, what: What::Passed, fault: None, kept: gate != Gate::Open }
+        Label { in_ns, gate, what: FrameFate::Passed, fault: None, kept: gate != Gate::Open }
     }
 
     fn text(bytes: &[u8]) -> &str {

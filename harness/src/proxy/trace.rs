@@ -31,7 +31,7 @@ const BODY_MAX: usize = 240;
 
 /// The fate of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum FrameFate {
     /// It went on.
     Passed,
     /// A fault dropped it.
@@ -50,7 +50,7 @@ pub enum What {
 
 /// The common part of several frames' lines.
 #[derive(Clone, Copy, Debug)]
-pub struct Passage<'a> {
+pub struct TraceEntry<'a> {
     /// From [`ends`].
     pub ends: &'a [u8],
     /// When they were read, in ns.
@@ -58,7 +58,7 @@ pub struct Passage<'a> {
     /// When they were written, in ns.
     pub out_ns: Option<u64>,
     /// Their fate.
-    pub what: What,
+    pub what: FrameFate,
     /// The responsible fault.
     pub fault: Option<u32>,
     /// The format of a frame.
@@ -93,7 +93,7 @@ impl Trace {
     }
 
     /// Adds a line for each frame in a run.
-    pub fn add(&self, passage: &Passage<'_>, run: &[u8]) {
+    pub fn add(&self, passage: &TraceEntry<'_>, run: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
@@ -108,7 +108,7 @@ impl Trace {
     }
 
     /// Adds a line for one frame with a known key and length.
-    pub fn add_frame(&self, passage: &Passage<'_>, key: &str, bytes: usize, body: &[u8]) {
+    pub fn add_frame(&self, passage: &TraceEntry<'_>, key: &str, bytes: usize, body: &[u8]) {
         let mut state = self.state.borrow_mut();
         if state.failure.is_some() {
             return;
@@ -156,23 +156,23 @@ impl State {
     }
 }
 
-impl What {
+impl FrameFate {
     /// The word for this fate.
     fn word(self) -> &'static str {
         match self {
-            What::Passed => "passed",
-            What::Dropped => "dropped",
-            What::Held => "held",
-            What::Delayed => "delayed",
-            What::Doubled => "doubled",
-            What::Down => "down",
-            What::Reset => "reset",
+            FrameFate::Passed => "passed",
+            FrameFate::Dropped => "dropped",
+            FrameFate::Held => "held",
+            FrameFate::Delayed => "delayed",
+            FrameFate::Doubled => "doubled",
+            FrameFate::Down => "down",
+            FrameFate::Reset => "reset",
         }
     }
 }
 
 /// The lines of a run only differ in key and length, so the rest is formatted once.
-fn write_lines(out: &mut Vec<u8>, passage: &Passage<'_>, run: &[u8]) {
+fn write_lines(out: &mut Vec<u8>, passage: &TraceEntry<'_>, run: &[u8]) {
     let (mut head, mut tail, mut hex) = (Vec::with_capacity(96), Vec::with_capacity(48), [0; 16]);
     write_head(&mut head, passage);
     write_tail(&mut tail, passage);
@@ -197,7 +197,7 @@ fn write_body(out: &mut Vec<u8>, body: &[u8]) {
     }
 }
 
-fn write_head(head: &mut Vec<u8>, passage: &Passage<'_>) {
+fn write_head(head: &mut Vec<u8>, passage: &TraceEntry<'_>) {
     head.extend_from_slice(b"{\"in\":");
     write_number(head, passage.in_ns);
     head.extend_from_slice(b",\"out\":");
@@ -208,7 +208,7 @@ fn write_head(head: &mut Vec<u8>, passage: &Passage<'_>) {
     head.extend_from_slice(passage.ends);
 }
 
-fn write_tail(tail: &mut Vec<u8>, passage: &Passage<'_>) {
+fn write_tail(tail: &mut Vec<u8>, passage: &TraceEntry<'_>) {
     tail.extend_from_slice(b",\"what\":\"");
     tail.extend_from_slice(passage.what.word().as_bytes());
     tail.push(b'"');
@@ -225,7 +225,7 @@ mod tests {
 
     use expect_test::expect;
 
-    use super::{FrameFormat, Passage, Trace, What, ends};
+    use super::{FrameFate, FrameFormat, Trace, TraceEntry, ends};
 
     const RUN: &[u8] = b"{\"src\":\"n1\",\"dest\":\"n2\",\"key\":\"relay/17\",\"body\":1}\n{\"body\":2}\n";
 
@@ -234,16 +234,16 @@ mod tests {
         let (directory, ends) = (tempfile::tempdir().unwrap(), ends("n1", "n2"));
         let path = directory.path().join("messages.jsonl");
         let trace = Trace::new(File::create(&path).unwrap());
-        let passed = Passage {
+        let passed = TraceEntry {
             ends: &ends,
             in_ns: 0,
             out_ns: Some(u64::MAX),
-            what: What::Passed,
+            what: FrameFate::Passed,
             fault: None,
             framing: FrameFormat::Lines,
         };
         trace.add(&passed, RUN);
-        trace.add(&Passage { out_ns: None, what: What::Dropped, fault: Some(3), ..passed }, RUN);
+        trace.add(&TraceEntry { out_ns: None, what: FrameFate::Dropped, fault: Some(3), ..passed }, RUN);
         trace.flush();
         expect![[r#"
             {"format":1,"f":"messages"}
@@ -263,7 +263,8 @@ mod tests {
         assert!(trace.failure().unwrap().contains("No space left"));
         let ends = ends("n1", "n2");
         let framing = FrameFormat::Lines;
-        trace.add(&Passage { ends: &ends, in_ns: 0, out_ns: None, what: What::Down, fault: None, framing }, RUN);
+        trace
+            .add(&TraceEntry { ends: &ends, in_ns: 0, out_ns: None, what: FrameFate::Down, fault: None, framing }, RUN);
         trace.flush();
         assert!(trace.failure().is_some());
     }

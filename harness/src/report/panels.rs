@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use temblor_checkers::verdict::Witness;
 
 use super::safe_text;
-use crate::diagram::{Arrangement, Diagram, Holders, Item, Order, OrderOf, Row, Table};
+use crate::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 use crate::render::time_ms;
 use crate::words::{counted, listed};
 
@@ -70,9 +70,9 @@ fn is_wrong(diagram: &Diagram, step: usize) -> bool {
 
 /// The orders in which nodes broadcast and delivered; empty if the violation is not about an order.
 pub fn orders(diagram: &Diagram) -> Markup {
-    let deliveries: Vec<&Order> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
+    let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
     let by_position = diagram.arrangement == Arrangement::Positions && deliveries.len() > 1;
-    let lines: Vec<&Order> =
+    let lines: Vec<&NodeOrder> =
         diagram.orders.iter().filter(|order| !by_position || order.of == OrderOf::Broadcasts).collect();
     html! {
         @if !lines.is_empty() { (sequences(&lines)) }
@@ -81,7 +81,7 @@ pub fn orders(diagram: &Diagram) -> Markup {
 }
 
 /// Each order as a line.
-fn sequences(orders: &[&Order]) -> Markup {
+fn sequences(orders: &[&NodeOrder]) -> Markup {
     html! {
         table class="orders" tabindex="0" {
             caption { "The order of deliveries" }
@@ -115,9 +115,9 @@ fn advance(next: &mut u64, position: u64) -> &'static str {
 }
 
 /// The deliveries of several nodes, by position, with a mark at the first row that differs.
-fn positions(orders: &[&Order]) -> Markup {
+fn positions(orders: &[&NodeOrder]) -> Markup {
     let all: BTreeSet<u64> = orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
-    let at = |order: &Order, position: u64| order.items.iter().find(|item| item.position == position).copied();
+    let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
     let tells = |position: &u64| {
         let items: Vec<Option<Item>> = orders.iter().map(|order| at(order, *position)).collect();
         items.iter().all(Option::is_some) || items.iter().flatten().any(|item| item.named)

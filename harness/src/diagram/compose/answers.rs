@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::super::evidence::What;
+use super::super::evidence::OpMeaning;
 use super::super::orders::Track;
-use super::super::{Arrangement, Holders, Item, Order, OrderOf, messages_of, passage};
+use super::super::{Arrangement, Holders, Item, NodeOrder, OrderOf, messages_of, passage};
 use super::{Origin, Scene};
 use crate::words::listed;
 
@@ -12,19 +12,19 @@ use crate::words::listed;
 const TRIED_MAX: usize = 4;
 
 impl Scene<'_> {
-    pub(super) fn orders(&self) -> Vec<Order> {
+    pub(super) fn orders(&self) -> Vec<NodeOrder> {
         if !self.is_about_order() {
             return Vec::new();
         }
         let broadcasts = |of: OrderOf| of == OrderOf::Broadcasts;
         let several = |items: &[Item]| items.iter().filter(|item| item.named).count() > 1;
         let tracks = self.evidence.tracks.iter().filter(|track| !broadcasts(track.of) || several(&track.items));
-        let order = |track: &Track| Order {
+        let order = |track: &Track| NodeOrder {
             node: self.evidence.nodes[track.node].clone(),
             of: track.of,
             items: track.items.clone(),
         };
-        let mut orders: Vec<Order> = tracks.map(order).collect();
+        let mut orders: Vec<NodeOrder> = tracks.map(order).collect();
         orders.sort_by_key(|order| !broadcasts(order.of));
         orders
     }
@@ -42,7 +42,7 @@ impl Scene<'_> {
     pub(super) fn is_about_liveness(&self) -> bool {
         self.entries
             .iter()
-            .any(|entry| matches!(entry.origin, Origin::Op(op) if self.evidence.seen[op].what == What::Drained))
+            .any(|entry| matches!(entry.origin, Origin::Op(op) if self.evidence.seen[op].what == OpMeaning::Drained))
     }
 
     pub(super) fn holders(&self) -> Vec<Holders> {
@@ -117,8 +117,8 @@ impl Scene<'_> {
     pub(super) fn is_down(&self, node: usize) -> bool {
         let lives = self.evidence.seen.iter().rev().filter(|seen| seen.node == Some(node));
         let mut ends = lives.filter_map(|seen| match seen.what {
-            What::Exits(_) => Some(true),
-            What::Starts(_) => Some(false),
+            OpMeaning::Exits(_) => Some(true),
+            OpMeaning::Starts(_) => Some(false),
             _ => None,
         });
         ends.next().unwrap_or(false)

@@ -8,7 +8,7 @@ mod ways;
 
 use temblor_checkers::verdict::Witness;
 
-use super::evidence::{Evidence, Seen, What};
+use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
 use super::traffic::Traffic;
@@ -98,14 +98,15 @@ impl Scene<'_> {
     /// nodes did, and the end of a node comes after the frames that it had sent.
     fn sort(&mut self) {
         let kill = |at: usize| self.evidence.faults[at].f == "kill";
-        let exits: Vec<&Seen> = self.evidence.seen.iter().filter(|seen| matches!(seen.what, What::Exits(_))).collect();
+        let exits: Vec<&RelevantOp> =
+            self.evidence.seen.iter().filter(|seen| matches!(seen.what, OpMeaning::Exits(_))).collect();
         let key = |entry: &Entry| match entry.origin {
             Origin::Op(at) => {
                 let seen = &self.evidence.seen[at];
                 let lives_again =
-                    |exit: &&Seen| (exit.node, exit.time) == (seen.node, seen.time) && exit.index < seen.index;
+                    |exit: &&RelevantOp| (exit.node, exit.time) == (seen.node, seen.time) && exit.index < seen.index;
                 let place = match seen.what {
-                    What::Exits(_) => 2,
+                    OpMeaning::Exits(_) => 2,
                     _ if exits.iter().any(lives_again) => 3,
                     _ => 0,
                 };

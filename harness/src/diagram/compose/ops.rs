@@ -1,6 +1,6 @@
 //! The rows of what nodes and clients did.
 
-use super::super::evidence::{Seen, What};
+use super::super::evidence::{OpMeaning, RelevantOp};
 use super::super::passage::Passage;
 use super::super::{Mark, Row, Sort, lanes, passage};
 use super::{Entry, Origin, Scene};
@@ -17,7 +17,7 @@ impl Scene<'_> {
             let step = self.step(seen.index);
             let lane = seen.node.and_then(|node| self.lane(node));
             // The broadcast of a message is always interesting, however long ago it was, and so is the node that led.
-            let origin = matches!(seen.what, What::Broadcast(_) | What::Leads(_)) && seen.time < first;
+            let origin = matches!(seen.what, OpMeaning::Broadcast(_) | OpMeaning::Leads(_)) && seen.time < first;
             let within = origin || (first..=last).contains(&seen.time);
             if step.is_none() && (lane.is_none() || !within || !self.is_context(seen)) {
                 continue;
@@ -31,30 +31,32 @@ impl Scene<'_> {
     }
 
     /// Whether an op that is not a step helps the reader: a delivery does if the node forwarded the message.
-    fn is_context(&self, seen: &Seen) -> bool {
+    fn is_context(&self, seen: &RelevantOp) -> bool {
         match &seen.what {
-            What::Deliver(message) => {
+            OpMeaning::Deliver(message) => {
                 let passed_on = |way: &Passage| Some(way.from) == seen.node && way.message == Some(*message);
                 let own = passage::broadcast(self.evidence, *message).is_some_and(|(node, _)| Some(node) == seen.node);
                 !own && self.passages.iter().any(passed_on)
             }
-            What::Starts(incarnation) => *incarnation > 1,
-            What::Leads(_) => lanes::is_about_requests(self.witness),
-            What::Broadcast(_) | What::Exits(_) => true,
+            OpMeaning::Starts(incarnation) => *incarnation > 1,
+            OpMeaning::Leads(_) => lanes::is_about_requests(self.witness),
+            OpMeaning::Broadcast(_) | OpMeaning::Exits(_) => true,
             _ => false,
         }
     }
 
-    fn marks(&self, seen: &Seen, lane: Option<usize>) -> Vec<Mark> {
+    fn marks(&self, seen: &RelevantOp, lane: Option<usize>) -> Vec<Mark> {
         let (sort, label) = match &seen.what {
-            What::Broadcast(message) => (Sort::Broadcast, format!("m{message}")),
-            What::Deliver(message) => (Sort::Delivery, format!("m{message}")),
-            What::Client(message) => (Sort::Client, message.map_or(String::new(), |message| format!("m{message}"))),
-            What::Leads(term) => (Sort::Leader, format!("term {term}")),
-            What::Starts(_) => (Sort::Start, String::new()),
-            What::Exits(_) => (Sort::End, String::new()),
-            What::Other(f) => (Sort::Other, clipped(&harmless(f), WORD_MAX)),
-            What::Drained => return self.balance(),
+            OpMeaning::Broadcast(message) => (Sort::Broadcast, format!("m{message}")),
+            OpMeaning::Deliver(message) => (Sort::Delivery, format!("m{message}")),
+            OpMeaning::Client(message) => {
+                (Sort::Client, message.map_or(String::new(), |message| format!("m{message}")))
+            }
+            OpMeaning::Leads(term) => (Sort::Leader, format!("term {term}")),
+            OpMeaning::Starts(_) => (Sort::Start, String::new()),
+            OpMeaning::Exits(_) => (Sort::End, String::new()),
+            OpMeaning::Other(f) => (Sort::Other, clipped(&harmless(f), WORD_MAX)),
+            OpMeaning::Drained => return self.balance(),
         };
         lane.map(|lane| Mark { lane, sort, label }).into_iter().collect()
     }
@@ -73,8 +75,8 @@ impl Scene<'_> {
         marks
     }
 
-    fn note(&self, seen: &Seen, step: Option<usize>) -> String {
-        if let What::Exits(status) = &seen.what {
+    fn note(&self, seen: &RelevantOp, step: Option<usize>) -> String {
+        if let OpMeaning::Exits(status) = &seen.what {
             let killed = self
                 .evidence
                 .faults
@@ -89,15 +91,15 @@ impl Scene<'_> {
             return by_fault.map_or_else(|| format!("exits by itself: {status}"), |(_, by)| self.ended(&by));
         }
         match (&seen.what, step) {
-            (What::Starts(_), None) => "starts again".to_owned(),
-            (What::Drained, _) => "in the end".to_owned(),
-            (What::Client(_), Some(step)) => {
+            (OpMeaning::Starts(_), None) => "starts again".to_owned(),
+            (OpMeaning::Drained, _) => "in the end".to_owned(),
+            (OpMeaning::Client(_), Some(step)) => {
                 format!("{} {}", self.witness.steps[step - 1].process, self.witness.steps[step - 1].what)
             }
             (_, Some(step)) => self.witness.steps[step - 1].what.clone(),
-            (What::Broadcast(message), _) => format!("broadcasts m{message}"),
-            (What::Deliver(message), _) => format!("delivers m{message}"),
-            (What::Leads(term), _) => format!("leads term {term}"),
+            (OpMeaning::Broadcast(message), _) => format!("broadcasts m{message}"),
+            (OpMeaning::Deliver(message), _) => format!("delivers m{message}"),
+            (OpMeaning::Leads(term), _) => format!("leads term {term}"),
             _ => String::new(),
         }
     }
@@ -110,16 +112,16 @@ impl Scene<'_> {
     }
 
     /// What is wrong at a step: what the node did to break the property, or failed to do.
-    fn is_wrong(&self, seen: &Seen) -> bool {
+    fn is_wrong(&self, seen: &RelevantOp) -> bool {
         let guilty = seen.node.is_some_and(|node| Some(&self.evidence.nodes[node]) == self.witness.node.as_ref());
         match seen.what {
-            What::Drained => true,
-            What::Client(_) => {
+            OpMeaning::Drained => true,
+            OpMeaning::Client(_) => {
                 lanes::is_about_requests(self.witness) && Some(seen.index) == self.witness.steps.last().map(|s| s.index)
             }
-            What::Broadcast(_) | What::Starts(_) => false,
+            OpMeaning::Broadcast(_) | OpMeaning::Starts(_) => false,
             // The first of two deliveries of the same message is correct.
-            What::Deliver(_) if self.witness.shape == "duplicate" => {
+            OpMeaning::Deliver(_) if self.witness.shape == "duplicate" => {
                 self.witness.steps.iter().all(|s| s.index <= seen.index)
             }
             _ => guilty,

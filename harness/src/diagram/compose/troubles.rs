@@ -1,7 +1,7 @@
 //! The rows and spans for link faults, and for nodes that were paused or down.
 
-use super::super::evidence::What;
-use super::super::faults::Fault;
+use super::super::evidence::OpMeaning;
+use super::super::faults::FaultSpan;
 use super::super::{Lasts, Row, Span, passage};
 use super::{Entry, Origin, Scene};
 
@@ -17,7 +17,7 @@ impl Scene<'_> {
     pub(super) fn add_faults(&mut self) {
         let (first, last) = self.window();
         let end = self.last_step();
-        let shown = |(at, fault): &(usize, &Fault)| {
+        let shown = |(at, fault): &(usize, &FaultSpan)| {
             let recent = fault.ended.is_none_or(|(_, time)| time + RECENT_NS >= first);
             recent && fault.began.0 <= end && self.concerns(fault) && !self.is_idle(*at)
         };
@@ -53,7 +53,7 @@ impl Scene<'_> {
         let struck = |id: u64| self.passages.iter().any(|passage| passage.fault == Some(id));
         // If the frames show no fault, or are unknown, the latest faults before the last step are the best guess.
         let end = self.last_step();
-        let comes_between = |later: &&Fault| later.node.is_none() && later.began.0 <= end && self.concerns(later);
+        let comes_between = |later: &&FaultSpan| later.node.is_none() && later.began.0 <= end && self.concerns(later);
         let later = self.evidence.faults[at + 1..].iter().filter(comes_between);
         !struck(fault.id) && (later.count() >= GUESSED || self.evidence.faults.iter().any(|fault| struck(fault.id)))
     }
@@ -63,12 +63,12 @@ impl Scene<'_> {
         self.witness.steps.iter().map(|step| step.index).max().unwrap_or(0)
     }
 
-    fn concerns(&self, fault: &Fault) -> bool {
+    fn concerns(&self, fault: &FaultSpan) -> bool {
         let drawn = |node: &usize| self.lanes.contains(node);
         fault.node.as_ref().is_some_and(drawn) || fault.links.iter().any(|(from, to)| drawn(from) && drawn(to))
     }
 
-    fn begins(&self, fault: &Fault) -> String {
+    fn begins(&self, fault: &FaultSpan) -> String {
         if let Some(node) = fault.node {
             let number = if fault.f == "kill" { String::new() } else { format!(" #{}", fault.id) };
             return format!("{}{number} {}", fault.f, self.evidence.nodes[node]);
@@ -88,7 +88,7 @@ impl Scene<'_> {
                 continue;
             };
             let (fault, seen) = (&self.evidence.faults[fault], &self.evidence.seen[op]);
-            if fault.f == "kill" && matches!(seen.what, What::Exits(_)) && seen.node == fault.node {
+            if fault.f == "kill" && matches!(seen.what, OpMeaning::Exits(_)) && seen.node == fault.node {
                 let begin = self.entries.remove(at - 1).row;
                 let end = &mut self.entries[at - 1].row;
                 end.step = end.step.or(begin.step);
@@ -119,10 +119,10 @@ impl Scene<'_> {
         for (at, seen) in mine {
             let row = self.find(Origin::Op(at));
             match seen.what {
-                What::Exits(_) if row.is_some() || seen.time < self.window().0 => {
+                OpMeaning::Exits(_) if row.is_some() || seen.time < self.window().0 => {
                     spans.push(Span { lasts: Lasts::Down(lane), from: row.unwrap_or(0), to: None });
                 }
-                What::Starts(_) => match spans.last_mut().filter(|span| span.to.is_none()) {
+                OpMeaning::Starts(_) => match spans.last_mut().filter(|span| span.to.is_none()) {
                     Some(span) if row.is_some() => span.to = row,
                     Some(_) if seen.time < self.window().0 => drop(spans.pop()),
                     _ => {}
@@ -134,7 +134,7 @@ impl Scene<'_> {
     }
 }
 
-fn ends(fault: &Fault) -> String {
+fn ends(fault: &FaultSpan) -> String {
     if fault.node.is_some() {
         return format!("end of {}", fault.name());
     }

@@ -3,7 +3,7 @@
 //! An arrow stays within one row if nothing else happened while the frame travelled. It ends at the delivery that it caused,
 //! unless something happened in between. So the drawing distinguishes a delay on the link from a delay at the node.
 
-use super::super::evidence::What;
+use super::super::evidence::OpMeaning;
 use super::super::passage::{self, LAG_NS, Passage};
 use super::super::{Arrow, Fate, Row};
 use super::{Entry, Origin, Scene, Way};
@@ -93,7 +93,7 @@ impl Scene<'_> {
         if passage.ended <= passage.sent + LAG_NS || !self.happened(passage.sent, passage.ended) {
             return end;
         }
-        let what = passage.message.map(What::Broadcast);
+        let what = passage.message.map(OpMeaning::Broadcast);
         let just_broadcast = |entry: &&Entry| {
             let Origin::Op(op) = entry.origin else { return false };
             let seen = &self.evidence.seen[op];
@@ -117,13 +117,13 @@ impl Scene<'_> {
     fn infer(&mut self) {
         for at in 0..self.entries.len() {
             let Origin::Op(op) = self.entries[at].origin else { continue };
-            let What::Deliver(message) = self.evidence.seen[op].what else { continue };
+            let OpMeaning::Deliver(message) = self.evidence.seen[op].what else { continue };
             let known = self.passages.iter().any(|passage| passage.delivery == Some(op));
             if !known && self.has_one_frame(message, op) {
                 add(&mut self.entries[at].row.note, "no second copy arrived");
                 continue;
             }
-            let begin = self.evidence.seen.iter().position(|seen| seen.what == What::Broadcast(message));
+            let begin = self.evidence.seen.iter().position(|seen| seen.what == OpMeaning::Broadcast(message));
             let begin = begin.map(Origin::Op).filter(|origin| self.find(*origin).is_some());
             let from = passage::broadcast(self.evidence, message).and_then(|(node, _)| self.lane(node));
             let to = self.evidence.seen[op].node.and_then(|node| self.lane(node));

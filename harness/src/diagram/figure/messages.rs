@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::frames::Frame;
+use super::super::frames::TracedFrame;
 use super::acts::{Act, ActKind, Acts};
 use super::phrases::{CANDIDACIES, FrameSubject, KeyMeaning, Prominence};
 use super::stamps::Stamps;
@@ -16,7 +16,7 @@ const SOON_NS: u64 = 1_000_000;
 #[derive(Debug)]
 pub struct DrawnMessage {
     /// The first copy that is drawn.
-    pub frame: Frame,
+    pub frame: TracedFrame,
     /// What it led to, as a position in [`Acts::all`].
     pub act: Option<usize>,
     /// The broadcast message that it carries.
@@ -26,7 +26,7 @@ pub struct DrawnMessage {
 }
 
 /// Frames with what they are about.
-pub type DescribedFrame = (Frame, FrameSubject);
+pub type DescribedFrame = (TracedFrame, FrameSubject);
 /// A message and its repetitions: key, from, to.
 type Copy = (String, usize, usize);
 
@@ -87,7 +87,7 @@ pub fn choose(
 }
 
 /// Lost entries of a log are sent again together with later ones.
-fn copy(frame: &Frame, content: &FrameSubject) -> Copy {
+fn copy(frame: &TracedFrame, content: &FrameSubject) -> Copy {
     let step = content.phrase.filter(|phrase| phrase.about == KeyMeaning::Entry && frame.arrived.is_none());
     (step.map_or_else(|| frame.key.clone(), |phrase| phrase.step.to_owned()), frame.from, frame.to)
 }
@@ -96,7 +96,7 @@ fn copy(frame: &Frame, content: &FrameSubject) -> Copy {
 pub fn is_exact(acts: &Acts, frames: &[DescribedFrame]) -> bool {
     // Timeouts are known from messages alone.
     acts.all.iter().filter(|act| act.what != ActKind::TimesOut).any(|Act { node, time, .. }| {
-        let at_once = |frame: &Frame| {
+        let at_once = |frame: &TracedFrame| {
             (frame.to, frame.arrived) == (*node, Some(*time)) || (frame.from, frame.sent) == (*node, *time)
         };
         frames.iter().any(|(frame, _)| at_once(frame))
@@ -115,7 +115,7 @@ fn causes(acts: &Acts, frames: &[DescribedFrame]) -> BTreeMap<usize, usize> {
             continue;
         }
         let before = earlier.map_or(0, |earlier| earlier.time);
-        let near = |frame: &Frame| frame.arrived.is_some_and(|time| time <= act.time && act.time - time <= lag);
+        let near = |frame: &TracedFrame| frame.arrived.is_some_and(|time| time <= act.time && act.time - time <= lag);
         let here = frames
             .iter()
             .enumerate()
@@ -166,7 +166,7 @@ struct Choice<'a> {
 
 impl Choice<'_> {
     /// Whether to draw a frame that led to nothing.
-    fn takes(&self, frame: &Frame, content: &FrameSubject) -> bool {
+    fn takes(&self, frame: &TracedFrame, content: &FrameSubject) -> bool {
         let is_new = !self.arrived.contains(&copy(frame, content));
         let Some(phrase) = content.phrase else {
             let Some(message) = content.message.filter(|_| frame.fate != "down") else { return false };
@@ -194,14 +194,14 @@ impl Choice<'_> {
     }
 
     /// Whether a request still waits for answers. A write first asks for the latest timestamp, which is not worth a row.
-    fn is_awaited(&self, frame: &Frame, step: &str) -> bool {
+    fn is_awaited(&self, frame: &TracedFrame, step: &str) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
         let is_open = matches!(self.latest(frame.to, time), Some(ActKind::Asked(_)));
         is_open && (step == "stored" || self.is_reading(frame.to, time))
     }
 
     /// Whether an entry of a log, or a later one, has reached a quorum, though not with this frame.
-    fn has_quorum(&self, frame: &Frame, entry: &FrameSubject) -> bool {
+    fn has_quorum(&self, frame: &TracedFrame, entry: &FrameSubject) -> bool {
         let reached = self.frames.iter().filter(|(other, of)| {
             let is_soon = other.arrived.is_some() && other.sent <= frame.sent + SOON_NS;
             is_soon && other.from == frame.from && of.is_proposal() && (of.term, of.last) >= (entry.term, entry.last)
@@ -211,7 +211,7 @@ impl Choice<'_> {
     }
 
     /// Whether a value arrives while its request is open, if requests wait for a quorum.
-    fn matters(&self, frame: &Frame) -> bool {
+    fn matters(&self, frame: &TracedFrame) -> bool {
         let time = frame.arrived.unwrap_or(frame.sent);
         !self.stamps.of_quorum || matches!(self.latest(frame.from, time), Some(ActKind::Asked(_)))
     }
@@ -237,12 +237,12 @@ impl Choice<'_> {
     }
 
     /// Whether the sender has just done something that is drawn.
-    fn is_reply(&self, frame: &Frame) -> bool {
+    fn is_reply(&self, frame: &TracedFrame) -> bool {
         let just = |time: u64| time <= frame.sent && frame.sent - time < SOON_NS;
         frame.key.starts_with("appended") && self.acts.all.iter().any(|act| act.node == frame.from && just(act.time))
     }
 
-    fn note(&self, frame: &Frame, content: &FrameSubject, act: Option<usize>, losses: usize) -> String {
+    fn note(&self, frame: &TracedFrame, content: &FrameSubject, act: Option<usize>, losses: usize) -> String {
         let late = if matches!(frame.fate.as_str(), "delayed" | "held") { ", late" } else { "" };
         let times = if losses > 1 { format!(", {losses} times") } else { String::new() };
         let (copy, message) = (copy(frame, content), content.message.unwrap_or_default());
@@ -297,7 +297,7 @@ impl Choice<'_> {
     }
 
     /// Whether a value replaces the one that its receiver has, by their timestamps.
-    fn wins(&self, frame: &Frame) -> String {
+    fn wins(&self, frame: &TracedFrame) -> String {
         let (new, old) = (self.stamps.carried[&frame.key], self.stamps.met[&(frame.key.clone(), frame.to)]);
         let text = |stamp| self.acts.stamp(stamp);
         match old {
@@ -308,7 +308,7 @@ impl Choice<'_> {
     }
 
     /// What becomes of a message that a node doesn't deliver at once.
-    fn waits(&self, frame: &Frame, message: u64) -> &'static str {
+    fn waits(&self, frame: &TracedFrame, message: u64) -> &'static str {
         let delivery =
             self.acts.all.iter().find(|act| (act.node, &act.what) == (frame.to, &ActKind::Delivers(message)));
         match delivery.map(|act| Some(act.time) <= frame.arrived) {
@@ -325,7 +325,7 @@ impl Choice<'_> {
     }
 
     /// Whether a voter had given its vote to somebody else.
-    fn refuses(&self, frame: &Frame, term: u64) -> bool {
+    fn refuses(&self, frame: &TracedFrame, term: u64) -> bool {
         self.acts.elections.vote(frame.from, term).is_some_and(|candidate| candidate != self.acts.nodes[frame.to])
     }
 }

@@ -16,7 +16,7 @@ use std::io::Read;
 use anyhow::Result;
 use temblor_checkers::verdict::{Bar, Witness};
 
-use super::{Diagram, Item, Order, OrderOf, Table, frames};
+use super::{Diagram, Item, NodeOrder, OrderOf, Table, frames};
 use acts::{Act, ActKind, Acts};
 use phrases::FrameSubject;
 
@@ -93,7 +93,7 @@ impl Acts {
     }
 
     /// The order in which each node delivered, if there are several messages.
-    fn orders(&self) -> Vec<Order> {
+    fn orders(&self) -> Vec<NodeOrder> {
         let delivered = |node: usize| {
             let here = self.all.iter().filter(move |act| act.node == node);
             let messages = here.filter_map(|Act { what, .. }| match what {
@@ -103,8 +103,8 @@ impl Acts {
             messages.zip(1..).map(|(message, position)| Item { position, message, named: true }).collect()
         };
         let order =
-            |node: usize| Order { node: self.nodes[node].clone(), of: OrderOf::Deliveries, items: delivered(node) };
-        let orders: Vec<Order> = (0..self.nodes.len()).map(order).collect();
+            |node: usize| NodeOrder { node: self.nodes[node].clone(), of: OrderOf::Deliveries, items: delivered(node) };
+        let orders: Vec<NodeOrder> = (0..self.nodes.len()).map(order).collect();
         let is_one = orders.iter().all(|order| order.items.len() < 2);
         if is_one { Vec::new() } else { orders.into_iter().filter(|order| !order.items.is_empty()).collect() }
     }

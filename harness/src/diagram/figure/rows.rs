@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use temblor_checkers::verdict::Witness;
 
-use super::super::faults::Fault;
+use super::super::faults::FaultSpan;
 use super::super::{Arrow, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
@@ -155,7 +155,7 @@ fn add_faults(acts: &Acts, entries: &mut Vec<Entry>) {
 }
 
 /// What a fault does, and its end.
-fn words(fault: &Fault, nodes: &[String]) -> (String, &'static str) {
+fn words(fault: &FaultSpan, nodes: &[String]) -> (String, &'static str) {
     let place = fault.place(nodes, &[]);
     match (fault.f.as_str(), fault.mode.as_str()) {
         ("partition", "hold") => (format!("messages are held back: {place}"), "and arrive now"),

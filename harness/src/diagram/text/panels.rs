@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{Arrangement, Diagram, Fate, Holders, Item, Lasts, Order, OrderOf, Sort};
+use super::super::{Arrangement, Diagram, Fate, Holders, Item, Lasts, NodeOrder, OrderOf, Sort};
 use super::glyphs::Glyph;
 use super::{Paint, Style, WIDTH};
 use crate::words::{clipped, columns, counted, folded, harmless, listed};
@@ -10,7 +10,7 @@ use crate::words::{clipped, columns, counted, folded, harmless, listed};
 /// The orders in which nodes broadcast and delivered. Deliveries of several nodes are a table by position, which shows where
 /// they differ; otherwise each order is a line. Empty if there are none.
 pub fn orders(diagram: &Diagram, style: Style) -> String {
-    let deliveries: Vec<&Order> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
+    let deliveries: Vec<&NodeOrder> = diagram.orders.iter().filter(|order| order.of == OrderOf::Deliveries).collect();
     let (mut text, mut lines) = (String::new(), diagram.orders.iter().collect::<Vec<_>>());
     if diagram.arrangement == Arrangement::Positions && deliveries.len() > 1 {
         lines.retain(|order| order.of == OrderOf::Broadcasts);
@@ -30,7 +30,7 @@ pub fn orders(diagram: &Diagram, style: Style) -> String {
     text
 }
 
-fn title(order: &Order) -> String {
+fn title(order: &NodeOrder) -> String {
     let what = match order.of {
         OrderOf::Broadcasts => "broadcast",
         OrderOf::Deliveries => "delivered",
@@ -54,10 +54,10 @@ fn row_of(items: &[Item]) -> String {
 }
 
 /// The deliveries of several nodes, by position.
-fn table(orders: &[&Order], style: Style) -> String {
+fn table(orders: &[&NodeOrder], style: Style) -> String {
     let positions: BTreeSet<u64> =
         orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
-    let at = |order: &Order, position: u64| order.items.iter().find(|item| item.position == position).copied();
+    let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
     // Later parts of an order may have nothing beside them; then only the messages of the witness are shown.
     let tells = |position: &u64| {
         let mut items = orders.iter().map(|order| at(order, *position));

@@ -13,7 +13,7 @@ use super::cluster::PeerFrame;
 use crate::proxy::framing::FrameFormat;
 use crate::proxy::policy::{Marks, Policy};
 use crate::proxy::queue::{After, Gate};
-use crate::proxy::trace::{Passage, Trace, What, ends};
+use crate::proxy::trace::{FrameFate, Trace, TraceEntry, ends};
 
 /// The shortest latency of a frame, in ns ...
 const LATENCY_MIN_NS: u64 = 50_000;
@@ -45,7 +45,7 @@ pub struct ScheduledArrival<B> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transit {
     in_ns: u64,
-    what: What,
+    what: FrameFate,
     fault: Option<u32>,
     /// The number of resets of its link before it left.
     resets: u32,
@@ -102,7 +102,7 @@ impl<B: Clone> VirtualNetwork<B> {
         self.sent = (self.sent.0 + 1, self.sent.1 + frame.bytes as u64);
         let (seed, place) = (self.seed, self.place((frame.from, frame.to)));
         let link = &mut self.links[place];
-        let fate = Transit { in_ns: now_ns, what: What::Passed, fault: None, resets: link.resets };
+        let fate = Transit { in_ns: now_ns, what: FrameFate::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
             return vec![link.depart(seed, now_ns, frame, fate)];
         }
@@ -115,16 +115,16 @@ impl<B: Clone> VirtualNetwork<B> {
                 Vec::new()
             }
             Some((fault, mode)) => {
-                let what = if mode == PartitionMode::Reset { What::Reset } else { What::Dropped };
+                let what = if mode == PartitionMode::Reset { FrameFate::Reset } else { FrameFate::Dropped };
                 self.write_down(&frame, Transit { what, fault: Some(fault), ..fate }, None);
                 Vec::new()
             }
             None => {
                 let leaves_ns = now_ns.saturating_add(decision.delay_ns);
-                let what = if decision.delayed_by.is_some() { What::Delayed } else { What::Passed };
+                let what = if decision.delayed_by.is_some() { FrameFate::Delayed } else { FrameFate::Passed };
                 let copy = decision
                     .doubled_by
-                    .map(|fault| (frame.clone(), Transit { what: What::Doubled, fault: Some(fault), ..fate }));
+                    .map(|fault| (frame.clone(), Transit { what: FrameFate::Doubled, fault: Some(fault), ..fate }));
                 let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..fate })), copy];
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
                 let leave = |(frame, fate)| {
@@ -148,11 +148,11 @@ impl<B: Clone> VirtualNetwork<B> {
     pub fn arrived(&self, now_ns: u64, frame: &PeerFrame<B>, fate: Transit, is_up: bool) -> bool {
         let link = &self.links[self.place((frame.from, frame.to))];
         if fate.resets != link.resets {
-            self.write_down(frame, Transit { what: What::Reset, fault: link.reset_by, ..fate }, None);
+            self.write_down(frame, Transit { what: FrameFate::Reset, fault: link.reset_by, ..fate }, None);
         } else if is_up {
             self.write_down(frame, fate, Some(now_ns));
         } else {
-            self.write_down(frame, Transit { what: What::Down, fault: None, ..fate }, None);
+            self.write_down(frame, Transit { what: FrameFate::Down, fault: None, ..fate }, None);
         }
         is_up && fate.resets == link.resets
     }
@@ -164,7 +164,7 @@ impl<B: Clone> VirtualNetwork<B> {
         (link.resets, link.reset_by) = (link.resets + 1, Some(id));
         let resets = link.resets;
         for held in std::mem::take(&mut link.held) {
-            let fate = Transit { in_ns: held.in_ns, what: What::Reset, fault: Some(id), resets };
+            let fate = Transit { in_ns: held.in_ns, what: FrameFate::Reset, fault: Some(id), resets };
             self.write_down(&held.frame, fate, None);
         }
     }
@@ -188,13 +188,13 @@ impl<B: Clone> VirtualNetwork<B> {
         let marks = link.policy.remove(id).expect("a fault is lifted where it was applied");
         let (mut left, mut lost) = (Vec::new(), Vec::new());
         for held in std::mem::take(&mut link.held) {
-            let (what, fault) = (What::Held, Some(held.fault));
+            let (what, fault) = (FrameFate::Held, Some(held.fault));
             let fate = Transit { in_ns: held.in_ns, what, fault, resets: link.resets };
             match link.policy.after(Gate::Lift(held.fault)) {
                 After::Stay => link.held.push(held),
                 After::Held(fault) => link.held.push(Held { fault, ..held }),
                 After::Go => left.push(link.depart(seed, now_ns, held.frame, fate)),
-                After::Lost => lost.push((held.frame, Transit { what: What::Dropped, ..fate })),
+                After::Lost => lost.push((held.frame, Transit { what: FrameFate::Dropped, ..fate })),
             }
         }
         lost.iter().for_each(|(frame, fate)| self.write_down(frame, *fate, None));
@@ -233,7 +233,7 @@ impl<B: Clone> VirtualNetwork<B> {
         let Transit { in_ns, what, fault, resets: _ } = fate;
         let ends = &self.links[self.place((frame.from, frame.to))].ends;
         trace.add_frame(
-            &Passage { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
+            &TraceEntry { ends, in_ns, out_ns, what, fault, framing: FrameFormat::Lines },
             &frame.key,
             frame.bytes,
             (self.text)(&frame.body),
