@@ -407,7 +407,7 @@ fn presets_conform_to_the_schema_of_campaign_files() {
 fn pruning_takes_what_is_old_and_leaves_what_failed() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
-    temblor.run("campaign mixed.toml --seed 5 --runs 7").expect(1);
+    temblor.run("campaign mixed.toml --runs 7").expect(1);
     for seed in 1..4 {
         temblor.run(&format!("run fifo -x sim --time-limit 1s --seed {seed}")).expect(0);
     }

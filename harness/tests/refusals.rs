@@ -346,29 +346,29 @@ fn a_bad_plan_is_2_with_file_and_line() {
             "run fifo --plan plan.json",
         ],
         expect![[r#"
-        $ temblor run best-effort --plan nowhere.json
-        error: failed to read the plan nowhere.json: No such file or directory (os error
-        2), and no plan has this name (see `temblor list plans`)
-        $ temblor run best-effort --plan comma.json
-        error: comma.json, line 5, column 3: expected `,` or `}`
-        $ temblor run best-effort --plan key.json
-        error: key.json, line 4, column 9: unknown field `seeed`, expected one of
-        `format`, `algorithm`, `over`, `fanout`, `http`, `topology`, `clients_max`,
-        `workload`, `seed`, `nodes`, `length_us`, `settle_us`, `maelstrom`,
-        `beyond_model`, `requested`, `faulty`, `unprobed`, `operations`, `faults`,
-        `rules`
-        $ temblor run best-effort --plan node.json
-        error: node.json, line 9, column 5: unknown node n9; the plan's nodes are n1,
-        n2, n3
-        $ temblor run best-effort --plan link.json
-        error: link.json, line 12, column 5: unknown node n9; the plan's nodes are n1,
-        n2, n3
-        $ temblor run best-effort --plan newer.json
-        error: newer.json, line 2, column 13: format 2 is too new; this temblor reads up
-        to format 1
-        $ temblor run fifo --plan plan.json
-        error: plan.json, line 3, column 16: the plan is for best-effort, not for fifo
-    "#]],
+            $ temblor run best-effort --plan nowhere.json
+            error: failed to read the plan nowhere.json: No such file or directory (os error
+            2), and no plan has this name (see `temblor list plans`)
+            $ temblor run best-effort --plan comma.json
+            error: comma.json, line 5, column 3: expected `,` or `}`
+            $ temblor run best-effort --plan key.json
+            error: key.json, line 4, column 9: unknown field `seeed`, expected one of
+            `format`, `algorithm`, `over`, `fanout`, `http`, `topology`, `clients_max`,
+            `overdue_us`, `workload`, `seed`, `nodes`, `length_us`, `settle_us`,
+            `maelstrom`, `beyond_model`, `requested`, `faulty`, `unprobed`, `operations`,
+            `faults`, `rules`
+            $ temblor run best-effort --plan node.json
+            error: node.json, line 9, column 5: unknown node n9; the plan's nodes are n1,
+            n2, n3
+            $ temblor run best-effort --plan link.json
+            error: link.json, line 12, column 5: unknown node n9; the plan's nodes are n1,
+            n2, n3
+            $ temblor run best-effort --plan newer.json
+            error: newer.json, line 2, column 13: format 2 is too new; this temblor reads up
+            to format 1
+            $ temblor run fifo --plan plan.json
+            error: plan.json, line 3, column 16: the plan is for best-effort, not for fifo
+        "#]],
     );
     assert!(!temblor.file("results").exists(), "decided before anything runs");
 }

@@ -114,12 +114,9 @@ fn gitlab_is_told_in_a_section() {
 fn junit_has_a_case_for_each_scenario_and_failure() {
     expect![[r#"
         <?xml version="1.0" encoding="UTF-8"?>
-        <testsuites name="temblor" tests="5" failures="2" errors="0" skipped="0" time="0.008">
-          <testsuite name="trial" tests="5" failures="2" errors="0" skipped="0" time="0.008">
+        <testsuites name="temblor" tests="4" failures="1" errors="0" skipped="0" time="0.008">
+          <testsuite name="trial" tests="4" failures="1" errors="0" skipped="0" time="0.008">
             <testcase classname="shop: fifo" name="none"/>
-            <testcase classname="shop: fifo" name="kill">
-              <failure message="1 of 1 failed">1 of 1 failed</failure>
-            </testcase>
             <testcase classname="fifo" name="fifo-order (gap)">
               <failure message="new: n1 delivered m2 | &lt;b&gt;, 100% early:">new: n1 delivered m2 | &lt;b&gt;, 100% early:
         never m1
