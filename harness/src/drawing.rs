@@ -2,12 +2,14 @@
 //!
 //! All commands get their plans here. `run` sets the size and length of its runs; searches vary them too.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Result;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::{Wishes, draw, to_points, vary};
+use temblor_workloads::faults::class_of;
 use temblor_workloads::lectures;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::Setting;
@@ -25,6 +27,8 @@ const DRAWS: u64 = 8;
 const SHORT_US: u64 = 1_500_000_000;
 /// ... if they have no more requests than this.
 const SHORT_OPERATIONS: usize = 2_000;
+/// A small cluster may have more requests, up to this many in all for each pair of nodes. It has few links that a fault can hit.
+const SHORT_FRAMES: usize = 200_000;
 
 /// The plan for a seed and nodes with these names. In virtual time, nodes can also crash in the middle of a step.
 ///
@@ -94,7 +98,8 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
 /// Whether a plan is tried in a moment. Longer ones have room for every fault.
 fn is_short(plan: &Plan) -> bool {
     let pairs = plan.nodes.len().pow(2) as u64;
-    plan.length_us.saturating_mul(pairs) <= SHORT_US && plan.operations.len() <= SHORT_OPERATIONS
+    plan.length_us.saturating_mul(pairs) <= SHORT_US
+        && plan.operations.len() <= SHORT_OPERATIONS.max(SHORT_FRAMES / pairs as usize)
 }
 
 /// The default workload.
@@ -111,6 +116,11 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
     if is_named {
         // It tells a story, and that can be tried on others.
         let Setting { algorithm, over, fanout, .. } = system.setting(Vec::new());
+        if plan.algorithm != algorithm && plan.requested.is_empty() {
+            // Its faults may miss them: not every algorithm has a leader to kill.
+            let classes: BTreeSet<&str> = plan.faults.iter().map(|fault| class_of(&fault.fault)).collect();
+            plan.requested = classes.into_iter().map(str::to_owned).collect();
+        }
         (plan.algorithm, plan.over, plan.fanout) = (algorithm, over, fanout);
     }
     plan.beyond_model |= wishes.beyond_model;

@@ -233,7 +233,7 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
         let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
         let first = runs.filter(|run| run.is_dir()).min();
         let such = first.map_or_else(
-            || ", of which it kept none".to_owned(),
+            || " (it kept none, because only failed runs get a folder)".to_owned(),
             |run| format!(", such as {}; FAILURES.md in the same folder lists the failed ones", run.display()),
         );
         return usage(format!("{} is a campaign; choose one of its runs{such}", path.display()));

@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::Value;
 use temblor_checkers::verdict::Witness;
 
+use crate::diagram::values_of;
 use crate::files::{open_within, read_within};
 use crate::logs;
 
@@ -35,8 +36,8 @@ pub struct Logged {
     pub text: String,
 }
 
-/// The last lines that each of these nodes logged before each of the last two steps of a witness, oldest first. None if nobody knows when that
-/// was.
+/// The last lines that each of these nodes logged before each of the last two steps of a witness, and those that mention its values,
+/// oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let record: Value =
         read_within(run, "run.json").ok().and_then(|t| serde_json::from_str(&t).ok()).unwrap_or_default();
@@ -50,6 +51,12 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let window = (first as i64 / 1_000_000 - BEFORE_MS)..=(last as i64 / 1_000_000);
     let earlier = witness.steps.iter().filter(|step| step.process != "nemesis" && step.time < last);
     let moment = earlier.map(|step| step.time).max().unwrap_or(first) as i64 / 1_000_000;
+    // Single digits are everywhere.
+    let values = values_of(witness).split_off(&10);
+    let mentions = |line: &Logged| {
+        let mut words = line.text.split(|c: char| !c.is_alphanumeric() && c != '.');
+        words.any(|word| word.parse().is_ok_and(|number| values.contains(&number)))
+    };
     let folder = run.join("nodes");
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
@@ -62,10 +69,12 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
             });
         }
         lines.sort_by_key(|line| line.time_ms);
+        let (about, lines): (Vec<Logged>, Vec<Logged>) = lines.into_iter().partition(mentions);
         // A final read may come long after the moment that matters.
         let (early, late) = lines.split_at(lines.partition_point(|line| line.time_ms <= moment));
-        let count = if early.is_empty() || late.is_empty() { LINES } else { LINES - 1 };
-        all.extend([early, late].iter().flat_map(|part| &part[part.len().saturating_sub(count)..]).cloned());
+        let count = if about.is_empty() { LINES - usize::from(!early.is_empty() && !late.is_empty()) } else { 1 };
+        let parts = [(about.as_slice(), LINES), (early, count), (late, count)];
+        all.extend(parts.iter().flat_map(|(part, count)| &part[part.len().saturating_sub(*count)..]).cloned());
     }
     all.sort_by_key(|line| line.time_ms);
     all
@@ -89,14 +98,18 @@ fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String)
         length += line.len() + 1;
         let line = String::from_utf8_lossy(&line);
         let seen = growth.get(growth.partition_point(|(_, bytes)| *bytes < length));
+        // The earliest time at which it can have been written.
+        let seen_ms = seen.map(|(ms, _)| (ms - logs::TIMES_MS.cast_signed()).max(0));
         if let Some((time, text)) = timed(&line) {
             let since = time - began.rem_euclid(DAY_MS);
             // The first line is about as old as the run. So what is more than a few minutes is the time zone.
             let zone = *zone.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
-            take((since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2, text);
-        } else if let (Some((seen_ms, _)), None, false) = (seen, zone, line.trim().is_empty()) {
-            // The earliest time at which it can have been written.
-            take((seen_ms - logs::TIMES_MS.cast_signed()).max(0), message(&line).unwrap_or_else(|| line.to_string()));
+            let own_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
+            // Many loggers only write whole seconds.
+            let finer_ms = seen_ms.filter(|_| time % 1_000 == 0).map(|ms| ms.clamp(own_ms, own_ms + 999));
+            take(finer_ms.unwrap_or(own_ms), text);
+        } else if let (Some(seen_ms), None, false) = (seen_ms, zone, line.trim().is_empty()) {
+            take(seen_ms, message(&line).unwrap_or_else(|| line.to_string()));
         }
     }
 }
@@ -150,7 +163,7 @@ mod tests {
         write("nodes/n2.etcd.log", &(entry("01:59:59.000+0200", "elected") + &entry("02:00:09.000+0200", "too late")));
         write("nodes/n10.etcd.log", &entry("00:00:00.000Z", "of another node"));
         write("nodes/n2.stderr", "its start\nwithout a time\ntoo late\n");
-        write("nodes/log-times.txt", "100 10 n2.stderr\n2050 25 n2.stderr\n9000 34 n2.stderr\n");
+        write("nodes/log-times.txt", "100 10 n2.stderr\n2050 25 n2.stderr\n9000 34 n2.stderr\n1350 60 n2.etcd.log\n");
         let step = |time: u64| json!({ "index": 1, "time": time, "process": "client 1", "what": "", "fact": "" });
         let witness =
             json!({ "sentence": "", "steps": [step(1_500_000_000), step(4_000_000_000)], "messages": [], "shape": "" });
@@ -160,7 +173,7 @@ mod tests {
             found.iter().map(|line| format!("{} {} {}", line.time_ms, line.node, line.text)).collect();
         assert_eq!(
             found,
-            ["50 n2 its start", "100 n1 * Ready", "1000 n2 elected", "2000 n2 without a time", "3250 n1 # Failover"]
+            ["50 n2 its start", "100 n1 * Ready", "1300 n2 elected", "2000 n2 without a time", "3250 n1 # Failover"]
         );
     }
 }

@@ -10,6 +10,8 @@ use crate::words::{counted, listed};
 
 /// The width in columns.
 const WIDTH: usize = 80;
+/// With fewer requests, the time to recover is mostly the wait for the next one.
+const REQUESTS_MIN: u64 = 20;
 
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
@@ -137,6 +139,9 @@ fn faults(counts: &Counts) -> String {
 
 /// How long the service needed to recover after each fault.
 fn recoveries(counts: &Counts) -> Option<String> {
+    if counts.invoked < REQUESTS_MIN {
+        return None;
+    }
     let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
     let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
     let told: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
@@ -199,7 +204,7 @@ fn property(property: &PropertyVerdict, width: usize) -> String {
         (Judgement::Invalid, Standing::Promised) => ("FAIL ", times(property.violations)),
         (Judgement::Invalid, Standing::NotInForce(why)) => ("  -  ", format!("lost, not promised: {why}")),
         (Judgement::Invalid, Standing::NotPromised) => {
-            ("  -  ", format!("not promised, did not hold {}", counted(property.violations, "time", "times")))
+            ("  -  ", format!("not promised, did not hold in {}", counted(property.violations, "case", "cases")))
         }
     };
     format!("{mark} {:<width$} {}\n", property.property, wrap(&rest, width + 7))

@@ -406,7 +406,7 @@ fn stranger(name: &str, unknown: &str) -> String {
     }
     let own = format!("{name}-test/{name}.toml");
     if Path::new(&own).exists() {
-        return format!("{name} is no algorithm; did you mean {own}?");
+        return format!("{name} is not an algorithm; did you mean {own}?");
     }
     let is_known = ALGORITHMS.iter().any(|algorithm| algorithm.name == name);
     let known = ALGORITHMS.iter().map(|algorithm| algorithm.name).chain(bundled().map(|(name, _)| name));

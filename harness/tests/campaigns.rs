@@ -212,7 +212,7 @@ exit 3
     temblor.write("night.toml", text);
     let said = |ended: Ended| ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     let short = said(temblor.run("campaign night.toml --seed 1 --jobs 1").expect(1));
-    assert!(short.contains("in 1 run; not tried again for want of time; not shrunk, because"), "{short}");
+    assert!(short.contains("in 1 run; there was no time to try it again; not shrunk yet, because"), "{short}");
     let long = said(temblor.run("campaign night.toml --seed 1 --runs 1").expect(1));
     assert!(long.contains("in 1 run; fails in 4 of 4 runs on real processes without any fault; not shrunk"), "{long}");
 }
@@ -262,6 +262,23 @@ fn two_bugs_in_one_build_are_two_failures_and_the_scenario_is_named() {
     for file in ["FAILURES.md", "index.html", "junit.xml"] {
         assert!(temblor.read(&format!("results/latest/{file}")).contains("checkout"), "{file}");
     }
+}
+
+#[test]
+fn a_promise_that_broke_behind_another_failure_is_not_blamed_on_the_fix() {
+    let temblor = Temblor::new();
+    let text = "runs = 1\ncanary = false\nshrink = 0\n[[scenario]]\nalgorithms = ['total-sequencer']\nbug = 'orders-twice'\n\
+                faults = ['none']\nexecutors = ['sim']\ntime-limit = '1s'\n";
+    temblor.write("night.toml", text);
+    temblor.run("campaign night.toml --seed 1").expect(1);
+    let mut last = parsed(&temblor.read("results/latest/campaign.json"));
+    let failure = &mut last["failures"][0];
+    let kept = parsed(&temblor.read(&format!("regressions/{}.json", failure["regression"].as_str().unwrap())));
+    assert_eq!(kept["under"], serde_json::json!(["none"]));
+    failure["also"] = serde_json::json!([failure["property"].take()]);
+    temblor.write("results/latest/campaign.json", last.to_string());
+    temblor.run("campaign night.toml --seed 2 --regressions other").expect(1);
+    assert!(temblor.read("results/latest/FAILURES.md").contains("but behind another failure"));
 }
 
 #[test]

@@ -233,11 +233,19 @@ fn after_a_violation_a_scene_ends_with_its_explanation() {
 }
 
 #[test]
+fn a_scene_whose_fault_misses_another_algorithm_is_not_green() {
+    Temblor::new().run("run total-lamport --plan sequencer-killed -x sim --beyond-model").expect(3);
+}
+
+#[test]
 fn scenes_are_found_by_topic() {
     let temblor = Temblor::new();
     let found = temblor.run("lectures total order").expect(0).out;
     assert!(found.contains("  temblor lectures sequencer-killed\n") && found.contains("  temblor run fifo-total\n"));
     assert!(temblor.run("lectures FLP").expect(0).out.contains("Not covered"));
+    for scene in SCENES {
+        assert!(temblor.run(&format!("lectures {}", scene.part)).expect(0).out.contains(scene.name), "{}", scene.part);
+    }
     let missed = temblor.run("lectures overtakin").expect(2).said();
     assert!(missed.contains("did you mean overtaken?"), "{missed}");
 }

@@ -105,7 +105,7 @@ pub const SCENES: &[Scene] = &[
         name: "answer-first",
         part: "Orders of delivery",
         system: "fifo",
-        what: "An answer arrives before its question, although every node delivers in FIFO order.",
+        what: "An answer (m2) arrives before its question (m1), although every node delivers in FIFO order.",
         better: "causal",
         loses: "causal-order",
         text: include_str!("../separations/answer-first.json"),
@@ -263,7 +263,7 @@ pub const SCENES: &[Scene] = &[
         name: "three-round-trips",
         part: "Consensus",
         system: "raft",
-        what: "A leader needs three round trips to deliver a message: it is elected, it proposes the message, and it tells the others to deliver it.",
+        what: "A leader needs three round trips for its first message: (1) it is elected, (2) it proposes the message, and (3) it tells the others to deliver it. Later messages need no election.",
         steps: &["request-vote", "vote", "propose", "append", "appended", "commit"],
         text: include_str!("../lectures/three-round-trips.json"),
         ..SCENE
@@ -299,7 +299,7 @@ pub const SCENES: &[Scene] = &[
         name: "epochs",
         part: "Consensus",
         system: "zab",
-        what: "Zab (ZooKeeper atomic broadcast): a new leader begins an epoch. First a majority takes over one log, and only then new messages follow.",
+        what: "Zab (ZooKeeper atomic broadcast): a new leader begins an epoch. First a majority takes over one log, and only then do new messages follow.",
         steps: &["newepoch", "ack-e", "newleader", "ack-ld", "propose", "ack", "commit"],
         text: include_str!("../lectures/epochs.json"),
         ..SCENE

@@ -117,7 +117,9 @@ impl Group<'_> {
         let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
         others.sort_unstable();
         let scenarios = self.cases.iter().map(|case| &case.run.scenario).filter(|name| !name.is_empty());
-        let also = self.cases.iter().map(|case| &case.failure.property).filter(|name| **name != failure.property);
+        let symptoms = self.cases.iter().flat_map(|case| &case.failure.symptoms).map(|symptom| &symptom.property);
+        let also = self.cases.iter().map(|case| &case.failure.property).chain(symptoms);
+        let also = also.filter(|name| **name != failure.property);
         let own = triage.and_then(|triage| triage.regression.as_ref());
         let back = known.filter(|line| line.today == Today::NotSeen);
         FailureSummary {
@@ -125,6 +127,8 @@ impl Group<'_> {
             scenarios: distinct(scenarios),
             property: failure.property.clone(),
             also: distinct(also),
+            under: distinct(self.cases.iter().map(|case| &case.run.under)),
+            was_hidden: known.is_none() && triage.is_some_and(|triage| triage.was_hidden),
             shape: triage.map_or(&failure.shape, |triage| &triage.shape).clone(),
             sentence: triage.map_or(&failure.sentence, |triage| &triage.sentence).clone(),
             is_new: known.is_none(),
@@ -168,6 +172,8 @@ fn of_regression(regression: &RegressionLine, is_new: bool) -> FailureSummary {
         scenarios: Vec::new(),
         property: symptom.property,
         also: Vec::new(),
+        under: Vec::new(),
+        was_hidden: false,
         shape: symptom.shape,
         sentence: regression.why.clone(),
         is_new,

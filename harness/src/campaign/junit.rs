@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::earlier::in_words;
-use super::record::Today;
+use super::record::{Today, in_scenario};
 use super::report::{closing, details, headline};
 use super::summary::{CellSummary, Summary};
 use crate::mark::RunMark;
@@ -36,7 +36,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let command = super::report::commands(failure, folder).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
         let name = format!("{} ({})", failure.property, failure.shape);
-        case(&mut cases, &failure.system, &name, Some(("failure", &text)));
+        case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
     }
     let beside: Vec<(String, Option<(&str, String)>)> = beside(summary);
     for (name, problem) in &beside {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::folder::{before, name};
 use super::matrix::Matrix;
-use super::report::{closing, commands, details, headline};
+use super::report::{closing, commands, details, headline, kept_as};
 use super::summary::{CellSummary, Summary};
 use crate::mark::RunMark;
 use crate::report::{self, document, safe_text, word};
@@ -63,7 +63,7 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
                     @for failure in summary.failures.iter().take(FAILURES) {
                         li {
                             p { strong { (safe_text(&headline(failure))) } }
-                            p class="faint" { (safe_text(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } "." }
+                            p class="faint" { (safe_text(&details(failure))) @if let Some(run) = failure.runs.first() { ". Seed " (failure.seed) ", run " (run) } @if let Some(kept) = kept_as(failure) { "; " (safe_text(&kept)) } "." }
                             @if let Some(below) = &failure.folder {
                                 @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
                             }
@@ -106,7 +106,7 @@ fn matrix(cells: &[CellSummary]) -> Markup {
                 }
             }
         }
-        p class="faint" { "ok 4/4: all four runs held. 1 of 4 failed: one run broke a promise. The others prove nothing." }
+        p class="faint" { "Each cell counts the runs of one system under one set of faults. Only “ok” means that the promises were tested and held." }
     }
 }
 
@@ -184,7 +184,7 @@ fn trends(all: &[Earlier]) -> Markup {
             h2 { "This campaign and earlier ones" }
             div class="scroll" tabindex="0" role="region" aria-label="Earlier campaigns" {
                 table {
-                    thead { tr { th scope="col" { "Campaign" } th scope="col" { "Came to" } th scope="col" { "Runs" } th scope="col" { "With a violation" } th scope="col" { "Failures" } th scope="col" { "Longest recovery" } } }
+                    thead { tr { th scope="col" { "Campaign" } th scope="col" { "Result" } th scope="col" { "Runs" } th scope="col" { "With a violation" } th scope="col" { "Failures" } th scope="col" { "Longest recovery" } } }
                     tbody {
                         @for (at, one) in all.iter().enumerate() {
                             tr class=(if one.violations > 0 { "wrong" } else { "" }) {
@@ -192,7 +192,7 @@ fn trends(all: &[Earlier]) -> Markup {
                                 td { (word(&one.outcome).1) }
                                 td class="n" { (bar(one.finished, most)) " " (one.finished) }
                                 td class="n" { (one.violations) }
-                                td class="n" { (one.failures) @if one.new > 0 { ", " (one.new) " new" } @if one.fixed > 0 { ", " (one.fixed) " fixed" } }
+                                td class="n" { (one.failures) @if one.new > 0 { " (" (one.new) " new)" } @if one.fixed > 0 { ", " (one.fixed) " fixed" } }
                                 td class="n" { @if let Some(ms) = one.recovery_ms { (bar(ms, slowest)) " " (ms) " ms" } }
                             }
                         }
@@ -219,7 +219,7 @@ fn here(summary: &Summary) -> Markup {
                 div { dt { "temblor" } dd { (safe_text(&here.temblor)) } }
                 @for session in &here.sessions { div { dt { "Session" } dd { (safe_text(&session.date)) ", shard " (safe_text(&session.shard)) ", " (safe_text(&crate::machine::in_words(&session.machine))) } } }
                 @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
-                @if here.again > 0 { div { dt { "Made again" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
+                @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
             }
         }
     }

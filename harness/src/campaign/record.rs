@@ -200,6 +200,9 @@ pub struct TriageLine {
     /// Why no smaller plan was tried, and what is known instead.
     #[serde(default)]
     pub unshrunk: String,
+    /// Whether the last campaign broke the same promise along with another failure.
+    #[serde(default)]
+    pub was_hidden: bool,
 }
 
 fn is_zero(count: &u32) -> bool {

@@ -62,6 +62,9 @@ pub struct Regression {
     /// Whether the plan held without its faults. If it does not any more, another failure breaks the promise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_faults: bool,
+    /// The faults under which campaigns have seen it, each as for `--nemesis`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub under: BTreeSet<String>,
     /// How many such failures were fixed before this one appeared.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before: u32,
@@ -93,6 +96,7 @@ impl Regression {
             found: None,
             symptoms: BTreeSet::new(),
             needs_faults: false,
+            under: BTreeSet::new(),
             before: 0,
             plan,
         }
@@ -140,9 +144,9 @@ impl Regression {
         if self.is_real() { of_real() } else { 100 }
     }
 
-    /// Of two plans for a failure, the one that was tried and fails more often is worth more.
-    fn worth(&self) -> (bool, u32) {
-        (self.found.is_some() || !self.is_real(), self.percent())
+    /// Of two plans for a failure, the one that was tried and fails more often is worth more; then the one that was seen under more faults.
+    fn worth(&self) -> (bool, u32, usize) {
+        (self.found.is_some() || !self.is_real(), self.percent(), self.under.len())
     }
 
     /// Saves it in a folder, unless the same failure is already there with a plan that fails as often. Returns whether it is new.

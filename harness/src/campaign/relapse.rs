@@ -7,6 +7,7 @@ use anyhow::Result;
 use temblor_workloads::faults::class_of;
 
 use super::regressions::Regression;
+use crate::breaches::violations;
 use crate::cli::{Executor, WishArgs};
 use crate::drawing::drawn;
 use crate::grounds::machine::{Interrupts, Launch};
@@ -14,6 +15,7 @@ use crate::hunt::violates;
 use crate::paths::seen_from;
 use crate::render::seconds;
 use crate::system::Subject;
+use crate::terminal::progress;
 use crate::words::quoted;
 
 /// The number of new plans on real processes, and in virtual time.
@@ -32,6 +34,15 @@ pub struct Relapse {
     pub command: String,
 }
 
+/// The result of the search.
+#[derive(Debug)]
+pub enum NewPlans {
+    /// One broke the same promise.
+    Relapse(Relapse),
+    /// None did, but they broke these other promises.
+    Kept(BTreeSet<String>),
+}
+
 impl Regression {
     /// The default number of new plans.
     pub fn new_plans(&self) -> u64 {
@@ -42,43 +53,45 @@ impl Regression {
     ///
     /// # Errors
     /// They can't be run, or the user interrupts.
-    pub fn relapse(
-        &self,
-        launch: &Launch,
-        scratch: &Path,
-        plans: u64,
-        interrupts: &Interrupts,
-    ) -> Result<Option<Relapse>> {
+    pub fn relapse(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
         let system = self.system()?.played_by(self.node.as_ref());
         let trials = self.trials(Subject { system: &system, launch }, scratch)?;
-        let wishes = self.wishes(system.length_us());
-        for seed in 1..=plans {
+        let mut others = BTreeSet::new();
+        for (seed, faults) in (1..=plans).zip(self.faults().iter().cycle()) {
+            let wishes = self.wishes(faults, system.length_us());
+            if self.is_real() {
+                progress(&format!("  new plan {seed} of {plans}, under {faults}"));
+            }
             anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
             let verdict = trials.run(&drawn(&system, &wishes, trials.executor(), seed)?)?.verdict;
             if violates(&verdict, &self.property) {
                 let judged = verdict.properties.iter().filter(|judged| judged.property == self.property);
                 let sentence = judged.flat_map(|judged| judged.witnesses.first()).map(|first| first.sentence.as_str());
-                return Ok(Some(Relapse {
+                return Ok(NewPlans::Relapse(Relapse {
                     sentence: sentence.collect(),
                     command: self.command(launch, &wishes, seed),
                 }));
             }
+            others.extend(violations(&verdict).into_iter().map(|(broken, _)| broken.property.clone()));
         }
-        Ok(None)
+        Ok(NewPlans::Kept(others))
+    }
+
+    /// The faults of new plans, by turns: those under which it was seen, or else the classes in its plan.
+    fn faults(&self) -> Vec<String> {
+        let classes: BTreeSet<&str> = self.plan.faults.iter().map(|fault| class_of(&fault.fault)).collect();
+        let own = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
+        if self.under.is_empty() { vec![own] } else { self.under.iter().cloned().collect() }
     }
 
     /// The options of `run` that draw plans like its own.
-    fn wishes(&self, length_us: u64) -> WishArgs {
+    fn wishes(&self, faults: &str, length_us: u64) -> WishArgs {
         let plan = &self.plan;
-        let mut classes: BTreeSet<&str> = plan.faults.iter().map(|fault| class_of(&fault.fault)).collect();
-        if classes.is_empty() {
-            classes.insert("none");
-        }
         let length_us = if self.is_real() { plan.length_us.max(1) } else { length_us };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
         let usual = temblor_workloads::draw::Wishes::default();
         WishArgs {
-            nemesis: classes.into_iter().map(str::to_owned).collect(),
+            nemesis: faults.split(',').map(str::to_owned).collect(),
             beyond_model: plan.beyond_model,
             nodes: Some(plan.nodes.len().clamp(NODES_MIN, 128) as u16),
             time_limit: Some(length_us.next_multiple_of(100_000)),

@@ -28,6 +28,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     }
     for failure in &summary.failures {
         text.push_str(&in_brief(failure));
+        text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
         for command in commands(failure, folder).iter().filter(|command| !command.starts_with("temblor replay ")) {
             let _ = writeln!(text, "  {command}");
         }
@@ -111,6 +112,9 @@ pub fn details(failure: &FailureSummary) -> String {
     let FailureSummary { system, property, was, .. } = failure;
     let shape = failure.shape.replacen(": ", ", needs ", 1);
     let changed = match (&failure.back, failure.is_changed) {
+        _ if failure.was_hidden => {
+            "; this promise also broke in the last campaign, but behind another failure".to_owned()
+        }
         (None, false) => String::new(),
         (None, true) => "; the program has changed since it was found".to_owned(),
         (Some(_), is_changed) => {
@@ -135,6 +139,11 @@ pub fn details(failure: &FailureSummary) -> String {
     let unshrunk = if failure.unshrunk.is_empty() { String::new() } else { format!("; {}", failure.unshrunk) };
     let times = counted(failure.count, "run", "runs");
     format!("{system}: {property} ({shape}){also}, in {times}{scenarios}{size}{changed}{unshrunk}")
+}
+
+/// The name that `temblor regressions verify` takes.
+pub fn kept_as(failure: &FailureSummary) -> Option<String> {
+    failure.regression.as_ref().map(|name| format!("kept as {name}"))
 }
 
 /// The commands that show and repeat a failure, for the folder where the campaign began; `folder` is that of the campaign.
@@ -220,7 +229,13 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
         if !failure.runs.is_empty() {
             let runs = failure.runs.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
             let more = if failure.count > failure.runs.len() as u64 { ", ..." } else { "" };
-            let _ = writeln!(text, "Runs {runs}{more}; the first of these has seed {}.\n", failure.seed);
+            let (under, first) = (plain(&failure.under.join(" and under ")), failure.runs[0]);
+            let kept = kept_as(failure).map_or(String::new(), |kept| format!(" It is {}.", plain(&kept)));
+            let _ = writeln!(
+                text,
+                "Seen under {under}. Failed runs: {runs}{more} (run {first} has seed {}).{kept}\n",
+                failure.seed
+            );
         }
         let commands = commands(failure, folder);
         if !commands.is_empty() {

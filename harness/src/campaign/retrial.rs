@@ -22,6 +22,7 @@ use crate::exit::usage;
 use crate::grounds::machine::Launch;
 use crate::hunt::violates;
 use crate::system::Subject;
+use crate::terminal::progress;
 use crate::trial::Trials;
 use crate::words::counted;
 
@@ -112,7 +113,7 @@ impl Regression {
         let runs = format!("0 of {} failed", counted(now.of, "run", "runs"));
         let before = match self.found {
             Some(then) => format!("{} of {} before", then.failed, then.of),
-            None => "how often before is unknown".to_owned(),
+            None => "its earlier rate is unknown".to_owned(),
         };
         match self.enough() {
             enough if now.of >= enough => (Today::Fixed, format!("{runs}, {before}")),
@@ -199,6 +200,10 @@ impl Regression {
                 continue;
             }
             evidence.tries.of += 1;
+            if self.is_real() {
+                let result = if violates(&verdict, &self.property) { "failed" } else { "held" };
+                progress(&format!("  try {} of at most {times}: {result}", evidence.tries.of));
+            }
             if violates(&verdict, &self.property) {
                 evidence.add(&verdict, judged);
                 if until == Until::Fails {

@@ -96,6 +96,12 @@ pub struct FailureSummary {
     /// Other properties that it broke.
     #[serde(default)]
     pub also: Vec<String>,
+    /// The faults under which it appeared, as in the columns of the matrix.
+    #[serde(default)]
+    pub under: Vec<String>,
+    /// Whether the last campaign broke the same promise along with another failure.
+    #[serde(default)]
+    pub was_hidden: bool,
     /// The shape of the failure.
     pub shape: String,
     /// The violation in words.

@@ -18,7 +18,7 @@ use temblor_workloads::shrink::shrink;
 use super::cells::Cell;
 use super::crew::Ground;
 use super::definition::Definition;
-use super::folder::CampaignFolder;
+use super::folder::{CampaignFolder, before};
 use super::identity::{Identity, Symptom, Tries};
 use super::journal::{self, Journal};
 use super::outline::Outline;
@@ -43,7 +43,7 @@ use crate::words::counted;
 const SHRUNK: &str = "shrunk";
 
 /// What is said of a failure of which nobody knows how often it occurs.
-const UNTRIED: &str = "not tried again for want of time; ";
+const UNTRIED: &str = "there was no time to try it again; ";
 
 /// The result of examining a failure.
 pub struct Triaged {
@@ -91,7 +91,7 @@ pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, ea
             Small::None(why) => {
                 let regression = new(Executor::Processes, past.plan.clone());
                 let regression = known(ground, cell, &regression, earlier)?.unwrap_or(regression);
-                line.unshrunk = format!("{}not shrunk, because {why}", often(&regression));
+                line.unshrunk = format!("{}not shrunk yet, because {why}", often(&regression));
                 regression
             }
         };
@@ -105,7 +105,17 @@ pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, ea
     let Definition { cells, regressions, .. } = ground.definition;
     regression.step_aside(cell, base, &regressions::load_for(cells, regressions)?);
     line.learn(&regression);
+    line.was_hidden = was_hidden(ground, cell, &failed.property);
     Ok(Triaged { line, regression })
+}
+
+/// Whether this promise broke in the last campaign too, but only along with another one. Then a fix has merely uncovered the failure.
+fn was_hidden(ground: &Ground<'_>, cell: &Cell, property: &str) -> bool {
+    let campaigns = before(ground.folder.path(), &ground.definition.name);
+    let failures = campaigns.first().and_then(|(_, last)| last["failures"].as_array()).into_iter().flatten();
+    let broken =
+        failures.filter(|failure| failure["system"] == cell.what()).filter_map(|failure| failure["also"].as_array());
+    broken.flatten().any(|name| name == property)
 }
 
 impl TriageLine {

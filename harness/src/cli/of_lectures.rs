@@ -9,7 +9,8 @@ use super::Executor;
 /// `temblor lectures`
 #[derive(Debug, Clone, Args)]
 pub struct LecturesArgs {
-    /// The scene to run, or a topic, such as `gossip`, to list its scenes. Without either, temblor lists all scenes
+    /// The scene to run, or a topic, such as `gossip`, to list its scenes. Without either, temblor lists all scenes. For another
+    /// algorithm: `temblor run ALGORITHM --plan SCENE`
     #[arg(value_name = "SCENE|TOPIC")]
     pub scene: Vec<String>,
     /// How to run the nodes; in virtual time, a scene is always the same

@@ -15,7 +15,7 @@ use crate::campaign::folder::{self, CampaignFolder, FORMAT, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
 use crate::campaign::record::{Began, Ended, Line, RegressionLine, Today};
-use crate::campaign::regressions;
+use crate::campaign::regressions::{self, Regression};
 use crate::campaign::retrial::TimeLeft;
 use crate::campaign::services::{self, Service};
 use crate::campaign::shard::Shard;
@@ -207,6 +207,15 @@ fn announce(ground: &Ground<'_>) {
     let cells = counted(definition.cells.len(), "combination", "combinations");
     note(&wrap(&format!("{}: {cells}, {budget}{shard}, seed {}", definition.name, ground.seed), 0));
     note(&format!("files: {}", ground.folder.path().display()));
+    // `temblor regressions add` writes here, but a campaign looks beside its file.
+    let here = Path::new("regressions");
+    let is_ours = |kept: &Regression| {
+        definition.cells.iter().any(|cell| kept.is_of(cell, &kept.base(&absolute(here).unwrap_or_default())))
+    };
+    let is_elsewhere = here.canonicalize().ok() != definition.regressions.canonicalize().ok();
+    if is_elsewhere && regressions::load(here).is_ok_and(|all| all.iter().any(is_ours)) {
+        note("not run: the failures in ./regressions; add --regressions regressions");
+    }
 }
 
 /// One session: the remaining part of the campaign, within its budget, until a person interrupts.
@@ -271,6 +280,16 @@ fn tidy(ground: &Ground<'_>, others: usize) -> Result<()> {
         _ => None,
     });
     let folder = &ground.definition.regressions;
+    // A fix has to hold under the faults of the other runs too.
+    for mut regression in regressions::load(folder)? {
+        let (name, known) = (regression.name(), regression.under.len());
+        let failures = summary.failures.iter().filter(|failure| failure.regression.as_ref() == Some(&name));
+        regression.under.extend(failures.flat_map(|failure| failure.under.clone()));
+        // The user may have renamed its file.
+        if regression.under.len() > known && folder.join(format!("{name}.json")).exists() {
+            regression.keep(folder)?;
+        }
+    }
     written.filter(|name| !kept.contains(name)).try_for_each(|name| regressions::forget(folder, name))
 }
 

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use clap::Parser;
 use serde_json::json;
+use temblor_node::algorithms::ALGORITHMS;
 use temblor_workloads::lectures::topics::{self, Topic};
 use temblor_workloads::lectures::{SCENES, Scene, find};
 
@@ -21,17 +22,26 @@ pub fn lectures(args: &LecturesArgs) -> Result<Exit> {
     if name.is_empty() {
         return list(args.json);
     }
-    find(&name).map_or_else(|| about(&name), |scene| play(scene, args))
+    if let [scene, algorithm] = args.scene.as_slice()
+        && find(scene).is_some()
+        && ALGORITHMS.iter().any(|known| known.name == algorithm)
+    {
+        return Err(usage(format!(
+            "to try this scene with {algorithm}:\n  temblor run {algorithm} --plan {scene} -x sim"
+        )));
+    }
+    find(&name.replace(' ', "-")).map_or_else(|| about(&name), |scene| play(scene, args))
 }
 
 /// Lists what there is about a topic.
 fn about(words: &str) -> Result<Exit> {
     let mut text: Vec<String> = topics::search(words).map(of_topic).collect();
+    let listed: Vec<&str> = topics::search(words).flat_map(|topic| topic.scenes).copied().collect();
+    let fits = |scene: &&Scene| topics::has(scene.part, words) || listed.is_empty() && topics::has(scene.what, words);
+    text.extend(SCENES.iter().filter(fits).filter(|scene| !listed.contains(&scene.name)).map(entry));
     if text.is_empty() {
-        text = SCENES.iter().filter(|scene| topics::has(scene.what, words)).map(entry).collect();
-    }
-    if text.is_empty() {
-        let meant = suggested(words, SCENES.iter().map(|scene| scene.name));
+        let meant =
+            suggested(words, SCENES.iter().map(|scene| scene.name).chain(ALGORITHMS.iter().map(|known| known.name)));
         let text = format!("no scene or topic of the lectures is called {words}{meant}");
         return Err(usage(format!("{text}\n`temblor lectures` lists all scenes")));
     }

@@ -12,6 +12,7 @@ use crate::campaign::cells::Cell;
 use crate::campaign::earlier;
 use crate::campaign::record::{FailureLine, Today};
 use crate::campaign::regressions::{self, Regression};
+use crate::campaign::relapse::NewPlans;
 use crate::campaign::retrial::TimeLeft;
 use crate::campaign::shape::shape;
 use crate::campaign::triage::{self, Small};
@@ -65,6 +66,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let told = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
     let sentence = FailureLine::new(failure.clone(), &verdict).sentence;
     let mut regression = Regression::new(&cell, executor, base, &failure, &told, &sentence, plan);
+    progress("running its plan again, to learn how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
     let (name, fresh) = (regression.name(), regression.keep(folder)?);
     let news = if fresh { "kept" } else { "there already" };
@@ -130,10 +132,14 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
             let new = counted(plans, "new plan", "new plans");
             progress(&format!("{name}: its plan holds; trying {new}"));
             (line.today, line.why) = match regression.relapse(&launch, scratch.path(), plans, &interrupts) {
-                Ok(None) => (Today::Fixed, format!("{}; {new} with the same faults held too", line.why)),
-                Ok(Some(relapse)) => {
+                Ok(NewPlans::Kept(others)) => {
+                    let but = if others.is_empty() { "" } else { ", but some broke " };
+                    let others = Vec::from_iter(others).join(", ");
+                    (Today::Fixed, format!("{}; {new} kept {} too{but}{others}", line.why, regression.property))
+                }
+                Ok(NewPlans::Relapse(relapse)) => {
                     command = format!("  {}\n", relapse.command);
-                    let what = "its own plan holds, but a new one with the same faults breaks the same promise";
+                    let what = "its own plan holds, but a new one breaks the same promise";
                     (Today::Fails, format!("{what}: {}", relapse.sentence))
                 }
                 Err(error) => (Today::Unclear, format!("its plan holds, but new plans did not run: {error:#}")),

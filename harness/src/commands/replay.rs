@@ -83,23 +83,33 @@ fn in_virtual_time(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, exec
 fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>) -> Result<Exit> {
     let failure = first_failure(&History::open(&past.folder)?.judge(&options(&args.judge)?)?);
     let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
-    let mut first_alike = None;
+    let (mut first_alike, mut first_other) = (None, None);
     let exit = repeat(&again(args, past), args.times, |_, run| {
         ran += 1;
+        note(&format!(
+            "  {}",
+            first_failure(&run.verdict).map_or("no violation".to_owned(), |now| format!("violated {}", now.property))
+        ));
         match (first_failure(&run.verdict), &failure) {
             (Some(now), Some(then)) if now == *then => back += 1,
             (Some(now), Some(then)) if now.property == then.property => {
                 alike += 1;
                 first_alike.get_or_insert_with(|| run.folder.path().to_owned());
             }
-            (Some(_), _) => other += 1,
+            (Some(_), _) => {
+                other += 1;
+                first_other.get_or_insert_with(|| run.folder.path().to_owned());
+            }
             (None, _) => {}
         }
     })?;
     let runs = counted(ran, "run", "runs");
     let text = match &failure {
         Some(failure) => returned(&failure.property, back, alike, &runs),
-        None => format!("the run had no violation, and neither had {} of {runs} on real processes", ran - other),
+        None if other > 0 => {
+            format!("VIOLATION in {other} of {runs} on real processes, though the original run had none:")
+        }
+        None => format!("no violation in the original run, and none in {runs} on real processes"),
     };
     answer(&format!("{}\n", render::wrap(&text, 0)))?;
     if let Some(path) = first_alike {
@@ -107,6 +117,9 @@ fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>) -> Resu
     }
     if other > 0 && failure.is_some() {
         answer(&format!("another property was violated first in {other} of {runs}\n"))?;
+    }
+    if let Some(path) = first_other {
+        answer(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
     match failure {
         // Machines exchange packets, not frames, so this is impossible.

@@ -84,13 +84,6 @@ impl<'a> Plans<'a> {
         Ok(Plans::Seeds { args, first })
     }
 
-    fn count(&self) -> u64 {
-        match self {
-            Plans::One(_) => 1,
-            Plans::Seeds { args, .. } => args.runs,
-        }
-    }
-
     fn plan(&self, system: &System, at: u64) -> Result<Plan> {
         match self {
             Plans::One(plan) => Ok((**plan).clone()),
@@ -122,9 +115,9 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let program = machine::program(&subject.launch.program)?;
     let (mut exit, mut finished, mut violations, mut idle) = (Exit::Clean, 0, 0, 0);
-    let in_brief = plans.count() > 1 && !args.judge.json;
+    let in_brief = args.runs > 1 && !args.judge.json;
     let mut shown: Option<FinishedRun> = None;
-    for at in 0..plans.count() {
+    for at in 0..args.runs {
         let plan = plans.plan(subject.system, at)?;
         let run = run_one(args, subject, &program, &plan, &interrupts, at == 0 || !in_brief).await?;
         if in_brief {
@@ -151,7 +144,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
             break;
         }
     }
-    if interrupts.count() > 0 && finished < plans.count() {
+    if interrupts.count() > 0 && finished < args.runs {
         // Some requested runs are missing.
         exit = exit.worst(Exit::Inconclusive);
     }
@@ -159,9 +152,9 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     if idle == finished {
         exit = exit.worst(Exit::Nothing);
     }
-    if plans.count() > 1 {
+    if args.runs > 1 {
         let idle = if idle > 0 { format!(", {idle} in which nothing could go wrong") } else { String::new() };
-        let runs = counted(plans.count(), "run", "runs");
+        let runs = counted(args.runs, "run", "runs");
         let text = format!("{finished} of {runs}, {violations} with a violation{idle}");
         if in_brief { answer(&format!("\n{text}\n"))? } else { note(&text) }
     }

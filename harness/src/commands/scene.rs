@@ -4,7 +4,7 @@
 use std::fs::File;
 
 use anyhow::{Context, Result};
-use temblor_checkers::verdict::{Judgement, Standing, Verdict};
+use temblor_checkers::verdict::{Judgement, Standing, Verdict, Witness};
 use temblor_workloads::lectures::Scene;
 
 use crate::diagram::figure::{self, Figure, Focus};
@@ -49,16 +49,20 @@ fn lost(verdict: &Verdict) -> impl Iterator<Item = Violation<'_>> {
     lost.filter_map(|property| Some((property, property.witnesses.first()?)))
 }
 
-/// How a property was lost, and why that is no violation.
+/// How a property was lost, and why that is not a violation.
 fn loss((property, witness): Violation<'_>, style: Style) -> String {
     let why = match &property.standing {
         Standing::Promised => String::new(),
         Standing::NotInForce(why) => match why.strip_prefix("outside the model: ") {
-            Some(faults) => format!("This is no violation: the algorithm's model excludes such faults ({faults})."),
-            None => format!("This is no violation: {why}."),
+            Some(faults) => format!("This is not a violation: the algorithm's model excludes such faults ({faults})."),
+            None => format!("This is not a violation: {why}."),
         },
-        Standing::NotPromised => format!("This is no violation: the algorithm does not promise {}.", property.property),
+        Standing::NotPromised => {
+            format!("This is not a violation: {} is not among the algorithm's promises.", property.property)
+        }
     };
+    // There is no earlier violation to blame.
+    let witness = &Witness { consequence_of: None, ..witness.clone() };
     format!("{}{}", headline(&property.property, witness, style), lines(&why, "", style, Paint::Faint))
 }
 

@@ -140,18 +140,20 @@ fn smallest(
     }
     note(&format!("{} ({}): {}", failure.property, failure.shape, size(&plan)));
     keep(&past.folder.join(SHRUNK), &plan)?;
+    let original = plan.clone();
     let smallest = if is_real { shrink_costly(plan, &mut oracle) } else { reduce(plan, &mut oracle) };
     let (tried, ended) = (oracle.tried, oracle.ended.take());
     drop(oracle);
     failed.take().or(ended.filter(|_| interrupts.count() == 0)).map_or(Ok(()), Err)?;
+    let word = if smallest == original { "not shrunk" } else { "shrunk" };
     let plans = counted(tried, "plan", "plans");
     let seconds = begun.elapsed().as_secs_f64();
     let over = match interrupts.count() {
         0 if begun.elapsed() < budget => String::new(),
-        0 => "; the time ended; a longer --budget may shrink it further".to_owned(),
+        0 => "; time ran out; a longer --budget may shrink it further".to_owned(),
         _ => format!("; interrupted by {}", interrupts.name()),
     };
-    answer(&render::wrap(&format!("shrunk: {}, after {plans} and {seconds:.1} s{over}", size(&smallest)), 0))?;
+    answer(&render::wrap(&format!("{word}: {}, after {plans} and {seconds:.1} s{over}", size(&smallest)), 0))?;
     answer("\n\n")?;
     Ok(smallest)
 }
@@ -181,6 +183,9 @@ fn show(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, failure: &Failure, e
     let (mut folder, mut ran, mut failed) = (None, 0, 0);
     let run = crate::cli::RunArgs { plan: Some(plan.clone()), ..again(&replay, past) };
     let times = if executor == Executor::Processes { TIMES_REAL } else { 1 };
+    if times > 1 {
+        note(&format!("running the result {times} times, to learn how often it fails"));
+    }
     let exit = repeat(&run, times, |_, run| {
         let fails = first_failure(&run.verdict).is_some_and(|now| now.property == failure.property);
         (ran, failed) = (ran + 1, failed + u64::from(fails));

@@ -114,9 +114,10 @@ fn part_text(part: &Part) -> String {
         words.push("leads".to_owned());
     }
     if !part.votes.is_empty() {
-        words.push(format!("votes {}", part.votes.join(" and ")));
+        words.push(format!("votes for {}", part.votes.join(" and ")));
     }
-    if !part.leads && !part.follows.is_empty() {
+    // That a node follows the one that it voted for goes without saying.
+    if !part.leads && part.follows.iter().any(|leader| !part.votes.contains(leader)) {
         let leaders: Vec<&str> = part.follows.iter().map(String::as_str).collect();
         words.push(format!("follows {}", leaders.join(" and ")));
     }

@@ -33,7 +33,7 @@ pub struct Sought {
 }
 
 /// One frame.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TracedFrame {
     /// The sender, as a position in the history's names.
     pub from: usize,

@@ -267,3 +267,10 @@ pub fn messages_of(witness: &Witness) -> BTreeSet<u64> {
     let numbers = words.filter_map(|word| word.strip_prefix('m')?.parse().ok());
     witness.messages.iter().copied().chain(numbers).collect()
 }
+
+/// The same, and the values that its clients wrote.
+pub fn values_of(witness: &Witness) -> BTreeSet<u64> {
+    let writes = witness.bars.iter().filter(|bar| !bar.what.starts_with("read"));
+    let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
+    messages_of(witness).into_iter().chain(written).collect()
+}

@@ -92,9 +92,16 @@ fn carrying(evidence: &Evidence, message: u64, to: usize, arrived: &[TracedFrame
     passages
 }
 
-/// The frame that caused a delivery: the first one that arrived after the cause of the previous delivery.
+/// The frame that caused a delivery at `by`. For the first delivery, that is the first frame. A node may ignore many more before one
+/// makes it deliver again, so then it is the last one; or a repeated frame, if one came at almost the same time.
 fn carrier(arrived: &[TracedFrame], earlier: Option<u64>, by: u64) -> Option<&TracedFrame> {
-    arrived.iter().filter(|frame| frame.arrived > earlier).find(|frame| frame.arrived.is_some_and(|at| at <= by))
+    let mut new = arrived.iter().enumerate().filter(|(_, frame)| frame.arrived > earlier && frame.arrived <= Some(by));
+    let weight = |(at, frame): &(usize, &TracedFrame)| {
+        let is_repeated = arrived[..*at].iter().any(|first| first.from == frame.from);
+        (frame.arrived == Some(by), is_repeated && frame.arrived >= Some(by.saturating_sub(LAG_NS)), frame.arrived)
+    };
+    let found = if earlier.is_none() { new.next() } else { new.max_by_key(weight) };
+    found.map(|(_, frame)| frame)
 }
 
 /// The role of a frame in the argument.
@@ -177,4 +184,20 @@ pub fn deliveries(evidence: &Evidence, message: u64, node: usize) -> impl Iterat
 /// `4 messages`, for notes.
 pub fn frames(count: u64) -> String {
     counted(count, "message", "messages")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TracedFrame, carrier};
+
+    #[test]
+    fn a_second_delivery_comes_from_the_repeated_frame_and_not_from_an_earlier_relay() {
+        let frames = [(0, 1), (1, 2), (0, 70), (2, 71)].map(|(from, ms)| TracedFrame {
+            from,
+            arrived: Some(ms * 1_000_000),
+            ..TracedFrame::default()
+        });
+        assert_eq!(carrier(&frames, None, 3_000_000), Some(&frames[0]));
+        assert_eq!(carrier(&frames, frames[0].arrived, 72_000_000), Some(&frames[2]));
+    }
 }

@@ -11,7 +11,7 @@ use temblor_checkers::verdict::Witness;
 use super::evidence::Evidence;
 use super::frames::{self, TracedFrame};
 use super::passage::{self, Passage};
-use super::{Table, TableRow, body, lanes, messages_of};
+use super::{Table, TableRow, body, lanes, values_of};
 use crate::words::{and_listed, capitalised, counted};
 
 /// A line of packets covers up to this long, and lines are out of order by up to this much, in ns.
@@ -73,14 +73,12 @@ impl Traffic {
         let (first, last) =
             (steps.clone().min_by_key(|(step, _)| step.time)?, steps.max_by_key(|(step, _)| step.time)?);
         let begin = witness.bars.iter().map(|bar| bar.begin_ns).fold(first.0.time, u64::min);
-        let writes = witness.bars.iter().filter(|bar| !bar.what.starts_with("read"));
-        let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
         let acted = evidence.seen.iter().find(|seen| seen.index == last.0.index).and_then(|seen| seen.node);
         (first.1 != last.1).then(|| Self {
             steps: (first.1, last.1),
             window: (begin, last.0.time),
             target: acted.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
-            values: messages_of(witness).into_iter().chain(written).collect(),
+            values: values_of(witness),
             ..Self::default()
         })
     }
@@ -273,9 +271,9 @@ impl Traffic {
         }
     }
 
-    /// The links that matter most, with a row for each fate; `None` if single frames show the cause.
+    /// The links that matter most, with a row for each fate; `None` if single frames show the cause, or no fault touched named ones.
     pub fn table(&self, nodes: &[String]) -> Option<Table> {
-        if self.has_culprit() {
+        if self.has_culprit() || self.naming == Naming::Keys && self.casualties().is_empty() {
             return None;
         }
         let mut links: Vec<_> = self.links.iter().collect();

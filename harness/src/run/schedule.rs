@@ -136,7 +136,7 @@ impl Schedule {
         let note = |count: usize, why: &str| {
             (count > 0).then(|| format!("{} of the plan {why}", counted(count, "entry", "entries")))
         };
-        let unseen = note(unseen, "never started: the event that they wait for did not happen in time");
+        let unseen = note(unseen, "never started: the triggering event did not happen in time");
         let late = note(late, "came too late: the main phase had ended");
         unseen.into_iter().chain(late).collect()
     }

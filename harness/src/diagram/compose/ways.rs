@@ -53,7 +53,7 @@ impl Scene<'_> {
     /// If a frame came from a node outside the drawing, its delivery names that node.
     fn credit(&mut self, passage: &Passage) {
         let Some(row) = passage.delivery.and_then(|op| self.find(Origin::Op(op))) else { return };
-        let note = format!("by {}{}", self.evidence.nodes[passage.from], with_comma(&passage.note));
+        let note = format!("from {}{}", self.evidence.nodes[passage.from], with_comma(&passage.note));
         add(&mut self.entries[row].row.note, &note);
     }
 

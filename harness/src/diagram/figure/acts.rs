@@ -133,7 +133,7 @@ impl ActKind {
             Self::Broadcasts(message) => format!("{name} broadcasts m{message}"),
             Self::Delivers(message) => format!("{name} delivers m{message}"),
             Self::Leads(term) => format!("{name} leads term {term}"),
-            Self::StepsDown(term) => format!("{name} learns of term {term}, and leads no more"),
+            Self::StepsDown(term) => format!("{name} learns of term {term} and steps down"),
             Self::TimesOut => format!("timeout: {name} hears no leader"),
             Self::Charges => format!("{name} charges the card"),
             Self::Crashes(status) if status.is_empty() => format!("{name} crashes"),
