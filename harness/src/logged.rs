@@ -3,6 +3,7 @@
 //! Each system has its own format. So temblor only looks for a time of day in each line. `run.json` says when the run began.
 //! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
@@ -17,6 +18,8 @@ use crate::logs;
 const BEFORE_MS: i64 = 5_000;
 /// The most lines of each node; the last ones are shown.
 const LINES: usize = 3;
+/// A kind of line is unusual if the most common kind appears this many times as often.
+const RARE: usize = 10;
 /// Only the beginning of a longer log is read, in bytes.
 const LOG_MAX: u64 = 256 << 20;
 /// A time of day is looked for at the beginning of a line, in bytes.
@@ -36,8 +39,8 @@ pub struct Logged {
     pub text: String,
 }
 
-/// The last lines that each of these nodes logged before each of the last two steps of a witness, and those that mention its values,
-/// oldest first. Empty if the run has no wall-clock time.
+/// The last lines that each of these nodes logged before each of the last two steps of a witness, and those that mention its values
+/// or are unusual, oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let record: Value =
         read_within(run, "run.json").ok().and_then(|t| serde_json::from_str(&t).ok()).unwrap_or_default();
@@ -70,14 +73,30 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
         }
         lines.sort_by_key(|line| line.time_ms);
         let (about, lines): (Vec<Logged>, Vec<Logged>) = lines.into_iter().partition(mentions);
+        let (rare, lines) = split_off_rare(lines);
         // A final read may come long after the moment that matters.
         let (early, late) = lines.split_at(lines.partition_point(|line| line.time_ms <= moment));
-        let count = if about.is_empty() { LINES - usize::from(!early.is_empty() && !late.is_empty()) } else { 1 };
-        let parts = [(about.as_slice(), LINES), (early, count), (late, count)];
+        let count = if about.is_empty() && rare.is_empty() {
+            LINES - usize::from(!early.is_empty() && !late.is_empty())
+        } else {
+            1
+        };
+        let parts = [(about.as_slice(), LINES), (rare.as_slice(), LINES), (early, count), (late, count)];
         all.extend(parts.iter().flat_map(|(part, count)| &part[part.len().saturating_sub(*count)..]).cloned());
     }
     all.sort_by_key(|line| line.time_ms);
     all
+}
+
+/// The unusual lines of a busy log, and the others. Lines count as alike if they begin with the same two words, numbers aside.
+fn split_off_rare(lines: Vec<Logged>) -> (Vec<Logged>, Vec<Logged>) {
+    let kind = |line: &Logged| -> String {
+        line.text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).take(2).collect()
+    };
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    lines.iter().for_each(|line| *counts.entry(kind(line)).or_default() += 1);
+    let most = counts.values().max().copied().unwrap_or(0);
+    lines.into_iter().partition(|line| counts[&kind(line)] * RARE <= most)
 }
 
 /// When a log grew: the time of the run in ms, and its length in bytes.
@@ -145,6 +164,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn one_warning_stands_out_among_routine_lines() {
+        let texts = (0..30).map(|n| if n == 7 { "skipping torn record".to_owned() } else { format!("stored key={n}") });
+        let (rare, others) =
+            split_off_rare(texts.map(|text| Logged { time_ms: 0, node: String::new(), text }).collect());
+        assert_eq!((rare[0].text.as_str(), others.len()), ("skipping torn record", 29));
+    }
 
     #[test]
     fn lines_of_any_format_get_the_time_of_the_run() {

@@ -4,18 +4,26 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Witness;
 
 pub use crate::breaches::{Violation, is_broken, violations};
 use crate::diagram::evidence::{self, Evidence};
 use crate::diagram::frames::{self, Frames, Sought};
-use crate::diagram::text::Style;
+use crate::diagram::text::{Paint, Style, WIDTH};
 use crate::diagram::traffic::Traffic;
 use crate::diagram::{Diagram, compose, messages_of};
 use crate::explanation;
 use crate::export::mermaid;
+use crate::files::{RECORD_MAX, read_text};
 use crate::judging::{FromStart, History, is_packed, unpacked};
+use crate::logged;
+use crate::logs::last_lines;
+use crate::words::{clipped, harmless};
+
+/// The most lines to show from the log of a node that did not survive.
+const LOG_LINES: usize = 10;
 
 /// The first violation of the history that `path` means, in full; `None` if there is none.
 ///
@@ -24,16 +32,50 @@ use crate::judging::{FromStart, History, is_packed, unpacked};
 pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
     let history = History::open(path)?;
     let verdict = history.judge(&Options::default())?;
-    violations(&verdict).first().map(|violation| in_full(&history, *violation, style)).transpose()
+    violations(&verdict).first().map(|violation| in_full(path, &history, *violation, style)).transpose()
 }
 
-/// Everything about a violation, as text.
+/// Everything about a violation, as text, with the logs in the folder `run`.
 ///
 /// # Errors
 /// The history or its trace can't be read.
-pub fn in_full(history: &History, (property, witness): Violation<'_>, style: Style) -> Result<String> {
+pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>, style: Style) -> Result<String> {
     let diagram = diagram(history, (property, witness))?;
-    Ok(explanation::in_full(&property.property, witness, &diagram, style))
+    let logs = match property.property.as_str() {
+        "survives" => log(run, witness, style),
+        _ => logged(run, &history.nodes()?, witness, style),
+    };
+    Ok(explanation::in_full(&property.property, witness, &diagram, style) + &logs)
+}
+
+/// For a node that did not survive: its command, and the end of its log, if the run folder exists.
+fn log(run: &Path, witness: &Witness, style: Style) -> String {
+    let facts = read_text(&run.join("run.json"), RECORD_MAX).ok();
+    let facts: Value = facts.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let mut text = String::new();
+    if let Some(command) = facts["node_command"].as_str() {
+        text.push_str(&format!("\nNodes were started as:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
+    }
+    let Some(node) = &witness.node else { return text };
+    let lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LOG_LINES);
+    if !lines.is_empty() {
+        text.push_str(&format!("\nThe last lines of {node}'s log:\n"));
+        let fitting = |line: &String| clipped(&harmless(line), WIDTH - 2);
+        lines.iter().for_each(|line| text.push_str(&format!("  {}\n", style.charset.text(&fitting(line)))));
+    }
+    text
+}
+
+/// What the nodes logged before a violation.
+fn logged(run: &Path, nodes: &[String], witness: &Witness, style: Style) -> String {
+    let mut text = String::new();
+    for line in logged::around(run, nodes, witness) {
+        let title =
+            if text.is_empty() { "\nSelected lines from the logs in nodes/ (times are approximate):\n" } else { "" };
+        let line = format!("  {:>10} ms  {}  {}", line.time_ms, line.node, line.text);
+        text.push_str(&format!("{title}{}\n", style.charset.text(&clipped(&harmless(&line), WIDTH))));
+    }
+    text
 }
 
 /// What a witness looks like.

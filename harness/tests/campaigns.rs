@@ -192,7 +192,7 @@ fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() 
     let ended = temblor.run("campaign short.toml --seed 1").expect(3);
     assert!(ended.said().contains("not seen again: 0 of 1 run failed"), "{}", ended.err);
     let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(out.contains("not tried again: fifo: fifo-order (gap): the time for earlier failures was over"), "{out}");
+    assert!(out.contains("not tried again: fifo: fifo-order (gap): time ran out"), "{out}");
     assert!(out.contains("1 earlier failure was not tried again") && !out.contains("never ran"), "{out}");
 }
 
@@ -212,9 +212,12 @@ exit 3
     temblor.write("night.toml", text);
     let said = |ended: Ended| ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     let short = said(temblor.run("campaign night.toml --seed 1 --jobs 1").expect(1));
-    assert!(short.contains("in 1 run; there was no time to try it again; not shrunk yet, because"), "{short}");
+    assert!(short.contains("in 1 run; there was no time to try it again; not shrunk automatically"), "{short}");
     let long = said(temblor.run("campaign night.toml --seed 1 --runs 1").expect(1));
-    assert!(long.contains("in 1 run; fails in 4 of 4 runs on real processes without any fault; not shrunk"), "{long}");
+    assert!(
+        long.contains("in 1 run; fails in 4 of 4 replays on real processes without any fault; not shrunk"),
+        "{long}"
+    );
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl Failure {
         let name = end.name(self.node);
         Proof {
             sentence: format!("{name} {}", self.what),
-            points: vec![Point::known(self.at, name, self.what, "no fault caused this")],
+            points: vec![Point::known(self.at, name, self.what, "a correct node never does this")],
             nodes: vec![self.node],
             messages: Vec::new(),
             shape: self.shape,

@@ -42,7 +42,7 @@ pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Ve
 }
 
 /// All but those that stand with the failures.
-fn others<'a>(
+pub fn others<'a>(
     regressions: &'a [RegressionLine],
     failures: &'a [FailureSummary],
 ) -> impl Iterator<Item = &'a RegressionLine> {

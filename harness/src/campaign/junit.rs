@@ -35,7 +35,8 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
         let command = super::report::commands(failure, folder).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
-        let name = format!("{} ({})", failure.property, failure.shape);
+        // The name of its regression stays the same from night to night.
+        let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));
         case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
     }
     let beside: Vec<(String, Option<(&str, String)>)> = beside(summary);

@@ -273,11 +273,9 @@ impl RunLine {
 impl FailureLine {
     /// The failure of a run according to its verdict.
     pub fn new(failure: Failure, verdict: &Verdict) -> Self {
-        let of = verdict.properties.iter().find(|property| property.property == failure.property);
-        let witness = of.and_then(|property| {
-            let plain = property.witnesses.iter().find(|witness| witness.shape == failure.shape);
-            plain.or(property.witnesses.first())
-        });
+        // The same witness that `explain` shows first.
+        let of = violations(verdict).into_iter().filter(|(broken, _)| broken.property == failure.property);
+        let witness = of.map(|(_, witness)| witness).min_by_key(|witness| witness.shape != failure.shape);
         let sentence = witness.map_or(String::new(), |witness| witness.sentence.clone());
         let symptoms = violations(verdict).into_iter().map(Symptom::of).collect();
         Self { property: failure.property, shape: failure.shape, sentence, symptoms }

@@ -116,7 +116,7 @@ pub fn details(failure: &FailureSummary) -> String {
             "; this promise also broke in the last campaign, but behind another failure".to_owned()
         }
         (None, false) => String::new(),
-        (None, true) => "; the program has changed since it was found".to_owned(),
+        (None, true) => "; the program has changed since this failure was found".to_owned(),
         (Some(_), is_changed) => {
             let changed = if is_changed { " and the program has changed since" } else { "" };
             format!("; the plan of the earlier failure, {was}, held today{changed}, so this may be another bug")

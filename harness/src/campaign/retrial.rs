@@ -202,7 +202,8 @@ impl Regression {
             evidence.tries.of += 1;
             if self.is_real() {
                 let result = if violates(&verdict, &self.property) { "failed" } else { "held" };
-                progress(&format!("  try {} of at most {times}: {result}", evidence.tries.of));
+                let calm = if plan.faults == self.plan.faults { "" } else { " without faults" };
+                progress(&format!("{}: try {} of at most {times}{calm} {result}", self.name(), evidence.tries.of));
             }
             if violates(&verdict, &self.property) {
                 evidence.add(&verdict, judged);

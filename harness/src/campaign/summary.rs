@@ -8,6 +8,7 @@ use temblor_workloads::chance::{mix, of_bytes};
 
 use super::causes::failures;
 use super::definition::Definition;
+use super::earlier::others;
 use super::outline::Outline;
 use super::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
 use super::schedule;
@@ -235,7 +236,8 @@ impl Summary {
         for regression in self.regressions.iter().filter(|regression| regression.today == Today::Unclear) {
             say(Exit::Inconclusive, format!("{} could not be tried again: {}", regression.name, regression.why));
         }
-        let untried = self.regressions.iter().filter(|regression| regression.today == Today::Untried).count();
+        let untried =
+            others(&self.regressions, &self.failures).filter(|regression| regression.today == Today::Untried).count();
         if untried > 0 {
             let those = counted(untried, "earlier failure was", "earlier failures were");
             say(Exit::Inconclusive, format!("{those} not tried again"));

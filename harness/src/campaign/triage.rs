@@ -91,7 +91,7 @@ pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, ea
             Small::None(why) => {
                 let regression = new(Executor::Processes, past.plan.clone());
                 let regression = known(ground, cell, &regression, earlier)?.unwrap_or(regression);
-                line.unshrunk = format!("{}not shrunk yet, because {why}", often(&regression));
+                line.unshrunk = format!("{}not shrunk automatically, because {why}", often(&regression));
                 regression
             }
         };
@@ -131,7 +131,8 @@ impl TriageLine {
 /// How often a plan fails on real processes, for the beginning of a sentence.
 fn often(Regression { found, plan, .. }: &Regression) -> String {
     let Some(Tries { failed, of }) = found else { return UNTRIED.to_owned() };
-    let (runs, calm) = (counted(of, "run", "runs"), if plan.faults.is_empty() { " without any fault" } else { "" });
+    let (runs, calm) =
+        (counted(of, "replay", "replays"), if plan.faults.is_empty() { " without any fault" } else { "" });
     match failed {
         0 => format!("did not return in {runs} on real processes; "),
         _ => format!("fails in {failed} of {runs} on real processes{calm}; "),

@@ -74,7 +74,8 @@ pub struct WishArgs {
     #[arg(long, value_name = "TIME", default_value = "0", hide_default_value = true, value_parser = parse_milliseconds)]
     pub latency: u64,
     /// The most open requests at a time: 10, or 4n for 4 per node; further requests
-    /// wait
+    /// wait [default: no limit; for keys, logs and locks 2n, not counting requests
+    /// older than 250 ms]
     #[arg(long, value_name = "N", value_parser = parse_concurrency)]
     pub concurrency: Option<Concurrency>,
     /// How long the nodes may take to agree after the last fault [default: the

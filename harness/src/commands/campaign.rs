@@ -387,7 +387,7 @@ fn try_regressions(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line], s
             },
             Some(_) if !is_own => without(Today::NotRun, "another shard runs it"),
             Some(_) if ground.is_interrupted() => without(Today::Untried, INTERRUPTED),
-            Some(_) if is_late => without(Today::Untried, "the time for earlier failures was over"),
+            Some(_) if is_late => without(Today::Untried, "time ran out"),
             Some(_) => {
                 let time = TimeLeft::new(share.map(|share| begun + share), Duration::ZERO);
                 let line =

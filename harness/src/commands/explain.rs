@@ -3,24 +3,20 @@
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::Value;
 use temblor_checkers::verdict::{Verdict, Witness};
 
 use super::{answer, answer_json, scene};
 use crate::cli::ExplainArgs;
-use crate::diagram::text::{Charset, Colours, Paint, Style, WIDTH};
+use crate::diagram::text::{Charset, Colours, Paint, Style};
 use crate::exit::Exit;
 use crate::explanation;
-use crate::files::{RECORD_MAX, read_text};
 use crate::judging::{History, options};
-use crate::logged;
-use crate::logs::last_lines;
 use crate::render;
 use crate::terminal::{answer_in_colours, is_watched};
 use crate::violations::{Violation, in_full, is_broken, violations};
-use crate::words::{clipped, counted, harmless};
+use crate::words::counted;
 
-/// The most violations to list after the first, and the most lines to show from a node's log.
+/// The most violations to list after the first.
 const LISTED: usize = 10;
 
 /// Explains every violation of a promised property; with none it draws what there is to see.
@@ -49,12 +45,7 @@ pub(super) fn in_words(path: &Path, history: &History, verdict: &Verdict, all: b
     let full = if all { violations.len() } else { 1 };
     let mut text = String::new();
     for violation in &violations[..full] {
-        text.push_str(&in_full(history, *violation, style)?);
-        if violation.0.property == "survives" {
-            text.push_str(&log(path, violation.1, style));
-        } else {
-            text.push_str(&logged(path, &history.nodes()?, violation.1, style));
-        }
+        text.push_str(&in_full(path, history, *violation, style)?);
         text.push('\n');
     }
     text.push_str(&rest(verdict, &violations[full..], full, style));
@@ -106,35 +97,6 @@ fn sentences<'v>(folded: &[Violation<'v>]) -> Vec<(Vec<&'v str>, &'v Witness)> {
         }
     }
     entries
-}
-
-/// For a node that did not survive: its command, and the end of its log, if the run folder exists.
-fn log(run: &Path, witness: &Witness, style: Style) -> String {
-    let facts = read_text(&run.join("run.json"), RECORD_MAX).ok();
-    let facts: Value = facts.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-    let mut text = String::new();
-    if let Some(command) = facts["node_command"].as_str() {
-        text.push_str(&format!("\nNodes were started as:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
-    }
-    let Some(node) = &witness.node else { return text };
-    let lines = last_lines(&run.join("nodes").join(format!("{node}.stderr")), LISTED);
-    if !lines.is_empty() {
-        text.push_str(&format!("\nThe last lines of {node}'s log:\n"));
-        let fitting = |line: &String| clipped(&harmless(line), WIDTH - 2);
-        lines.iter().for_each(|line| text.push_str(&format!("  {}\n", style.charset.text(&fitting(line)))));
-    }
-    text
-}
-
-/// What the nodes logged before a violation.
-fn logged(run: &Path, nodes: &[String], witness: &Witness, style: Style) -> String {
-    let mut text = String::new();
-    for line in logged::around(run, nodes, witness) {
-        let title = if text.is_empty() { "\nWhat the nodes logged before that:\n" } else { "" };
-        let line = format!("  {:>10} ms  {}  {}", line.time_ms, line.node, line.text);
-        text.push_str(&format!("{title}{}\n", style.charset.text(&clipped(&harmless(&line), WIDTH))));
-    }
-    text
 }
 
 /// The style for the command line's options, the locale and the terminal.

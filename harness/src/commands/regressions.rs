@@ -135,7 +135,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
                 Ok(NewPlans::Kept(others)) => {
                     let but = if others.is_empty() { "" } else { ", but some broke " };
                     let others = Vec::from_iter(others).join(", ");
-                    (Today::Fixed, format!("{}; {new} kept {} too{but}{others}", line.why, regression.property))
+                    (Today::Fixed, format!("{}; it did not appear in {new} either{but}{others}", line.why))
                 }
                 Ok(NewPlans::Relapse(relapse)) => {
                     command = format!("  {}\n", relapse.command);

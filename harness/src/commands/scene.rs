@@ -55,7 +55,7 @@ fn loss((property, witness): Violation<'_>, style: Style) -> String {
         Standing::Promised => String::new(),
         Standing::NotInForce(why) => match why.strip_prefix("outside the model: ") {
             Some(faults) => format!("This is not a violation: the algorithm's model excludes such faults ({faults})."),
-            None => format!("This is not a violation: {why}."),
+            None => format!("This is not a violation: the promise no longer applies, because {why}."),
         },
         Standing::NotPromised => {
             format!("This is not a violation: {} is not among the algorithm's promises.", property.property)
@@ -73,5 +73,9 @@ fn story_of(history: &History, style: Style) -> Result<Option<String>> {
     let frames = frames(history, &witness, &evidence)?;
     let diagram = compose("", &witness, &evidence, &frames, None);
     let sentence = lines(&witness.sentence, "", style, Paint::Strong);
+    if witness.messages.is_empty() {
+        // Each change of the leader has its own cause, so no sentence names one.
+        return Ok(Some(format!("{sentence}\n{}", drawing(&[], &diagram, style))));
+    }
     Ok(Some(format!("{sentence}{}", picture(&witness, &diagram, style))))
 }

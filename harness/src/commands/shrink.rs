@@ -77,6 +77,9 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
         return Ok(Exit::Inconclusive);
     }
+    if executor == Executor::Processes && smallest == past.plan {
+        return Ok(Exit::Violation);
+    }
     show(args, &past, &smallest, &failure, executor)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Diagram, Fate, Lasts, Row, Sort, Span};
+use super::{Diagram, Fate, Lasts, Sort, Span};
 use crate::words::{and_listed, capitalised};
 
 /// The most causes to name; the drawing shows the others.
@@ -55,18 +55,30 @@ impl Diagram {
     /// The nodes that were killed and restarted between the first row and the last one. They lost everything that they had not
     /// stored.
     fn restarts(&self) -> Vec<String> {
-        let mut restarts = Vec::new();
-        for (at, row) in self.rows.iter().enumerate() {
-            for mark in row.marks.iter().filter(|mark| mark.sort == Sort::End && row.note.starts_with("killed")) {
-                let again = |row: &Row| row.marks.iter().any(|m| m.lane == mark.lane && m.sort == Sort::Start);
-                let sentence = format!("{} was {}, and then started again", self.lanes[mark.lane], row.note);
-                // One fault may kill a node several times.
-                if self.rows[at..].iter().any(again) && restarts.len() < NAMED && !restarts.contains(&sentence) {
-                    restarts.push(sentence);
+        // The latest kill first, each with its victims.
+        let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
+        for (at, row) in self.rows.iter().enumerate().rev().filter(|(_, row)| row.note.starts_with("killed")) {
+            let marks = || self.rows[at..].iter().flat_map(|row| &row.marks);
+            let returns = |lane: &usize| marks().any(|mark| mark.lane == *lane && mark.sort == Sort::Start);
+            for lane in row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane).filter(returns) {
+                match kills.iter_mut().find(|(note, _)| *note == row.note) {
+                    Some((_, lanes)) => drop(lanes.insert(lane)),
+                    None => kills.push((&row.note, BTreeSet::from([lane]))),
                 }
             }
         }
-        restarts
+        kills
+            .iter()
+            .take(NAMED)
+            .rev()
+            .map(|(note, lanes)| format!("{} {note}, and then started again", self.were(lanes)))
+            .collect()
+    }
+
+    /// `n1 was`, `n1 and n2 were`.
+    fn were(&self, lanes: &BTreeSet<usize>) -> String {
+        let verb = if lanes.len() == 1 { "was" } else { "were" };
+        format!("{} {verb}", and_listed(lanes.iter().map(|lane| self.lanes[*lane].as_str())))
     }
 
     /// The nodes that were paused between the first step of a node or client and the last one.
@@ -77,9 +89,7 @@ impl Diagram {
             _ => None,
         });
         let paused: BTreeSet<usize> = paused.collect();
-        let verb = if paused.len() == 1 { "was" } else { "were" };
-        let names = and_listed(paused.iter().map(|lane| self.lanes[*lane].as_str()));
-        (!paused.is_empty()).then(|| format!("{names} {verb} paused meanwhile"))
+        (!paused.is_empty()).then(|| format!("{} paused meanwhile", self.were(&paused)))
     }
 
     /// What did not happen after a fault, though it would have helped.

@@ -18,6 +18,8 @@ const LINE_MAX: u64 = 1 << 16;
 const NEAR: u64 = 1 << 16;
 /// How far to read the trace after the last step, in ns: its lines are in the order in which the frames arrived or were lost.
 const SLACK_NS: u64 = 1_000_000_000;
+/// How long a process may take from a fatal frame to its exit, in ns.
+const DYING_NS: u64 = 50_000_000;
 
 /// What to look for in a trace.
 #[derive(Debug, Default)]
@@ -301,7 +303,11 @@ impl Frames {
     fn note_last(&mut self, frame: &TracedFrame, sought: &Sought) {
         let Some(arrived) = frame.arrived else { return };
         for ((node, before), last) in sought.last_before.iter().zip(&mut self.last_before) {
-            let later = last.as_ref().is_none_or(|last| last.arrived <= frame.arrived);
+            // A real process takes a moment to die, so a frame that a fault touched just before is more suspect than the last one.
+            let is_suspect =
+                |frame: &TracedFrame| frame.fault.is_some() && frame.arrived >= Some(before.saturating_sub(DYING_NS));
+            let weight = |frame: &TracedFrame| (frame.arrived == Some(*before), is_suspect(frame), frame.arrived);
+            let later = last.as_ref().is_none_or(|last| weight(last) <= weight(frame));
             if *node == frame.to && arrived <= *before && later {
                 *last = Some(frame.clone());
             }

@@ -268,9 +268,10 @@ pub fn messages_of(witness: &Witness) -> BTreeSet<u64> {
     witness.messages.iter().copied().chain(numbers).collect()
 }
 
-/// The same, and the values that its clients wrote.
+/// The same, and the values that its clients wrote or added.
 pub fn values_of(witness: &Witness) -> BTreeSet<u64> {
     let writes = witness.bars.iter().filter(|bar| !bar.what.starts_with("read"));
     let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
-    messages_of(witness).into_iter().chain(written).collect()
+    let added = witness.steps.iter().filter_map(|step| step.what.split_once(" to add ")?.1.parse::<u64>().ok());
+    messages_of(witness).into_iter().chain(written).chain(added).collect()
 }

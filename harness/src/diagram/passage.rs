@@ -67,7 +67,8 @@ pub fn all(evidence: &Evidence, frames: &Frames, concerned: &[usize]) -> Vec<Pas
         }
     }
     let before = frames.last_before.iter().flatten().map(|frame| {
-        passage(evidence, frame, Told { message: None, delivery: None, note: format!("{} arrives", frame.key) })
+        let name = if frame.body.is_empty() { frame.key.clone() } else { super::body::summary(&frame.body) };
+        passage(evidence, frame, Told { message: None, delivery: None, note: format!("{name} arrives") })
     });
     passages.extend(before);
     passages

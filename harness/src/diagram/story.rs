@@ -90,15 +90,15 @@ impl Telling {
     fn into_story(self) -> Option<Witness> {
         let Way { message, .. } = self.longest;
         let way = format!("m{message} took longest to reach all nodes, {} ms:", self.longest.length() / 1_000_000);
-        let (sentence, steps) = match self.leaders.len() {
-            2.. => ("The leader changed:".to_owned(), self.leaders),
-            _ => (way, self.longest.steps),
+        let (sentence, steps, messages) = match self.leaders.len() {
+            2.. => ("The leader changed:".to_owned(), self.leaders, Vec::new()),
+            _ => (way, self.longest.steps, vec![message]),
         };
         (!steps.is_empty()).then(|| Witness {
             sentence,
             steps,
             node: None,
-            messages: vec![message],
+            messages,
             shape: "story".to_owned(),
             consequence_of: None,
             bars: Vec::new(),

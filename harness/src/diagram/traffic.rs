@@ -36,11 +36,15 @@ pub struct Traffic {
     target: Option<usize>,
     /// The messages and written values in the witness.
     values: BTreeSet<u64>,
+    /// The faults that were over before the last write began. They can't have kept it from anybody.
+    bygone: BTreeSet<u64>,
     naming: Naming,
     /// By sender and receiver.
     links: BTreeMap<(usize, usize), LinkTraffic>,
     /// The first frames that contain one of the values, each with that value.
     carriers: Vec<(u64, TracedFrame)>,
+    /// How many frames with a value were lost: by value, sender and receiver.
+    losses: BTreeMap<(u64, usize, usize), u64>,
 }
 
 /// How much a trace says about its frames.
@@ -74,11 +78,15 @@ impl Traffic {
             (steps.clone().min_by_key(|(step, _)| step.time)?, steps.max_by_key(|(step, _)| step.time)?);
         let begin = witness.bars.iter().map(|bar| bar.begin_ns).fold(first.0.time, u64::min);
         let acted = evidence.seen.iter().find(|seen| seen.index == last.0.index).and_then(|seen| seen.node);
+        let writes = witness.bars.iter().filter(|bar| !bar.is_wrong && !bar.what.starts_with("read"));
+        let written = writes.map(|bar| bar.begin_ns).max().unwrap_or(begin);
+        let bygone = evidence.faults.iter().filter(|fault| fault.ended.is_some_and(|(_, time)| time < written));
         (first.1 != last.1).then(|| Self {
             steps: (first.1, last.1),
             window: (begin, last.0.time),
             target: acted.or_else(|| evidence.nodes.iter().position(|name| Some(name) == witness.node.as_ref())),
             values: values_of(witness),
+            bygone: bygone.map(|fault| fault.id).collect(),
             ..Self::default()
         })
     }
@@ -114,6 +122,7 @@ impl Traffic {
 
     fn count(&mut self, frame: TracedFrame, evidence: &Evidence) {
         for value in frame.message().into_iter().chain(body::data(&frame.body)).filter(|v| self.values.contains(v)) {
+            *self.losses.entry((value, frame.from, frame.to)).or_default() += u64::from(frame.arrived.is_none());
             let way = |frame: &TracedFrame| (frame.to, frame.arrived.is_some(), frame.fault);
             let is_new = self.carriers.iter().all(|(other, first)| (*other, way(first)) != (value, way(&frame)));
             if is_new && self.carriers.len() < CARRIERS_MAX {
@@ -162,7 +171,8 @@ impl Traffic {
     /// The first frame of each fault that did most to keep the nodes apart, with its fate.
     fn casualties(&self) -> Vec<(&String, &TracedFrame)> {
         let all = self.links.values().flat_map(|link| &link.disturbed).map(|(fate, (_, frame))| (fate, frame));
-        let mut all: Vec<_> = all.filter(|(_, frame)| frame.fault.is_some()).collect();
+        let mut all: Vec<_> =
+            all.filter(|(_, frame)| frame.fault.is_some_and(|id| !self.bygone.contains(&id))).collect();
         let weight = |frame: &TracedFrame| (!self.is_missed(frame), self.rank((frame.from, frame.to)));
         all.sort_by_key(|(_, frame)| (weight(frame), frame.sent));
         let Some((_, first)) = all.first().copied() else { return all };
@@ -209,7 +219,9 @@ impl Traffic {
         let mut sentences: Vec<String> =
             self.casualties().into_iter().map(|(fate, first)| self.of_fault(fate, first, evidence)).collect();
         // A connection that has been cut for a while sends hardly any packets.
-        if sentences.is_empty() && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
+        let is_calm =
+            self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
+        if is_calm && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
             sentences.push("no link fault touched a message of these nodes".to_owned());
         }
         let begun = |(at, text): (usize, &String)| {
@@ -232,7 +244,11 @@ impl Traffic {
             }
             None => format!("{what} was {fate}"),
         };
-        (!fate.is_empty()).then(|| capitalised(&sentence))
+        let again = match self.losses.get(&(value, frame.from, frame.to)) {
+            Some(lost @ 2..) if frame.arrived.is_none() => format!("; this link lost {lost} such messages in all"),
+            _ => String::new(),
+        };
+        (!fate.is_empty()).then(|| capitalised(&(sentence + &again)))
     }
 
     /// `partition #1 dropped 5 of 6 messages from n1 and n2 to n3`, for the links that matter as much as that of `first`.

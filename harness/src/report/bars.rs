@@ -30,7 +30,7 @@ pub fn bars(bars: &[Bar], number: usize) -> Markup {
                                 td class="n" { (one.bar.end_ns.map_or("no reply".to_owned(), time_ms)) }
                                 @if at == 0 {
                                     td rowspan=(placed.len()) class="picture" {
-                                        svg width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) aria-hidden="true" {
+                                        svg width=(width) height=(height) viewBox=(format!("0 0 {width} {height}")) preserveAspectRatio="none" aria-hidden="true" {
                                             @for (row, one) in placed.iter().enumerate() { (bar(one, row, moments)) }
                                         }
                                     }

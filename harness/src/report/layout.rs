@@ -47,9 +47,14 @@ impl Layout {
             at += diagram.gap_before(row).map_or(0.0, |_| GAP);
             let label = |mark: &Mark| wide(&label(mark, what, &diagram.lanes)) + 16.0;
             let label = what.marks.iter().map(label).fold(COLUMN_MIN, f64::max);
-            // The reason for a lost frame is to the right of it.
-            let why = diagram.arrows.iter().filter(|arrow| arrow.to.1 == row && !arrow.why.is_empty());
-            let why = why.map(|arrow| COLUMN_MIN / 2.0 + wide(&arrow.why) + wide("m1000 ")).fold(0.0, f64::max);
+            // The name of a frame and the reason for its loss are to the right of it.
+            let why = diagram
+                .arrows
+                .iter()
+                .filter(|arrow| arrow.to.1 == row && (!arrow.why.is_empty() || what.marks.is_empty()));
+            let why = why
+                .map(|arrow| COLUMN_MIN / 2.0 + wide(&arrow.why) + wide(&arrow.carries).max(wide("m1000 ")))
+                .fold(0.0, f64::max);
             columns.push((at, at + label.max(why)));
             at += label.max(why);
         }

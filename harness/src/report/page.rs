@@ -127,7 +127,7 @@ impl Page<'_> {
         html! {
             @if !self.logged.is_empty() {
                 section {
-                    h2 { "What the nodes logged before that" }
+                    h2 { "Selected lines from the logs in nodes/ (times are approximate)" }
                     div class="scroll" tabindex="0" role="region" aria-label="Logs" {
                         table {
                             thead { tr { th scope="col" { "Time" } th scope="col" { "Node" } th scope="col" { "Line" } } }

@@ -197,7 +197,7 @@ fn table(table: &Table) -> Markup {
                 @for row in &table.rows {
                     tr class=(if row.wrong { "wrong" } else { "" }) {
                         @for (at, cell) in row.cells.iter().enumerate() {
-                            @if at == 0 { th scope="row" { (safe_text(cell)) } } @else { td { (safe_text(cell)) } }
+                            @if at == 0 && !cell.is_empty() { th scope="row" { (safe_text(cell)) } } @else { td { (safe_text(cell)) } }
                         }
                         @if remarked { td { (safe_text(&row.remark)) } }
                     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 use temblor_checkers::header::Acknowledges;
-use temblor_workloads::plan::{Ask, Plan};
+use temblor_workloads::plan::{Ask, LEADER, Plan};
 
 use super::clients::Pending;
 use super::conductor::Conductor;
@@ -282,7 +282,7 @@ impl Conductor<'_> {
         let why = "because each client waits for a reply (--concurrency adds clients)";
         // A few requests are often still waiting when the time is up.
         (waited > self.task.plan.operations.len() / 10)
-            .then(|| format!("{requests} of the plan never left, {why}{missing}"))
+            .then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
     }
 
     fn begin_main_phase(&mut self) {
@@ -415,6 +415,9 @@ impl Conductor<'_> {
         }
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
         self.note_errors();
+        if self.leader.is_none() && self.task.plan.faults.iter().any(|fault| fault.fault.victim() == Some(LEADER)) {
+            self.report.notes.push("the plan kills the leader, but no node ever claimed to lead".to_owned());
+        }
         let unmet = self.obligations.unmet();
         let (kind, value) = match (met, is_late) {
             (true, _) => (Type::Ok, json!({})),

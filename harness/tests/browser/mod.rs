@@ -17,6 +17,7 @@ use crate::{is_there, unless};
 const PAGES: &[(&str, &[&str])] = &[
     ("total order", &["quiet", "accessible", "narrow", "keyboard", "pointer", "link", "print", "scriptless"]),
     ("consensus", &["quiet", "accessible", "narrow"]),
+    ("traffic", &["accessible", "narrow"]),
     ("payments", &["quiet", "accessible"]),
     ("clean", &["quiet", "accessible"]),
     ("campaign", &["quiet", "accessible", "narrow"]),
@@ -59,6 +60,7 @@ fn made(page: &str) -> (Temblor, PathBuf) {
         "mermaid" => here().join("../renderings"),
         "total order" => shown(&temblor, "total-lamport", "waits-for-all-but-one"),
         "consensus" => shown(&temblor, "raft", "elects-any-log"),
+        "traffic" => shown(&temblor, "kv", "reads-at-follower"),
         "payments" => shown(&temblor, "rpc", "charges-declined-card"),
         "hostile" => hostile::page(&temblor),
         "campaign" => campaign(&temblor),

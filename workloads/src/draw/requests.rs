@@ -20,6 +20,8 @@ const PARTS: [u64; 4] = [6, 12, 24, 48];
 const BEFORE: &[&str] = &["kill", "pause", "stutter", "partition", "connection", "half-open", "flap"];
 /// This many broadcasts at once are sure to overtake each other if every other frame is set aside.
 const FLURRY: u64 = 16;
+/// A call over HTTP has been open for this long when its connection is reset, us.
+const OPEN_US: u64 = 30_000;
 /// This many nodes are tried as sender.
 const SENDERS: usize = 16;
 
@@ -92,6 +94,8 @@ impl Draft<'_> {
                 let free = |link: &Link| self.is_going(link, begin..end) && !self.is_cut(link, begin..end);
                 links.iter().any(free) && self.broadcasts_in(begin, end)
             }
+            // A connection of HTTP only lasts for one call.
+            Kind::ResetConnections { .. } if self.setting.http => false,
             Kind::ResetConnections { links } => links.iter().any(|link| self.is_going(link, begin..begin + 1)),
             // All others leave it to chance.
             _ => false,
@@ -144,6 +148,13 @@ impl Draft<'_> {
             }
         }
         let for_us = (!kind.is_instant()).then_some(lasts);
+        if self.setting.http && kind.is_instant() {
+            // A delay keeps the first call open until its connection is reset.
+            let (links, open_us) = (kind.links().to_vec(), (lasts / 4).min(OPEN_US));
+            self.add(When::AtUs(begin), Some((lasts / 2).max(1)), Kind::Delay { links, delay_us: 2 * OPEN_US });
+            self.add(When::AtUs(begin + lasts / 8 + open_us), None, kind);
+            return;
+        }
         self.add(When::AtUs(begin), for_us, kind);
     }
 

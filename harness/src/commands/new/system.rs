@@ -54,9 +54,11 @@ pub fn system(args: &NewSystemArgs) -> Result<Exit> {
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let (command, programs) = placed(command, &folder)?;
     let Template { files, build, program } = adapter(*lang);
+    let regressions = seen_from(&folder, Path::new("regressions"))?.display().to_string();
     let fill = |text: &str| {
         text.replace("%ADAPTER%", program)
             .replace("%NAME%", name)
+            .replace("%REGRESSIONS%", &list(std::slice::from_ref(&regressions)))
             .replace("%PROGRAMS%", &list(&programs))
             .replace("%COMMAND%", &list(&command))
             .replace("%PORT%", &port(&command).to_string())

@@ -50,12 +50,27 @@ impl Scene<'_> {
         if fault.node.is_some() {
             return fault.ended.is_some_and(|(_, time)| time - fault.began.1 < SHORT_NS);
         }
+        if self.witness.shape == "story" && self.witness.messages.is_empty() {
+            return !self.witness.steps.iter().any(|step| self.worst_cut_before(step.time) == Some(fault.id));
+        }
         let struck = |id: u64| self.passages.iter().any(|passage| passage.fault == Some(id));
         // If the frames show no fault, or are unknown, the latest faults before the last step are the best guess.
         let end = self.last_step();
         let comes_between = |later: &&FaultSpan| later.node.is_none() && later.began.0 <= end && self.concerns(later);
         let later = self.evidence.faults[at + 1..].iter().filter(comes_between);
         !struck(fault.id) && (later.count() >= GUESSED || self.evidence.faults.iter().any(|fault| struck(fault.id)))
+    }
+
+    /// Of the faults that were in force shortly before a time, the one that dropped or held the most frames.
+    fn worst_cut_before(&self, time: u64) -> Option<u64> {
+        let cuts = self
+            .evidence
+            .faults
+            .iter()
+            .filter(|fault| self.concerns(fault) && matches!(fault.did(), "dropped" | "held"));
+        let recent =
+            cuts.filter(|fault| fault.began.1 < time && fault.ended.is_none_or(|(_, end)| end + RECENT_NS / 2 >= time));
+        recent.max_by_key(|fault| fault.struck).map(|fault| fault.id)
     }
 
     /// The line of the last step, counted from 0.

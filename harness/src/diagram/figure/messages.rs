@@ -275,6 +275,7 @@ impl Choice<'_> {
             {
                 String::new()
             }
+            Some(_) if again && phrase.step == "propose" => String::new(),
             Some(_) if phrase.step == "vote" && self.refuses(frame, content.term) => "\"No, I have voted.\"".to_owned(),
             Some(_) if phrase.step == "1b" && self.has_accepted(frame.from) => {
                 "\"I promise. I have accepted this value.\"".to_owned()

@@ -21,7 +21,7 @@ def call(method, key, value=None):
         return None  # no such key
     if response.status == 409:
         # Raise Refused only if the request had no effect and never will have one. If it takes effect later all the same, temblor
-        # reports a violation that is none.
+        # reports a false violation.
         raise Refused("this node takes no writes")
     if response.status >= 300:
         # Any other exception means that nobody knows, as after a time-out. This is always safe for a write.
