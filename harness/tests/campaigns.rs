@@ -1,9 +1,11 @@
 //! Campaigns as a user has them: the files they leave, what they say, and that nothing is lost or counted twice however they end.
 
+mod earlier;
+
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::command::{Ended, Temblor, until};
+use crate::command::{Temblor, until};
 use boon::{Compiler, Schemas};
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -101,140 +103,6 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     temblor.run("regressions verify").expect(1);
     let listed = temblor.run("regressions list --json").expect(0);
     assert!(parsed(&listed.out).as_array().is_some_and(|kept| kept.len() >= failures.len()));
-    temblor.nothing_is_left();
-}
-
-/// A failure of an earlier campaign: a message was delivered twice, in a plan with a partition.
-fn duplicate(system: &str, bug: Option<&str>) -> String {
-    let broadcast = |at_us: u64, message: u64| serde_json::json!({ "when": { "at_us": at_us }, "node": "n3", "broadcast": message });
-    let partition = serde_json::json!({ "partition": { "mode": "drop", "cut": [["n1", "n3"]] } });
-    let plan = serde_json::json!({ "format": 1, "algorithm": system, "workload": "broadcast", "seed": 7, "nodes": ["n1", "n3"],
-        "length_us": 300_000, "operations": [broadcast(0, 1), broadcast(200_000, 2), broadcast(200_000, 3)],
-        "faults": [{ "id": 10, "when": { "at_us": 0 }, "for_us": 50_000, "fault": partition }] });
-    let mut regression = serde_json::json!({ "format": 1, "property": "no-duplication", "violation": "duplicate", "shape": "duplicate",
-        "sentence": "an old sentence", "executor": "sim", "needs_faults": true, "plan": plan });
-    if let Some(bug) = bug {
-        regression["bug"] = bug.into();
-    }
-    regression.to_string()
-}
-
-#[test]
-fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
-    let temblor = Temblor::new();
-    let text = "runs = 2\ncanary = false\nshrink = 60\n[[scenario]]\nalgorithms = ['total-sequencer']\nfaults = ['none']\n\
-                executors = ['sim']\n[[scenario]]\nalgorithms = ['total-sequencer']\nbug = 'orders-twice'\nfaults = ['none']\n\
-                executors = ['sim']\n";
-    temblor.write("night.toml", text);
-    fs::create_dir(temblor.file("regressions")).unwrap();
-    // This one needed the partition. What breaks the promise now does not.
-    temblor.write("regressions/needed-faults.json", duplicate("total-sequencer", Some("orders-twice")));
-    temblor.write("regressions/fixed.json", duplicate("total-sequencer", None));
-    temblor.write("regressions/elsewhere.json", duplicate("eager", None));
-    let ended = temblor.run("campaign night.toml --seed 1").expect(1);
-    let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    for said in [
-        "total-sequencer with orders-twice: no-duplication (duplicate), in 1 run",
-        "unclear: total-sequencer with orders-twice: no-duplication (duplicate): its plan now fails without faults too",
-        "fixed: total-sequencer: no-duplication (duplicate): its plan holds now in sim",
-        "not run: 1 earlier failure (not part of this campaign)",
-        "VIOLATION: 1 new failure, 1 fixed, 1 not run; 1 of 2 runs broke a promise.",
-    ] {
-        assert!(out.contains(said), "{said}: {}", ended.out);
-    }
-    assert!(!out.contains("an old sentence") && !out.contains("known"), "{}", ended.out);
-    for file in ["FAILURES.md", "index.html"] {
-        assert!(temblor.read(&format!("results/latest/{file}")).contains("fixed: total-sequencer: "), "{file}");
-    }
-    // From now on it is known, and one.
-    let verified = temblor.run("regressions verify --new-plans 2").expect(1);
-    assert!(verified.out.contains("\n2 fixed, 1 still there, 1 unclear\n"), "{}", verified.out);
-    let closed = temblor.run("regressions verify --close --new-plans 2").expect(1);
-    assert!(closed.out.contains("\n2 fixed and closed, 1 still there, 1 unclear\n"), "{}", closed.out);
-    assert!(temblor.run("regressions list").expect(0).err.starts_with("2 failures in "), "both are listed");
-}
-
-#[test]
-fn a_bug_that_only_new_plans_show_is_not_closed() {
-    let temblor = Temblor::new();
-    let mut kept = parsed(&duplicate("retransmit", Some("no-deduplication")));
-    kept["plan"]["operations"].as_array_mut().unwrap().remove(0);
-    fs::create_dir(temblor.file("regressions")).unwrap();
-    temblor.write("regressions/half.json", kept.to_string());
-    temblor.run("regressions verify --new-plans 0").expect(0);
-    let verified = temblor.run("regressions verify --close").expect(1);
-    assert!(temblor.file("regressions/half.json").exists());
-    let command = verified.out.lines().find_map(|line| line.strip_prefix("  temblor ")).expect("a command");
-    assert!(temblor.run(command).expect(1).out.contains("no-duplication"));
-}
-
-/// A failure of fifo that only real processes showed, in a run of this length.
-fn real(length_us: u64) -> String {
-    let plan = serde_json::json!({ "format": 1, "algorithm": "fifo", "workload": "broadcast", "seed": 7, "nodes": ["n1", "n2"],
-        "length_us": length_us, "operations": [{ "when": { "at_us": 0 }, "node": "n1", "broadcast": 1 }] });
-    let found = serde_json::json!({ "failed": 1, "of": 4 });
-    serde_json::json!({ "format": 1, "property": "fifo-order", "violation": "gap", "shape": format!("gap {length_us}"),
-        "sentence": "", "executor": "processes", "found": found, "plan": plan })
-    .to_string()
-}
-
-/// One run of each combination, in virtual time.
-const QUICK: &str = "canary = false\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['none', 'partition', 'kill']\n\
-                     executors = ['sim']\n";
-
-#[test]
-fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() {
-    let temblor = Temblor::new();
-    temblor.write("short.toml", format!("time = '1s'\n{QUICK}"));
-    fs::create_dir(temblor.file("regressions")).unwrap();
-    temblor.write("regressions/a.json", real(9_000_000));
-    temblor.write("regressions/b.json", real(500_000));
-    let ended = temblor.run("campaign short.toml --seed 1").expect(3);
-    assert!(ended.said().contains("not seen again: 0 of 1 run failed"), "{}", ended.err);
-    let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(out.contains("not tried again: fifo: fifo-order (gap): time ran out"), "{out}");
-    assert!(out.contains("1 earlier failure was not tried again") && !out.contains("never ran"), "{out}");
-}
-
-#[test]
-fn a_new_failure_without_time_for_another_try_is_tried_by_the_next_campaign() {
-    let temblor = Temblor::new();
-    let node = r#"#!/bin/sh
-read line
-node=$(expr "$line" : '.*"dest":"\([^"]*\)"')
-echo '{"src":"'$node'","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}'
-exit 3
-"#;
-    temblor.write("node.sh", node);
-    fs::set_permissions(temblor.file("node.sh"), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let text = "canary = false\ntime = '10ms'\n[[scenario]]\nalgorithms = ['eager']\nfaults = ['none']\nnodes = [2]\n\
-                time-limit = '100ms'\nnode = { bin = './node.sh' }\n";
-    temblor.write("night.toml", text);
-    let said = |ended: Ended| ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    let short = said(temblor.run("campaign night.toml --seed 1 --jobs 1").expect(1));
-    assert!(short.contains("in 1 run; there was no time to try it again; not shrunk automatically"), "{short}");
-    let long = said(temblor.run("campaign night.toml --seed 1 --runs 1").expect(1));
-    assert!(
-        long.contains("in 1 run; fails in 4 of 4 replays on real processes without any fault; not shrunk"),
-        "{long}"
-    );
-}
-
-#[test]
-fn an_interrupt_ends_the_trial_of_earlier_failures_at_once() {
-    let temblor = Temblor::new();
-    temblor.write("quick.toml", QUICK);
-    fs::create_dir(temblor.file("regressions")).unwrap();
-    temblor.write("regressions/a.json", real(60_000_000));
-    temblor.write("regressions/b.json", real(61_000_000));
-    let running = temblor.start("campaign quick.toml --seed 1 --out here");
-    until("the nodes run", || temblor.processes().len() > 3);
-    running.signal(Signal::SIGINT);
-    let begun = std::time::Instant::now();
-    let ended = running.end().expect(3);
-    assert!(begun.elapsed().as_secs() < 20, "{:?}", begun.elapsed());
-    let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(out.contains("2 earlier failures were not tried again; interrupted by SIGINT"), "{out}");
     temblor.nothing_is_left();
 }
 
