@@ -194,7 +194,7 @@ fn an_interrupt_keeps_the_smallest_plan_so_far() {
     until("the search has begun", || temblor.file("results/latest/shrunk.json").exists());
     running.signal(SIGINT);
     let ended = running.end().expect(3);
-    assert!(ended.out.contains("shrunk: ") && ended.out.contains("; interrupted by"), "{}", ended.out);
+    assert!(ended.out.contains("shrunk: ") && ended.out.contains("SIGINT"), "{}", ended.out);
     assert!(ended.err.contains("plan:  results/") && ended.err.contains("shrunk.json"), "{}", ended.err);
     let next = ended.err.split_once("next:  temblor ").expect("the command that runs the plan").1;
     temblor.run_in_time(next.trim_end(), 1);

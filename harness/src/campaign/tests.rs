@@ -117,7 +117,7 @@ fn junit_has_a_case_for_each_scenario_and_failure() {
         <testsuites name="temblor" tests="4" failures="1" errors="0" skipped="0" time="0.008">
           <testsuite name="trial" tests="4" failures="1" errors="0" skipped="0" time="0.008">
             <testcase classname="shop: fifo" name="none"/>
-            <testcase classname="fifo" name="fifo-order (gap)">
+            <testcase classname="shop: fifo" name="fifo-order (gap)">
               <failure message="new: n1 delivered m2 | &lt;b&gt;, 100% early:">new: n1 delivered m2 | &lt;b&gt;, 100% early:
         never m1
         fifo: fifo-order (gap), in 1 run of shop
