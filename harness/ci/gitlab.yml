@@ -3,7 +3,7 @@
 # needs runners whose containers may create user namespaces (`privileged = true`).
 variables:
   # Which temblor: a commit of its repository.
-  TEMBLOR_REVISION: b74ba7ffed7dac39f4babb62671674240e0d797a
+  TEMBLOR_REVISION: ed36abf85e75bbdd7a81373fe0a52070626b23fa
 
 # Built once, and again when TEMBLOR_REVISION changes.
 temblor-install:
