@@ -57,8 +57,10 @@ pub fn shown() -> Vec<ProcEntry> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let folders = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let known = |folder: i32| {
-        let pid = if depth == 0 { folder } else { *namespaced(&folder.to_string()).get(depth)? };
-        Some(ProcEntry { pid: Pid::from_raw(pid), folder })
+        let pid = Pid::from_raw(if depth == 0 { folder } else { *namespaced(&folder.to_string()).get(depth)? });
+        // An outer /proc also shows the namespaces of other runs, which use the same pids.
+        let is_ours = depth == 0 || outer_pid(pid).is_none_or(|outer| outer.as_raw() == folder);
+        is_ours.then_some(ProcEntry { pid, folder })
     };
     folders.filter_map(known).collect()
 }
@@ -71,7 +73,7 @@ impl ProcEntry {
 
     /// The number of its children's PID namespace, if different.
     pub fn space_of_children(&self) -> Option<u64> {
-        namespace(self.folder, "pid_for_children").filter(|space| Some(*space) != self.space())
+        nested(self.space(), namespace(self.folder, "pid_for_children"))
     }
 
     /// Its current state.
@@ -89,6 +91,13 @@ impl ProcEntry {
         }
         state
     }
+}
+
+/// The namespace of a process's children, if it is known to differ from the process's own. A process can end between the two
+/// readings. Its namespace must not count as nested then, because everything in a nested one is killed with the node.
+fn nested(own: Option<u64>, of_children: Option<u64>) -> Option<u64> {
+    let (own, of_children) = own.zip(of_children)?;
+    (own != of_children).then_some(of_children)
 }
 
 /// The number of a process's namespace, if this user may read it.
@@ -113,5 +122,16 @@ fn letter(stat: &[u8]) -> Option<u8> {
 pub fn keep_outer_view() {
     if let Ok(directory) = File::open("/proc") {
         OUTER_PROC.get_or_init(|| directory);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::nested;
+
+    #[test]
+    fn a_process_that_ends_while_it_is_read_has_no_nested_namespace() {
+        assert_eq!(nested(Some(1), Some(2)), Some(2));
+        assert_eq!([nested(Some(1), Some(1)), nested(None, Some(1)), nested(Some(1), None)], [None; 3]);
     }
 }
