@@ -1,32 +1,55 @@
 //! The machine and the program of a run, for `run.json` and for benchmarks. No verdict depends on them.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use memchr::memmem::find;
 use serde_json::{Value, json};
+use temblor_workloads::chance::{mix, of_bytes};
 
 use crate::words::counted;
 
-/// A program's file: its path and a hash of its bytes, so that a later replay can detect changes.
+/// The first bytes of a program. The linker writes the build ID there, which is a hash of all the rest.
+const HEAD: u64 = 4096;
+/// The type and the owner of the ELF note that holds a build ID.
+const BUILD_ID: &[u8] = b"\x03\0\0\0GNU\0";
+
+/// A program's file: its path and a hash, so that a later replay can detect changes.
 pub fn program(path: &Path) -> Result<Value> {
-    let mut file = File::open(path).with_context(|| format!("failed to open {}", path.display()))?;
-    let (mut hash, mut buffer, mut length) = (0_u64, vec![0; 1 << 20], 0_u64);
+    let read = || -> io::Result<Value> {
+        let file = File::open(path)?;
+        let length = file.metadata()?.len();
+        let hash = hash_of(file.take(if has_our_build_id(path) { HEAD } else { length }))?;
+        Ok(json!({ "path": path.display().to_string(), "bytes": length, "hash": format!("{hash:016x}") }))
+    };
+    read().with_context(|| format!("failed to read {}", path.display()))
+}
+
+/// Reading all of temblor takes longer than a short run, and its build ID identifies it. That is not true of other programs:
+/// some are an unchanged interpreter with a script behind it.
+fn has_our_build_id(path: &Path) -> bool {
+    let head = |path: &Path| {
+        let mut head = [0; HEAD as usize];
+        File::open(path).and_then(|mut file| file.read_exact(&mut head)).ok().map(|()| head)
+    };
+    head(Path::new("/proc/self/exe")).is_some_and(|ours| find(&ours, BUILD_ID).is_some() && head(path) == Some(ours))
+}
+
+fn hash_of(mut bytes: impl Read) -> io::Result<u64> {
+    let (mut hash, mut buffer) = (0, vec![0; 1 << 20]);
     loop {
-        let count = file.read(&mut buffer).with_context(|| format!("failed to read {}", path.display()))?;
-        if count == 0 {
-            break;
+        match bytes.read(&mut buffer)? {
+            0 => return Ok(hash),
+            count => hash = mix(hash, &[of_bytes(&buffer[..count])]),
         }
-        hash = temblor_workloads::chance::mix(hash, &[temblor_workloads::chance::of_bytes(&buffer[..count])]);
-        length += count as u64;
     }
-    Ok(json!({ "path": path.display().to_string(), "bytes": length, "hash": format!("{hash:016x}") }))
 }
 
 /// The hash of a short text.
 pub fn hash(bytes: &[u8]) -> String {
-    format!("{:016x}", temblor_workloads::chance::of_bytes(bytes))
+    format!("{:016x}", of_bytes(bytes))
 }
 
 /// The result of [`describe`] in one line, without missing values.
@@ -54,4 +77,22 @@ pub fn describe() -> Value {
         "cores": std::thread::available_parallelism().map_or(0, usize::from),
         "memory": field(&read("/proc/meminfo"), "MemTotal"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::program;
+
+    #[test]
+    fn a_script_behind_an_interpreter_changes_its_hash() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let hash_with = |script: &[u8]| {
+            fs::write(&file, [&fs::read("/bin/sh").unwrap(), script].concat()).unwrap();
+            program(file.path()).unwrap()["hash"].clone()
+        };
+        assert_eq!(hash_with(b"one"), hash_with(b"one"));
+        assert_ne!(hash_with(b"one"), hash_with(b"two"));
+    }
 }

@@ -80,9 +80,42 @@ pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, co
 
 /// Remembers that the user has started a command here. If that is impossible, `--trust` will be necessary.
 pub fn remember(launch: &Launch) {
-    let hash = hash(launch);
+    remember_hash(&hash(launch));
+}
+
+/// Allows temblor to write to a folder that `file` names, if it is below the current one or the user has named it before.
+///
+/// # Errors
+/// Neither is true, and there is no `--trust`.
+pub fn admit_folder(named: &Path, file: &Path, consent: Consent) -> Result<()> {
+    let hash = hash_of_folder(named);
+    let is_known = || folders().iter().any(|folder| is_known(folder, &hash));
+    if consent == Consent::Given || is_below_here(named) || is_known() {
+        return Ok(());
+    }
+    let (file, named) = (file.display(), named.display());
+    Err(usage(format!("{file} wants to write to {named}. If you trust the author of this file, add --trust.")))
+}
+
+/// Remembers that the user lets temblor write to this folder.
+pub fn remember_folder(named: &Path) {
+    remember_hash(&hash_of_folder(named));
+}
+
+/// Whether an absolute path, which need not exist yet, leads to a place below the current folder.
+fn is_below_here(path: &Path) -> bool {
+    let existing = path.ancestors().find_map(|path| path.canonicalize().ok());
+    let is_below = existing.zip(std::env::current_dir().ok()).is_some_and(|(path, here)| path.starts_with(here));
+    is_below && path.iter().all(|part| part != "..")
+}
+
+fn hash_of_folder(path: &Path) -> String {
+    format!("{:x}", Sha256::digest(path.as_os_str().as_bytes()))
+}
+
+fn remember_hash(hash: &str) {
     for folder in folders() {
-        if is_known(&folder, &hash) || keep(&folder, &hash).is_ok() {
+        if is_known(&folder, hash) || keep(&folder, hash).is_ok() {
             return;
         }
     }
@@ -113,7 +146,7 @@ fn hash(launch: &Launch) -> String {
     launch.arguments.iter().for_each(|word| add(OsStr::new(word)));
     launch.environment.iter().flat_map(|(name, value)| [name, value]).for_each(|word| add(OsStr::new(word)));
     launch.real.iter().filter_map(|real| real.own_text()).for_each(|text| add(OsStr::new(text)));
-    hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{:x}", hash.finalize())
 }
 
 /// The possible folders for hashes, the best one first.

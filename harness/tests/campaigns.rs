@@ -7,6 +7,7 @@ use std::fs;
 
 use crate::command::{Temblor, until};
 use boon::{Compiler, Schemas};
+use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -219,6 +220,30 @@ fn a_killed_campaign_goes_on_without_losing_or_repeating_a_run() {
     temblor.run(&format!("campaign --resume {folder}")).expect_no_violation();
     are_complete(&runs(&temblor, &folder), 6);
     temblor.nothing_is_left();
+}
+
+#[test]
+fn a_resume_touches_no_running_campaign_and_no_folder_that_a_stranger_names() {
+    let temblor = Temblor::new();
+    temblor.write("mixed.toml", MIXED);
+    temblor.run("campaign mixed.toml --runs 2 --shard 3/3").expect(4);
+    let resume = || temblor.run("campaign --resume results/latest");
+
+    let scratch = temblor.file("results/latest/.scratch");
+    fs::create_dir(&scratch).unwrap();
+    let journal = fs::File::open(temblor.file("results/latest/runs.jsonl")).unwrap();
+    let held = Flock::lock(journal, FlockArg::LockExclusive).unwrap();
+    let refused = resume();
+    assert!(refused.code != Some(4) && scratch.exists(), "{}", refused.err);
+    drop(held);
+
+    let mut invocation: Value = serde_json::from_str(&temblor.read("results/latest/invocation.json")).unwrap();
+    invocation["regressions"] = "/nowhere/else".into();
+    temblor.write("results/latest/invocation.json", invocation.to_string());
+    assert!(resume().expect(2).said().contains("wants to write to /nowhere/else"));
+
+    crate::command::link(temblor.folder(), &temblor.file("results/latest/runs/000007"));
+    assert!(resume().expect(2).said().contains("000007 is a link to another place"));
 }
 
 #[test]

@@ -30,6 +30,7 @@ fn main() -> ExitCode {
     {
         return code;
     }
+    command::heed_interrupts();
     let mut arguments = Arguments::from_args();
     let cores = thread::available_parallelism().map_or(2, usize::from);
     let wanted = env::var("RUST_TEST_THREADS").ok().and_then(|threads| threads.parse().ok());

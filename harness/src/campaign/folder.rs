@@ -113,8 +113,9 @@ impl CampaignFolder {
         };
         let (text, invocation) = (read("campaign.toml")?, read("invocation.json")?);
         // The folder may come from a stranger, and temblor deletes, extends and copies files in it.
-        if let Some(link) = ["runs", "runs.jsonl", SCRATCH].iter().find(|name| path.join(name).is_symlink()) {
-            let link = path.join(link);
+        let runs = fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|run| run.path());
+        let mut changed = ["runs", "runs.jsonl", SCRATCH].map(|name| path.join(name)).into_iter().chain(runs);
+        if let Some(link) = changed.find(|path| path.is_symlink()) {
             return Err(usage(format!("{} is a link to another place; temblor changes nothing there", link.display())));
         }
         let invocation: Invocation = serde_json::from_str(&invocation)
@@ -136,11 +137,6 @@ impl CampaignFolder {
             return Err(usage(format!("{}: shard {} does not exist", place.display(), invocation.shard)));
         }
         Ok((Self { path: path.to_owned() }, text, invocation))
-    }
-
-    /// An empty folder.
-    pub fn at(path: &Path) -> Self {
-        Self { path: path.to_owned() }
     }
 
     /// The folder itself.

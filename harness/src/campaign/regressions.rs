@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::plan::Plan;
+use temblor_workloads::validity::check;
 
 use super::cells::Cell;
 use super::identity::{Identity, Symptom, Tries};
@@ -295,6 +296,11 @@ pub fn read(path: &Path) -> Result<Regression> {
     if regression.format > FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", regression.format)));
     }
+    // The names of the nodes and of the property become parts of paths.
+    check(&regression.plan).map_err(|flaw| wrong(flaw.what))?;
+    if regression.property.contains('/') {
+        return Err(wrong(format!("{:?} is not a property", regression.property)));
+    }
     let folder = path.parent().unwrap_or(Path::new("."));
     regression.plan.algorithm = system_seen_from(Path::new("."), folder, &regression.plan.algorithm)?;
     Ok(regression)
@@ -331,6 +337,17 @@ pub(crate) mod tests {
         assert!(!others[0].is_of(&cells[0], base));
         one.step_aside(&cells[0], base, &others);
         assert_ne!(one.name(), others[0].name());
+    }
+
+    #[test]
+    fn no_name_in_a_regression_leads_to_another_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let text = serde_json::to_string(&regression()).unwrap();
+        for (name, why) in [("n1", "can't be a node's name"), ("linearizable", "is not a property")] {
+            std::fs::write(folder.path().join("one.json"), text.replace(name, "/home/you")).unwrap();
+            let error = load(folder.path()).unwrap_err().to_string();
+            assert!(error.contains("one.json") && error.contains(why), "{error}");
+        }
     }
 
     /// One that only real processes showed.

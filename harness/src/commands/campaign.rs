@@ -33,7 +33,7 @@ use crate::paths::seen_from;
 use crate::render::{seconds, wrap};
 use crate::results::{point_latest, stamp};
 use crate::terminal::{control, progress};
-use crate::trust::{Consent, admit, remember};
+use crate::trust::{Consent, admit, admit_folder, remember, remember_folder};
 use crate::words::{counted, harmless, quoted};
 
 /// Why an earlier failure was not tried again.
@@ -74,8 +74,10 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let ground = Ground { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
+    // If another process holds the journal, nothing in the folder may be touched.
+    let (journal, lines) = Journal::open(&folder.journal())?;
     announce(&ground);
-    let failed = session(&ground, width(definition, args)).err();
+    let failed = session(&ground, journal, &lines, width(definition, args)).err();
     failed.iter().for_each(complain);
     let _ = folder.remove(SCRATCH);
     let lines = journal::read(&folder.journal())?;
@@ -149,6 +151,7 @@ pub fn begun(args: &CampaignArgs, Written { name, text, base }: Written) -> Resu
     let folder = CampaignFolder::create(&args.out, &text, &invocation)?;
     // This makes it possible to resume it.
     foreign(&definition).for_each(remember);
+    remember_folder(&definition.regressions);
     Ok(Prepared { folder, definition, invocation })
 }
 
@@ -158,6 +161,7 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     let mut definition = CampaignFolder::define(&text, &invocation)?;
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
     admit(foreign(&definition), path, Consent::of(args.trust))?;
+    admit_folder(&definition.regressions, path, Consent::of(args.trust))?;
     Ok(Prepared { folder, definition, invocation })
 }
 
@@ -219,10 +223,9 @@ fn announce(ground: &Ground<'_>) {
 }
 
 /// One session: the remaining part of the campaign, within its budget, until a person interrupts.
-fn session(ground: &Ground<'_>, width: usize) -> Result<()> {
+fn session(ground: &Ground<'_>, mut journal: Journal, lines: &[Line], width: usize) -> Result<()> {
     let begun = Instant::now();
-    let (mut journal, lines) = Journal::open(&ground.folder.journal())?;
-    sweep(ground, &done(&lines))?;
+    sweep(ground, &done(lines))?;
     let largest = ground.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
     if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
         provide_descriptors(nodes, width)?;
@@ -232,17 +235,17 @@ fn session(ground: &Ground<'_>, width: usize) -> Result<()> {
         shard: ground.shard.to_string(),
         machine: machine::describe(),
     }))?;
-    let canaries = look_for_canaries(ground, &mut journal, &lines);
+    let canaries = look_for_canaries(ground, &mut journal, lines);
     if !ground.is_interrupted() {
         canaries?;
     }
     let time = match ground.definition.budget {
         Budget::Runs(_) => None,
-        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(&lines))),
+        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(lines))),
     };
     let until = time.map(|time| begun + time);
     let share = time.map(|time| time * u32::from(ground.definition.regressions_share) / 100);
-    try_regressions(ground, &mut journal, &lines, share)?;
+    try_regressions(ground, &mut journal, lines, share)?;
     let lines = journal::read(&ground.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));

@@ -59,7 +59,7 @@ pub fn shown() -> Vec<ProcEntry> {
     let known = |folder: i32| {
         let pid = Pid::from_raw(if depth == 0 { folder } else { *namespaced(&folder.to_string()).get(depth)? });
         // An outer /proc also shows the namespaces of other runs, which use the same pids.
-        let is_ours = depth == 0 || outer_pid(pid).is_none_or(|outer| outer.as_raw() == folder);
+        let is_ours = depth == 0 || outer_pid(pid) == Some(Pid::from_raw(folder));
         is_ours.then_some(ProcEntry { pid, folder })
     };
     folders.filter_map(known).collect()

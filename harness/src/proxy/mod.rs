@@ -281,12 +281,6 @@ fn pair(links: &[(Rc<ProxyLink>, SocketAddr)]) {
     }
 }
 
-/// The number of descriptors that a network of this size needs in the controller: a listener and two ends of a connection per
-/// link.
-pub fn descriptors(nodes: usize) -> usize {
-    3 * nodes * nodes.saturating_sub(1)
-}
-
 /// In the order that [`Inner::entry`] expects.
 fn ordered_pairs(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..nodes).flat_map(move |from| (0..nodes).filter(move |to| from != *to).map(move |to| (from, to)))

@@ -10,11 +10,12 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::sync::Once;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, kill, sigaction};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -56,6 +57,7 @@ pub struct Running {
 impl Temblor {
     /// A folder with nothing in it but the binary.
     pub fn new() -> Self {
+        heed_interrupts();
         let folder = tempfile::Builder::new().prefix("e2e-").tempdir_in(env!("CARGO_TARGET_TMPDIR"));
         let folder = folder.expect("the target folder can be written");
         let program = folder.path().join("temblor");
@@ -263,6 +265,26 @@ impl Ended {
         let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
         self.out.lines().map(parse).collect()
     }
+}
+
+/// A shell starts background jobs with SIGINT and SIGQUIT ignored, nohup(1) with SIGHUP, and temblor would inherit that.
+#[allow(unsafe_code, reason = "there is no safe way to reset a signal")]
+pub fn heed_interrupts() {
+    extern "C" fn ignore(_: i32) {}
+    static ONCE: Once = Once::new();
+    // Unlike an ignored signal, a handler is not inherited.
+    let handled = SigAction::new(SigHandler::Handler(ignore), SaFlags::SA_RESTART, SigSet::empty());
+    ONCE.call_once(|| {
+        for signal in [Signal::SIGINT, Signal::SIGQUIT, Signal::SIGHUP] {
+            // SAFETY: the new handler does nothing, and the old one is put back as it was.
+            unsafe {
+                let before = sigaction(signal, &handled).expect("the signal can be caught");
+                if !matches!(before.handler(), SigHandler::SigIgn) {
+                    sigaction(signal, &before).expect("the signal can be caught");
+                }
+            }
+        }
+    });
 }
 
 /// Makes a symbolic link; for tests of paths.

@@ -30,6 +30,8 @@ pub enum ExpectedState {
 
 /// Sends a signal to a node's process, which leads a process group, and to all its descendants. Call this in a `LocalSet`.
 pub fn send(pid: Pid, signal: Signal) -> nix::Result<()> {
+    // This fails once the process has been reaped: its pid may then belong to anybody, and `clear` ends its descendants.
+    waitid(Id::Pid(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)?;
     let family = Family::of(pid);
     if signal == Signal::SIGCONT {
         family.inspect(|family| family.signal(pid, signal));
@@ -88,4 +90,16 @@ fn flags(change: ExpectedState) -> WaitPidFlag {
         ExpectedState::Continued => WaitPidFlag::WCONTINUED,
     };
     which | WaitPidFlag::WNOHANG
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::errno::Errno;
+
+    use super::{Pid, Signal, send};
+
+    #[test]
+    fn only_our_own_children_get_a_signal() {
+        assert_eq!(send(Pid::this(), Signal::SIGCONT), Err(Errno::ECHILD));
+    }
 }

@@ -47,6 +47,8 @@ pub struct LockstepProcess {
     observe: Vec<String>,
     /// Whether it had to wait for a processor for much of the time.
     was_starved: bool,
+    /// Whether it was killed and reaped; its pid may then belong to anybody.
+    ended: bool,
     /// The last input.
     line: Vec<u8>,
     answer: Vec<u8>,
@@ -81,6 +83,7 @@ impl LockstepProcess {
             introduced: false,
             observe: Vec::new(),
             was_starved: false,
+            ended: false,
             line,
             answer,
         })
@@ -273,6 +276,9 @@ impl LockstepProcess {
 
     /// Ends the process and its children.
     fn end(&mut self) {
+        if std::mem::replace(&mut self.ended, true) {
+            return;
+        }
         let group = Pid::from_raw(self.child.id().cast_signed());
         // It may have exited already.
         let _ = killpg(group, Signal::SIGKILL);
