@@ -35,7 +35,7 @@ use crate::orders::Orders;
 use crate::properties::availability::ALL_PPM;
 use crate::property::{Close, Delivery, NodeReport, Property, ReportContent};
 use crate::statistics::Availability;
-use crate::table::CHECKERS;
+use crate::table::{CHECKERS, Checker};
 use crate::verdict::Counts;
 use hold_back::{HoldBack, WaitingLine};
 
@@ -88,16 +88,25 @@ impl Judge {
     pub fn new(header: Option<Header>, options: &Options) -> Result<Judge, JudgeError> {
         let options = options.clone().or(header.as_ref().map(Header::options).unwrap_or_default());
         let promises = promises::promises(header.as_ref(), &options)?;
+        Ok(Self::with_checkers(CHECKERS, header, promises, &options))
+    }
+
+    fn with_checkers(
+        table: &[Checker],
+        header: Option<Header>,
+        promises: BTreeMap<String, Condition>,
+        options: &Options,
+    ) -> Judge {
         let judges_reads = promises.keys().any(|name| name.starts_with("reads-"));
         let fifo_gaps = options.fifo_gaps.unwrap_or_default();
-        let checkers: Vec<_> = CHECKERS.iter().map(|checker| (checker.start)(fifo_gaps)).collect();
+        let checkers: Vec<_> = table.iter().map(|checker| (checker.start)(fifo_gaps)).collect();
         let delivery_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_deliveries()).collect();
         let broadcast_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_broadcasts()).collect();
         let (crashes, ok) = header.as_ref().map_or_else(Default::default, |h| (h.crashes, h.ok));
         let mut ledger = Ledger::new(crashes, ok);
         ledger.size = header.as_ref().map(|header| header.nodes.len());
         ledger.registers.begin(header.as_ref());
-        Ok(Judge {
+        Judge {
             header,
             promises,
             fifo_gaps,
@@ -119,7 +128,7 @@ impl Judge {
             conducted: false,
             crowded: false,
             judges_reads,
-        })
+        }
     }
 
     /// Takes the next op of the file.

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 /// Options that override the header of a history.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Options {
     /// Properties to judge instead of the header's promises, each `always`. All others are only classified.
     pub require: Option<Vec<String>>,
@@ -14,6 +15,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether they override nothing.
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// These options, with missing ones taken from `others`.
     #[must_use]
     pub fn or(self, others: Options) -> Options {

@@ -14,7 +14,7 @@ use std::time::Instant;
 use temblor::cli::SystemArgs;
 use temblor::grounds::machine::Launch;
 use temblor::grounds::virtual_time::{Lockstep, RunIo, run};
-use temblor::system::System;
+use temblor::systems::System;
 use temblor_workloads::draw::{Wishes, draw};
 use temblor_workloads::plan::Plan;
 

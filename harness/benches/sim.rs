@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use temblor::cli::SystemArgs;
 use temblor::grounds::virtual_time::{RunIo, Simulated, run};
-use temblor::system::System;
+use temblor::systems::System;
 use temblor_node::algorithms::{self, Settings};
 use temblor_node::bugs::PlantedBugs;
 use temblor_workloads::draw::{Wishes, draw};

@@ -1,10 +1,10 @@
-//! The table of requests: each request on the wire, its op in the history, and its reply.
+//! The table of requests: each request on the wire, its op in the history, its reply, and the property that judges it.
 //!
-//! To add a request, write a line in `temblor_workloads::plan::Ask`, a variant here with its row and fields, and its property
-//! in `checkers`.
+//! To add a request, write a line in `temblor_workloads::plan::Ask`, a variant here with its row, and its property in
+//! `checkers`.
 
 use serde_json::{Map, Value, json};
-use temblor_workloads::payments::Charge;
+use temblor_workloads::payments;
 use temblor_workloads::plan::Ask;
 
 use crate::words::clipped;
@@ -47,7 +47,7 @@ pub enum Asked {
     /// Add this to the counter.
     Count(i64),
     /// The elements of the set, or the value of the counter.
-    Value,
+    Content,
     /// Append a message to the log with this key.
     Send {
         /// The log.
@@ -101,19 +101,68 @@ pub const LEASE_MS: u64 = 1_000;
 /// How much to show of the type of a wrong reply, in columns.
 const SHOWN: usize = 40;
 
-/// A line of the table.
+/// A row of the table, without the body.
 struct Row {
     /// The `f` of its ops.
     f: &'static str,
     /// The types of the request and of its reply on the wire.
     wire: [&'static str; 2],
     /// The field of the reply with the result; `None` if the reply only confirms the request.
-    told: Option<&'static str>,
+    result: Option<&'static str>,
+    /// The main property that judges it.
+    property: &'static str,
 }
 
-/// A row whose request has the name of its op.
-const fn row(f: &'static str, reply: &'static str, told: Option<&'static str>) -> Row {
-    Row { f, wire: [f, reply], told }
+/// Builds the table. A row has a request's type and fields, its reply's type and result, and the property that judges it. Its ops
+/// are named like the request, unless `as` gives another name.
+macro_rules! table {
+    ($($asked:pat => $request:literal $fields:tt $(as $f:literal)? -> $reply:literal $([$result:literal])?, $property:literal;)*) => {
+        impl Asked {
+            #[allow(unused_variables, reason = "only the fields need them")]
+            const fn row(self) -> Row {
+                use Asked::*;
+                match self {$($asked => Row {
+                    f: [$($f,)? $request][0],
+                    wire: [$request, $reply],
+                    result: [$(Some($result),)? None][0],
+                    property: $property,
+                },)*}
+            }
+
+            /// The fields of its ops' `value`, without the node.
+            pub fn value(self) -> Value {
+                use Asked::*;
+                match self { $($asked => json!($fields),)* }
+            }
+        }
+    };
+}
+
+table! {
+    Broadcast(message) => "broadcast" { "message": message } -> "broadcast_ok", "validity";
+    Messages => "read" {} -> "read_ok" ["messages"], "reads-complete";
+    Charge(number) => "charge" (payments::Charge::of(number)) -> "charge_ok", "acknowledged-is-charged";
+    Ledger => "read" {} as "ledger" -> "read_ok" ["ledger"], "charged-at-most-once";
+    Echo(n) => "echo" { "number": n, "echo": format!("please echo {n}") } -> "echo_ok" ["echo"], "echoes-exact";
+    Generate(number) => "generate" { "number": number } -> "generate_ok" ["id"], "ids-unique";
+
+    Read(key) => "read" { "key": key } -> "read_ok" ["value"], "linearizable";
+    Write { key, value } => "write" { "key": key, "value": value } -> "write_ok", "linearizable";
+    Cas { key, from, to } => "cas" { "key": key, "from": from, "to": to } -> "cas_ok", "linearizable";
+
+    Add(element) => "add" { "element": element } -> "add_ok", "reads-complete";
+    Count(delta) => "add" { "delta": delta } -> "add_ok", "counter-sums";
+    Content => "read" {} -> "read_ok" ["value"], "reads-complete";
+
+    Send { key, message } => "send" { "key": key.to_string(), "msg": message } -> "send_ok" ["offset"], "offsets-unique";
+    Poll { key, from } => "poll" { "offsets": { key.to_string(): from } } -> "poll_ok" ["msgs"], "polls-in-order";
+    Commit { key, offset } => "commit_offsets" { "offsets": { key.to_string(): offset } }
+        -> "commit_offsets_ok", "commits-never-behind";
+    Committed(key) => "list_committed_offsets" { "keys": [key.to_string()] }
+        -> "list_committed_offsets_ok" ["offsets"], "commits-never-ahead";
+
+    Acquire(key) => "acquire" { "key": key, "lease_ms": LEASE_MS } -> "acquire_ok" ["token"], "mutual-exclusion";
+    Release { key, token } => "release" { "key": key, "token": token } -> "release_ok", "mutual-exclusion";
 }
 
 impl Asked {
@@ -138,49 +187,6 @@ impl Asked {
             Ask::Committed => Self::Committed(key),
             Ask::Acquire => Self::Acquire(key),
             Ask::Look => Self::look(known.principal),
-        }
-    }
-
-    const fn row(self) -> Row {
-        match self {
-            Self::Broadcast(_) => row("broadcast", "broadcast_ok", None),
-            Self::Charge(_) => row("charge", "charge_ok", None),
-            Self::Ledger => Row { f: "ledger", wire: ["read", "read_ok"], told: Some("ledger") },
-            Self::Messages => row("read", "read_ok", Some("messages")),
-            Self::Echo(_) => row("echo", "echo_ok", Some("echo")),
-            Self::Generate(_) => row("generate", "generate_ok", Some("id")),
-            Self::Read(_) | Self::Value => row("read", "read_ok", Some("value")),
-            Self::Write { .. } => row("write", "write_ok", None),
-            Self::Cas { .. } => row("cas", "cas_ok", None),
-            Self::Add(_) | Self::Count(_) => row("add", "add_ok", None),
-            Self::Send { .. } => row("send", "send_ok", Some("offset")),
-            Self::Poll { .. } => row("poll", "poll_ok", Some("msgs")),
-            Self::Commit { .. } => row("commit_offsets", "commit_offsets_ok", None),
-            Self::Committed(_) => row("list_committed_offsets", "list_committed_offsets_ok", Some("offsets")),
-            Self::Acquire(_) => row("acquire", "acquire_ok", Some("token")),
-            Self::Release { .. } => row("release", "release_ok", None),
-        }
-    }
-
-    /// The fields of its ops' `value`, without the node.
-    pub fn value(self) -> Value {
-        match self {
-            Self::Broadcast(message) => json!({ "message": message }),
-            Self::Charge(number) => serde_json::to_value(Charge::of(number)).expect("a charge is plain data"),
-            Self::Echo(number) => json!({ "number": number, "echo": format!("please echo {number}") }),
-            Self::Generate(number) => json!({ "number": number }),
-            Self::Ledger | Self::Messages | Self::Value => json!({}),
-            Self::Read(key) => json!({ "key": key }),
-            Self::Write { key, value } => json!({ "key": key, "value": value }),
-            Self::Cas { key, from, to } => json!({ "key": key, "from": from, "to": to }),
-            Self::Add(element) => json!({ "element": element }),
-            Self::Count(delta) => json!({ "delta": delta }),
-            Self::Send { key, message } => json!({ "key": key.to_string(), "msg": message }),
-            Self::Poll { key, from } => json!({ "offsets": { key.to_string(): from } }),
-            Self::Commit { key, offset } => json!({ "offsets": { key.to_string(): offset } }),
-            Self::Committed(key) => json!({ "keys": [key.to_string()] }),
-            Self::Acquire(key) => json!({ "key": key, "lease_ms": LEASE_MS }),
-            Self::Release { key, token } => json!({ "key": key, "token": token }),
         }
     }
 
@@ -217,17 +223,22 @@ impl Asked {
 
     /// The field of the reply with the result; `None` if the reply only confirms the request.
     pub fn result_field(self) -> Option<&'static str> {
-        self.row().told
+        self.row().result
+    }
+
+    /// The main property that judges it.
+    pub fn property(self) -> &'static str {
+        self.row().property
     }
 
     /// What is wrong with a reply of this type that does not fit; the text follows the node's name.
     pub fn misfit(self, kind: &str, body: &Value) -> String {
-        let Row { wire: [request, reply], told, .. } = self.row();
-        let form =
-            told.map_or(format!("{{\"type\":\"{reply}\"}}"), |told| format!("{{\"type\":\"{reply}\",\"{told}\":...}}"));
-        match told {
-            Some(told) if kind == reply && body.get(told).is_none() => {
-                format!("sent {reply} without `{told}`; the reply to {request} is {form}")
+        let Row { wire: [request, reply], result, .. } = self.row();
+        let form = result
+            .map_or(format!("{{\"type\":\"{reply}\"}}"), |result| format!("{{\"type\":\"{reply}\",\"{result}\":...}}"));
+        match result {
+            Some(result) if kind == reply && body.get(result).is_none() => {
+                format!("sent {reply} without `{result}`; the reply to {request} is {form}")
             }
             _ => format!("replied to {request} with {}; the reply is {form}", clipped(kind, SHOWN)),
         }
@@ -255,17 +266,19 @@ impl Asked {
 
     /// The request that reads a node's whole content, if the workload has one.
     pub fn look(principal: Ask) -> Self {
-        if principal == Ask::Broadcast { Self::Messages } else { Self::Value }
+        if principal == Ask::Broadcast { Self::Messages } else { Self::Content }
     }
 
     /// Whether this only reads a node's content.
     pub fn is_read(self) -> bool {
-        matches!(self, Self::Ledger | Self::Messages | Self::Value | Self::Read(_) | Self::Poll { .. })
+        matches!(self, Self::Ledger | Self::Messages | Self::Content | Self::Read(_) | Self::Poll { .. })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use temblor_checkers::table::CHECKERS;
+
     use super::{Asked, LEASE_MS};
 
     /// Every request as in the documentation.
@@ -286,7 +299,7 @@ mod tests {
             Asked::Cas { key, from: value, to: 18 },
             Asked::Add(value),
             Asked::Count(5),
-            Asked::Value,
+            Asked::Content,
             Asked::Send { key, message: value },
             Asked::Poll { key, from: 0 },
             Asked::Commit { key, offset: 0 },
@@ -296,10 +309,11 @@ mod tests {
         ] {
             let request = asked.body(2).replace("\"msg_id\":2,", "").replace(",\"msg_id\":2", "");
             assert!(page.contains(&format!("| `{request}` |")), "{request}");
-            let answer = asked
-                .result_field()
-                .map_or(format!("`{}`", asked.reply()), |told| format!("{{\"type\":\"{}\",\"{told}\":", asked.reply()));
+            let answer = asked.result_field().map_or(format!("`{}`", asked.reply()), |result| {
+                format!("{{\"type\":\"{}\",\"{result}\":", asked.reply())
+            });
             assert!(page.contains(&answer), "{answer}");
+            assert!(CHECKERS.iter().any(|checker| checker.name == asked.property()), "{asked:?}");
         }
     }
 }

@@ -17,7 +17,7 @@ use temblor_workloads::setting::Setting;
 use crate::cli::{Executor, WishArgs};
 use crate::exit::usage;
 use crate::files::{PLAN_MAX, read_named};
-use crate::system::System;
+use crate::systems::System;
 use crate::trial::Trials;
 use crate::words::suggested;
 
@@ -165,7 +165,7 @@ mod tests {
 
     use super::{Trials, drawn};
     use crate::cli::{Executor, SystemArgs, WishArgs};
-    use crate::system::System;
+    use crate::systems::System;
 
     fn wishes(workload: &str) -> WishArgs {
         WishArgs {

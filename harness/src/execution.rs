@@ -10,6 +10,7 @@ use temblor_workloads::plan::Plan;
 use tokio::task::LocalSet;
 
 use crate::cli::Executor;
+use crate::daemons::Real;
 use crate::exit::{Exit, UsageError};
 use crate::foreign::NodeCommand;
 use crate::grounds::machine::{Interrupts, Launch, RunEnd, Setup, provide_descriptors, provide_least};
@@ -17,8 +18,7 @@ use crate::grounds::virtual_time::{self, Lockstep};
 use crate::judging::History;
 use crate::report::run::REPORT;
 use crate::results::RunFolder;
-use crate::system::System;
-use crate::systems::Real;
+use crate::systems::System;
 use crate::trust::remember;
 use crate::{grounds, machine, report};
 
@@ -164,6 +164,7 @@ impl Execution {
 /// The nodes of a run in lockstep.
 fn lockstep(setup: &Setup<'_>) -> Lockstep {
     Lockstep::new(setup.launch.clone(), setup.plan, setup.folder.file("nodes"))
+        .with_init_timeout(std::time::Duration::from_micros(setup.init_timeout_us))
 }
 
 /// The content of `run.json` before the run begins: enough for a replay, even if the rest is never added.

@@ -41,7 +41,7 @@ fn whatever_is_in_a_file_it_is_read_or_refused_with_the_place() {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let root = folder.path().to_owned();
     samples(&root).expect("the samples can be made");
-    let (tell, told) = channel();
+    let (tell, reports) = channel();
     let work = thread::spawn(move || {
         let (begun, mut tried) = (Instant::now(), vec![0; READERS.len()]);
         while begun.elapsed() < length {
@@ -61,7 +61,7 @@ fn whatever_is_in_a_file_it_is_read_or_refused_with_the_place() {
     });
     let mut last = None;
     loop {
-        match told.recv_timeout(PATIENCE) {
+        match reports.recv_timeout(PATIENCE) {
             Ok(now) => last = Some(now),
             Err(RecvTimeoutError::Timeout) => panic!("{last:?} is still being read after {PATIENCE:?}"),
             Err(RecvTimeoutError::Disconnected) => break,

@@ -19,7 +19,7 @@ use crate::foreign::NodeCommand;
 use crate::grounds::machine::Launch;
 use crate::judging::{History, unpacked, unzipped};
 use crate::machine;
-use crate::system::System;
+use crate::systems::System;
 use crate::trust::{Consent, admit};
 use crate::words::quoted;
 

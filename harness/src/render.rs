@@ -16,7 +16,7 @@ const REQUESTS_MIN: u64 = 20;
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
     let mut text = String::new();
-    figures(verdict).iter().for_each(|told| line(&mut text, told));
+    figures(verdict).iter().for_each(|figure| line(&mut text, figure));
     text.push('\n');
     let shown = verdict.properties.iter().filter(|property| is_worth_a_line(property, &verdict.counts));
     let shown: Vec<&PropertyVerdict> = shown.collect();
@@ -144,8 +144,8 @@ fn recoveries(counts: &Counts) -> Option<String> {
     }
     let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
     let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
-    let told: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
-    Some(wrap(&format!("back in service after: {} (medians; at most {})", told.join(", "), ms(longest)), 0))
+    let figure: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
+    Some(wrap(&format!("back in service after: {} (medians; at most {})", figure.join(", "), ms(longest)), 0))
 }
 
 /// How long the clients' elements or messages took to become visible everywhere.

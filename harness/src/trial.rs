@@ -23,7 +23,7 @@ use crate::exit::usage;
 use crate::grounds::machine::{Interrupts, Launch};
 use crate::grounds::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run};
 use crate::machine;
-use crate::system::{Subject, System};
+use crate::systems::{Subject, System};
 
 /// How to run the plans.
 #[derive(Debug)]

@@ -192,13 +192,13 @@ mod tests {
 
     #[test]
     fn a_name_that_is_nearly_right_is_suggested() {
-        for (word, told) in [
+        for (word, expected) in [
             ("fifoo", "; did you mean fifo?"),
             ("sequencer", "; did you mean total-sequencer?"),
             ("zookeeper", ""),
             ("x", ""),
         ] {
-            assert_eq!(suggested(word, ["total-sequencer", "fifo"].into_iter()), told, "{word}");
+            assert_eq!(suggested(word, ["total-sequencer", "fifo"].into_iter()), expected, "{word}");
         }
     }
 

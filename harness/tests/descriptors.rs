@@ -39,8 +39,10 @@ fn virtual_time_needs_no_network_and_so_no_descriptors() {
 #[test]
 fn with_hardly_any_descriptors_it_says_so_and_does_not_panic() {
     let temblor = Temblor::new();
-    for executor in ["sim", "lockstep", "processes"] {
-        let said = temblor.run_below("ulimit -n 8", &format!("{RUN} 3 --executor {executor}")).expect(5).said();
-        assert!(said.contains("open files") && !said.contains("panicked"), "{executor}: {said}");
+    temblor.run("run fifo -x sim --require total-order --seed 1 --time-limit 1s").expect(1);
+    let runs = ["sim", "lockstep", "processes"].map(|executor| format!("{RUN} 3 --executor {executor}"));
+    for words in runs.iter().map(String::as_str).chain(["shrink", "campaign smoke", "demo -x sim"]) {
+        let said = temblor.run_below("ulimit -n 8", words).expect(5).said();
+        assert!(said.contains("open files") && !said.contains("panicked"), "{words}: {said}");
     }
 }

@@ -189,3 +189,16 @@ fn a_process_that_is_killed_while_it_stutters_ends_the_stutter() {
     assert_eq!(last_op(&history, 1)["f"], "stutter");
     assert!(matches!(code, Some(0 | 3)));
 }
+
+#[test]
+fn a_pause_that_only_stops_docker_had_no_effect() {
+    let temblor = Temblor::new();
+    crate::command::link("/bin/sh".as_ref(), &temblor.file("docker"));
+    temblor.write("node.sh", "./docker -c './temblor node eager; true'");
+    for fault in ["pause", "stutter"] {
+        temblor
+            .run(&format!("run eager --nemesis {fault} --nodes 2 --time-limit 1s --seed 1 --bin sh -- node.sh"))
+            .expect(3);
+        assert!(temblor.read("results/latest/history.jsonl").contains("only docker was stopped"), "{fault}");
+    }
+}

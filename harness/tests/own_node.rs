@@ -3,8 +3,11 @@
 //!
 //! A language that is not installed is ignored, unless everything is required.
 
+use std::fs::File;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Mutex;
+use std::time::SystemTime;
 
 use libtest_mimic::Trial;
 
@@ -79,7 +82,16 @@ fn written_for(language: &str, workload: &str) -> Temblor {
 }
 
 pub fn build(folder: &Path, words: &[&str]) {
+    static CARGO: Mutex<()> = Mutex::new(());
     let mut command = Command::new(words[0]);
+    // Programs in Rust share their built dependencies. Some have the same name, so each must be newer than the last build.
+    let _turn = (words[0] == "cargo").then(|| {
+        let turn = CARGO.lock();
+        File::open(folder.join("src/main.rs")).unwrap().set_modified(SystemTime::now()).unwrap();
+        command.env("CARGO_BUILD_BUILD_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/rust"));
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
+        turn
+    });
     command.args(&words[1..]).current_dir(folder).env_remove("CARGO_TARGET_DIR").env("GOFLAGS", "-mod=mod");
     let output =
         command.env("GOCACHE", concat!(env!("CARGO_TARGET_TMPDIR"), "/go")).output().expect("the program is there");

@@ -9,7 +9,7 @@ use temblor::cli::{Executor, SystemArgs};
 use temblor::grounds::machine::Launch;
 use temblor::grounds::virtual_time::{Cluster, Lockstep, RunIo, VirtualReport, run};
 use temblor::hunt;
-use temblor::system::{Subject, System};
+use temblor::systems::{Subject, System};
 use temblor::trial::Trials;
 use temblor_checkers::check::check;
 use temblor_checkers::options::Options;

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A node, by the number in its name: `n3` is `NodeId(3)`. Messages have the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,9 +28,9 @@ impl std::str::FromStr for NodeId {
 
     fn from_str(name: &str) -> Result<Self, NotANode> {
         let digits = name.strip_prefix('n').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-        let number = digits.and_then(|digits| digits.parse().ok());
         // Names must be unique, but n01 would be a second name for n1.
-        number.map(NodeId).filter(|node| node.to_string() == name).ok_or_else(|| NotANode(name.to_owned()))
+        let digits = digits.filter(|digits| *digits == "0" || !digits.starts_with('0'));
+        digits.and_then(|digits| digits.parse().ok()).map(NodeId).ok_or_else(|| NotANode(name.to_owned()))
     }
 }
 
@@ -48,8 +48,22 @@ impl Serialize for NodeId {
 
 impl<'de> Deserialize<'de> for NodeId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let name = std::borrow::Cow::<str>::deserialize(deserializer)?;
-        name.parse().map_err(serde::de::Error::custom)
+        deserializer.deserialize_str(NameVisitor)
+    }
+}
+
+/// Reads a name without copying it.
+struct NameVisitor;
+
+impl de::Visitor<'_> for NameVisitor {
+    type Value = NodeId;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: de::Error>(self, name: &str) -> Result<NodeId, E> {
+        name.parse().map_err(E::custom)
     }
 }
 

@@ -196,7 +196,8 @@ fn name(generation: u64) -> String {
     if generation == 1 { "stable.log".to_owned() } else { format!("stable.{generation}.log") }
 }
 
-fn generation(file: &str) -> Option<u64> {
+/// The generation in the name of a file, if it is one of the journal.
+pub(crate) fn generation(file: &str) -> Option<u64> {
     let number = file.strip_prefix("stable.")?.strip_suffix("log")?;
     if number.is_empty() { Some(1) } else { number.strip_suffix('.')?.parse().ok() }
 }

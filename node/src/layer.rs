@@ -234,7 +234,7 @@ impl<'a> Context<'a> {
     /// Parses the layer's message in a packet from below. Invalid ones are logged and ignored.
     pub fn read<'p, T: Deserialize<'p>>(&mut self, from: NodeId, packet: &'p Packet) -> Option<T> {
         let read = packet.payload.read();
-        read.map_err(|error| self.complain(format!("{from} sent what can't be read: {error}"))).ok()
+        read.map_err(|error| self.complain(format!("{from} sent an unreadable message: {error}"))).ok()
     }
 
     /// Whether this bug is planted, for the one line where an algorithm deviates.

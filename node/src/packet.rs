@@ -10,6 +10,7 @@
 //! **Why does a layer forward JSON without reading it?** Each layer's format stays in its own file, any layer can be over any
 //! other, and `messages.jsonl` shows the encapsulation of the lectures directly.
 
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -23,12 +24,13 @@ pub struct Key(pub Arc<str>);
 impl Key {
     /// The key of this step for this message of the application.
     pub fn new(step: &str, message: u64) -> Self {
-        Self(format!("{step}/{message}").into())
+        Self::of(step, &[message])
     }
 
     /// The key of this step in a protocol with terms: `append/3/17` is for term 3, up to index 17.
     pub fn of(step: &str, subject: &[u64]) -> Self {
-        let key = subject.iter().fold(step.to_owned(), |key, number| format!("{key}/{number}"));
+        let mut key = String::with_capacity(64) + step;
+        subject.iter().for_each(|number| write!(key, "/{number}").expect("writing to memory does not fail"));
         Self(key.into())
     }
 

@@ -136,7 +136,7 @@ fn what_makes_no_sense_is_answered_where_somebody_waits_and_logged_where_not() {
         {"src":"n0","dest":"c1","body":{"type":"echo_ok","in_reply_to":9,"echo":"alive"}}
     "#]].assert_eq(&ended.stdout);
     expect![[r#"
-        refused a request of c1: broadcast needs a message, a whole number
+        refused a request from c1: broadcast needs a message, a whole number
         ignored a message from n9, which is not a peer
         ignored a line that is not an envelope: expected value at line 1 column 1
         ignored a line that is not an envelope: invalid type: integer `1`, expected a string at line 1 column 2

@@ -124,7 +124,7 @@ pub const FAULTS: &[FaultEntry] = &[
     FaultEntry {
         name: "stutter",
         class: "pause",
-        what: "SIGSTOP and SIGCONT in turns",
+        what: "alternating SIGSTOP and SIGCONT",
         parameters: "node, stopped_us, running_us",
         evidence: "how often and how long the process was stopped, as reported by the kernel",
         within: |_| true,

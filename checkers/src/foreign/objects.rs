@@ -78,7 +78,7 @@ impl ObjectReader {
             // Other objects have reads too, but only registers have writes.
             ("write" | "cas", Source::Maps) => Kind::Registers,
             ("read", Source::Maps) if op["value"].is_number() => Kind::Registers,
-            ("txn", _) => return Err("transactions are for later; temblor judges registers and texts".to_owned()),
+            ("txn", _) => return Err("no transaction support yet; temblor judges registers and texts".to_owned()),
             _ => return Ok(None),
         };
         Ok(Some(ObjectReader { kind, waiting: BTreeMap::new(), index: 0, time: 0, is_over: false }))
@@ -87,9 +87,9 @@ impl ObjectReader {
     /// The header, which says which properties to check.
     pub fn first_line(&mut self) -> String {
         let system = match self.kind {
-            Kind::Registers => "registers, from a history of Jepsen in EDN",
-            Kind::Logged => "a register, from a log of Jepsen",
-            Kind::Texts => "texts by key, from a history of Porcupine",
+            Kind::Registers => "registers, from a Jepsen history in EDN",
+            Kind::Logged => "a register, from a Jepsen log",
+            Kind::Texts => "texts by key, from a Porcupine history",
         };
         let header = Header {
             format: FORMAT,

@@ -48,7 +48,7 @@ struct View {
     /// By sender: how many of its messages an earlier delivery here required, and which delivery.
     called: Vec<(u32, Option<(Id, Moment)>)>,
     /// By sender: the rank of the missing message that was reported last.
-    told: Vec<Option<u32>>,
+    reported: Vec<Option<u32>>,
     /// Whether the node delivered another sender's message since its last broadcast.
     crossed: bool,
 }
@@ -158,7 +158,7 @@ impl View {
             self.past.resize(width, 0);
             self.reached.resize(width, 0);
             self.called.resize(width, (0, None));
-            self.told.resize(width, None);
+            self.reported.resize(width, None);
         }
     }
 
@@ -166,8 +166,8 @@ impl View {
     fn lacks(&mut self, ledger: &Ledger, node: Node, of: Node, needed: u32) -> Option<u32> {
         let (stream, reached) = (ledger.stream(of), &mut self.reached[of.at()]);
         // A message that was reported missing stays so until it is delivered.
-        let told = self.told[of.at()] == Some(*reached) && stream.reporting == Reporting::Reports;
-        while *reached < needed && !told && ledger.nodes.has(node, stream.at(*reached)) {
+        let reported = self.reported[of.at()] == Some(*reached) && stream.reporting == Reporting::Reports;
+        while *reached < needed && !reported && ledger.nodes.has(node, stream.at(*reached)) {
             *reached += 1;
         }
         (*reached < needed).then_some(*reached)
@@ -199,13 +199,13 @@ impl CausalOrder {
     fn skipped(&mut self, ledger: &Ledger, delivery: &Delivery) {
         let sender = ledger.messages.get(delivery.id).sender;
         let view = &mut self.views[delivery.node.at()];
-        let fresh = self.lacking.iter().filter(|(of, rank)| view.told[of.at()] != Some(*rank));
+        let fresh = self.lacking.iter().filter(|(of, rank)| view.reported[of.at()] != Some(*rank));
         // A missing message of the sender itself makes the shortest proof. We can't tell here which others the sender had
         // delivered by then, because lines of different nodes race.
         let chosen = fresh.min_by_key(|(of, _)| *of != sender).copied();
         let follows = chosen.is_none();
         let (of, rank) = chosen.unwrap_or(self.lacking[0]);
-        self.lacking.iter().for_each(|(of, rank)| view.told[of.at()] = Some(*rank));
+        self.lacking.iter().for_each(|(of, rank)| view.reported[of.at()] = Some(*rank));
         let order = if follows { Rank::Consequence } else { Rank::First };
         self.tally.add(Some(sender), order, delivery.at.index, || Inversion {
             node: delivery.node,

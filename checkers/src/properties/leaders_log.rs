@@ -157,11 +157,11 @@ impl Commitment {
 fn incomplete(leader: &Elected, commitment: &Commitment, is_other: bool, end: &Ending<'_>) -> Proof {
     let (name, by) = (end.name(leader.node), end.name(commitment.node));
     let (term, index) = (leader.term, commitment.entry.index);
-    let has = if is_other { "has another log up to there" } else { "has no such entry" };
+    let has = if is_other { "has a different log up to it" } else { "has no such entry" };
     let known = format!("reports entries up to {index} as committed");
     Proof {
         sentence: format!(
-            "{by} knew entry {index} to be committed in term {}; {name}, leader of term {term}, {has}",
+            "{by} knew entry {index} was committed in term {}; {name}, leader of term {term}, {has}",
             commitment.term
         ),
         points: vec![

@@ -105,7 +105,7 @@ impl Property for Complete {
                 *if gap.is_some() { lacked } else { returned } += 1;
             }
         });
-        let mut told = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         visit(&mut |id, source, read, gap| {
             let Some(why) = gap else { return };
             let node = read.answer.node;
@@ -113,7 +113,7 @@ impl Property for Complete {
                 Some((0, lacked @ DEAF..)) if node != source => Some(deaf(node, *lacked, end)),
                 _ => None,
             };
-            let is_first = cause.is_none() || told.insert(node);
+            let is_first = cause.is_none() || reported.insert(node);
             let rank = if is_first { Rank::First } else { Rank::Consequence };
             tally.add(Some(source), rank, id.at() as u64, || {
                 let proof = missing(id, why, read, end);

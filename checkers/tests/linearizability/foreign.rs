@@ -30,20 +30,20 @@ INFO  jepsen.util - 1\t:invoke\t:cas\t[4 0]\nINFO  jepsen.util - 1\t:ok\t:cas\t[
     judged(
         &format!("{log}INFO  jepsen.util - :nemesis\t:info\t:start\tnil\n"),
         expect![[r#"
-        a register, from a log of Jepsen: Clean
+        a register, from a Jepsen log: Clean
     "#]],
     );
     judged(
         &format!("{log}INFO  jepsen.util - 3\t:fail\t:cas\t[0 1]\n"),
         expect![[r#"
-            a register, from a log of Jepsen: Violation
+            a register, from a Jepsen log: Violation
             client 3 did not find 0 in key 0, but only 0 was possible
         "#]],
     );
     judged(
         &format!("{log}INFO  jepsen.util - 3\t:fail\t:cas\t:timed-out\n"),
         expect![[r#"
-        a register, from a log of Jepsen: Clean
+        a register, from a Jepsen log: Clean
     "#]],
     );
 }
@@ -61,13 +61,13 @@ fn edn_of_jepsen_is_a_register_or_many() {
     judged(
         &format!("{write}{refused}{nothing}"),
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Clean
+        registers, from a Jepsen history in EDN: Clean
     "#]],
     );
     judged(
         &format!("{write}{refused}{stale}"),
         expect![[r#"
-            registers, from a history of Jepsen in EDN: Violation
+            registers, from a Jepsen history in EDN: Violation
             client 2 read 0 from key 0, but only 3 was possible
         "#]],
     );
@@ -81,7 +81,7 @@ fn edn_of_jepsen_is_a_register_or_many() {
     judged(
         many,
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Violation
+        registers, from a Jepsen history in EDN: Violation
         client 0 read 4 from key 17, though no accepted request wrote it
     "#]],
     );
@@ -101,19 +101,19 @@ fn a_register_may_begin_as_nil_or_as_0() {
     judged(
         first,
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Clean
+        registers, from a Jepsen history in EDN: Clean
     "#]],
     );
     judged(
         &first.replace("null", "0"),
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Clean
+        registers, from a Jepsen history in EDN: Clean
     "#]],
     );
     judged(
         &first.replace("null", "2"),
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Violation
+        registers, from a Jepsen history in EDN: Violation
         client 1 replaced 2 by 3 in key 0, though no accepted request wrote it
     "#]],
     );
@@ -157,13 +157,13 @@ fn a_text_that_was_never_written_is_empty() {
     judged(
         &read(""),
         expect![[r#"
-        texts by key, from a history of Porcupine: Clean
+        texts by key, from a Porcupine history: Clean
     "#]],
     );
     judged(
         &read("x"),
         expect![[r#"
-        texts by key, from a history of Porcupine: Violation
+        texts by key, from a Porcupine history: Violation
         client 1 read "x" from key "0", though no accepted request wrote it
     "#]],
     );
@@ -171,7 +171,7 @@ fn a_text_that_was_never_written_is_empty() {
     judged(
         &(put + &read("")),
         expect![[r#"
-        texts by key, from a history of Porcupine: Violation
+        texts by key, from a Porcupine history: Violation
         client 1 read "" from key "0", but only "x" was possible
     "#]],
     );
@@ -210,7 +210,7 @@ fn what_makes_no_sense_is_named_with_its_place() {
     judged(
         &write.replace("\"write\"", "\"txn\""),
         expect![[r#"
-        form 1: transactions are for later; temblor judges registers and texts
+        form 1: no transaction support yet; temblor judges registers and texts
     "#]],
     );
     judged(
@@ -231,14 +231,14 @@ fn what_makes_no_sense_is_named_with_its_place() {
     judged(
         &format!("{log}INFO  jepsen.util - 0\t:info\t:write\tjava.net.SocketTimeoutException\n"),
         expect![[r#"
-        a register, from a log of Jepsen: Nothing("no request was acknowledged and nothing was delivered")
+        a register, from a Jepsen log: Nothing("no request was acknowledged and nothing was delivered")
     "#]],
     );
     let new = log.replace("INFO  jepsen.util -", "2020-01-01 12:00:00,123{GMT}\tINFO\t[jepsen worker 0] jepsen.util:");
     judged(
         &format!("{new}{}", new.replace(":invoke", ":ok")),
         expect![[r#"
-        a register, from a log of Jepsen: Clean
+        a register, from a Jepsen log: Clean
     "#]],
     );
 }
@@ -253,13 +253,13 @@ fn data_of_porcupine_is_texts_by_key() {
     judged(
         &format!("{text}{}\n", r#"{"process":2,"type":"ok","f":"get","key":"0","value":"x 0 0 y"}"#),
         expect![[r#"
-        texts by key, from a history of Porcupine: Clean
+        texts by key, from a Porcupine history: Clean
     "#]],
     );
     judged(
         &format!("{text}{}\n", r#"{"process":2,"type":"ok","f":"get","key":"0","value":""}"#),
         expect![[r#"
-            texts by key, from a history of Porcupine: Violation
+            texts by key, from a Porcupine history: Violation
             client 2 read "" from key "0", but client 0's append "x 0 0 y" is missing, though it was acknowledged earlier
         "#]],
     );
@@ -287,7 +287,7 @@ fn a_text_of_which_only_a_part_was_written_is_a_violation() {
 {"process":0,"type":"ok","f":"get","key":"0","value":"xy"}
 "#,
         expect![[r#"
-            texts by key, from a history of Porcupine: Violation
+            texts by key, from a Porcupine history: Violation
             client 0 read "xy" from key "0", though no accepted request wrote it
         "#]],
     );
@@ -304,7 +304,7 @@ fn of_a_large_core_the_last_operations_are_shown() {
     judged(
         &lost.chain(reads).collect::<String>(),
         expect![[r#"
-        registers, from a history of Jepsen in EDN: Violation
+        registers, from a Jepsen history in EDN: Violation
         client 200 read 1 from key 0, which fits no order of the operations; the search shows this, but there are too many orders to confirm it by trying them all; the proof takes 241 operations, and here are the last 100
     "#]],
     );

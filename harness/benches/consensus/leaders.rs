@@ -1,7 +1,7 @@
 //! The time to a new leader: from what happens to the old one until another claims a later term.
 
 use serde_json::{Value, json};
-use temblor::system::Subject;
+use temblor::systems::Subject;
 use temblor::trial::Trials;
 use temblor_workloads::plan::Plan;
 

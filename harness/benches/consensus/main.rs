@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use temblor::cli::{Executor, SystemArgs};
 use temblor::grounds::machine::Launch;
-use temblor::system::{Subject, System};
+use temblor::systems::{Subject, System};
 
 use record::Record;
 

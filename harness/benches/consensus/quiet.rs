@@ -8,7 +8,7 @@ use nix::sys::time::TimeValLike;
 use serde_json::{Value, json};
 use temblor::cli::Executor;
 use temblor::hunt::{Quiet, listen};
-use temblor::system::Subject;
+use temblor::systems::Subject;
 use temblor::trial::Trials;
 
 /// Seeds for these figures, which nothing was tuned with.

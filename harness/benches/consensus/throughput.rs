@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use temblor::system::Subject;
+use temblor::systems::Subject;
 use temblor::trial::Trials;
 use temblor_workloads::plan::{FORMAT, Operation, Plan, Rule, When};
 

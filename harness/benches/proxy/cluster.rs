@@ -7,7 +7,7 @@ use nix::sys::time::TimeVal;
 use temblor::cli::SystemArgs;
 use temblor::grounds::machine::{self, Interrupts, Launch, RunEnd, Setup};
 use temblor::results::RunFolder;
-use temblor::system::System;
+use temblor::systems::System;
 use temblor_workloads::plan::Plan;
 use tokio::task::LocalSet;
 

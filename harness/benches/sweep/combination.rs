@@ -3,7 +3,7 @@
 use std::fmt;
 
 use temblor::cli::{Executor, SystemArgs};
-use temblor::system::System;
+use temblor::systems::System;
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_workloads::faults::{BITES, FAULTS, FaultEntry};
 use temblor_workloads::plan::Ask;

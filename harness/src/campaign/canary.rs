@@ -12,7 +12,7 @@ use super::crew::Ground;
 use super::record::CanaryLine;
 use crate::cli::{Executor, SystemArgs};
 use crate::hunt::violates;
-use crate::system::{Subject, System};
+use crate::systems::{Subject, System};
 use crate::trial::Trials;
 
 /// For campaigns whose algorithms have no bug that always shows.

@@ -220,11 +220,11 @@ mod tests {
             Line::Run(run) => Some(run.as_ref()),
             _ => None,
         });
-        let told = |failure: FailureSummary| {
+        let outline = |failure: FailureSummary| {
             let news = news(&failure);
             format!("{news}: {} and {:?} in {:?}", failure.property, failure.also, failure.runs)
         };
-        failures(&runs.collect::<Vec<_>>(), &lines, regressions).into_iter().map(told).collect()
+        failures(&runs.collect::<Vec<_>>(), &lines, regressions).into_iter().map(outline).collect()
     }
 
     /// The failure of an earlier campaign, and what became of it.
@@ -296,8 +296,8 @@ mod tests {
             ("no-order", &["crashes"], "not-seen", "back again"),
         ] {
             let earlier = earlier(today, "linearizable", shape, needs, false);
-            let told = format!("{news}: linearizable and [] in [104]");
-            assert_eq!(found(rows, &[earlier]), [told], "{shape} {needs:?} {today}");
+            let outline = format!("{news}: linearizable and [] in [104]");
+            assert_eq!(found(rows, &[earlier]), [outline], "{shape} {needs:?} {today}");
         }
     }
 

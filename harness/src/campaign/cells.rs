@@ -17,7 +17,7 @@ use crate::execution::INIT_TIMEOUT_US;
 use crate::foreign::NodeCommand;
 use crate::grounds::machine::Launch;
 use crate::past::PastRun;
-use crate::system::System;
+use crate::systems::System;
 use crate::trust::Consent;
 use crate::words::counted;
 

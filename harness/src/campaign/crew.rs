@@ -29,7 +29,7 @@ use crate::grounds::machine::Interrupts;
 use crate::judging::History;
 use crate::mark::RunMark;
 use crate::results::RunFolder;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::terminal::{is_followed, progress};
 use crate::trial::Trials;
 use crate::words::counted;
@@ -101,7 +101,7 @@ struct Board {
     finished: u64,
     violations: u64,
     failed_in_a_row: u32,
-    told: Instant,
+    last_progress: Instant,
     /// How long the longest run took.
     longest: Duration,
     /// How many new failures have to be tried again on real processes.
@@ -138,7 +138,7 @@ impl<'a> Crew<'a> {
             finished: 0,
             violations: 0,
             failed_in_a_row: 0,
-            told: begun,
+            last_progress: begun,
             longest: Duration::ZERO,
             to_retry: 0,
         };
@@ -358,8 +358,8 @@ impl<'a> Crew<'a> {
         board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
         let is_followed = is_followed();
         let telling = is_followed && (is_kept(line.mark) || line.executor == Executor::Processes.name());
-        if telling || board.told.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
-            board.told = Instant::now();
+        if telling || board.last_progress.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
+            board.last_progress = Instant::now();
             let of = match self.ground.definition.budget {
                 Budget::Runs(runs) => format!(" of {}", self.ground.shard.share(runs)),
                 Budget::Time(_) => String::new(),

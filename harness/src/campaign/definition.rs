@@ -18,7 +18,7 @@ use crate::cli::{Executor, Keep, SystemArgs, parse_concurrency, parse_topology};
 use crate::execution::INIT_TIMEOUT_US;
 use crate::foreign::NodeCommand;
 use crate::paths::system_seen_from;
-use crate::system::System;
+use crate::systems::System;
 use crate::words::suggested;
 
 /// The default length of a run's main phase, in us.
@@ -338,8 +338,8 @@ fn executor(name: &Spanned<String>) -> Result<Executor, Mistake> {
 fn read_as<T>(parse: impl Fn(&str) -> Result<T, String>) -> impl Fn(&Spanned<String>) -> Result<T, Mistake> {
     move |word| {
         let mistake = |error: String| {
-            let told = error.replace("\n\n  tip: ", "; ");
-            Mistake::at(word, format!("{:?}: {told}", word.get_ref()))
+            let one_line = error.replace("\n\n  tip: ", "; ");
+            Mistake::at(word, format!("{:?}: {one_line}", word.get_ref()))
         };
         parse(word.get_ref()).map_err(mistake)
     }

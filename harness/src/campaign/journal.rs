@@ -96,7 +96,7 @@ fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Line>, u64)> {
             Ok(_) if bytes.last() != Some(&b'\n') => return Ok((lines, whole)),
             Ok(count) => {
                 let line = serde_json::from_slice(&bytes).map_err(|error| {
-                    anyhow!("{}, line {}: not a campaign's line: {error}", path.display(), lines.len() + 1)
+                    anyhow!("{}, line {}: not a campaign record: {error}", path.display(), lines.len() + 1)
                 })?;
                 lines.push(line);
                 whole += count as u64;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
+use temblor_checkers::options::Options;
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::validity::check;
@@ -23,7 +24,7 @@ use crate::foreign::NodeCommand;
 use crate::grounds::machine::Launch;
 use crate::machine;
 use crate::paths::system_seen_from;
-use crate::system::System;
+use crate::systems::System;
 use crate::trial::Failure;
 
 /// The format version of the files.
@@ -45,6 +46,9 @@ pub struct Regression {
     pub sentence: String,
     /// The executor that reproduces it: `sim`, `lockstep` or `processes`.
     pub executor: String,
+    /// What the run was judged by, if not by the promises of its system.
+    #[serde(default, skip_serializing_if = "Options::is_default")]
+    pub judged_by: Options,
     /// The planted bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bug: Option<String>,
@@ -91,6 +95,7 @@ impl Regression {
             shape: shape.to_owned(),
             sentence: sentence.to_owned(),
             executor: executor.name().to_owned(),
+            judged_by: Options::default(),
             bug: cell.system.bug().map(str::to_owned),
             node: cell.foreign.as_ref().map(|node| node.seen_from(base)),
             program: hash_of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
+use temblor_checkers::options::FifoGaps;
 use temblor_workloads::faults::class_of;
+use temblor_workloads::workloads;
 
 use super::regressions::Regression;
 use crate::breaches::violations;
@@ -14,7 +16,7 @@ use crate::grounds::machine::{Interrupts, Launch};
 use crate::hunt::violates;
 use crate::paths::seen_from;
 use crate::render::seconds;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::terminal::progress;
 use crate::words::quoted;
 
@@ -96,7 +98,8 @@ impl Regression {
             nodes: Some(plan.nodes.len().clamp(NODES_MIN, 128) as u16),
             time_limit: Some(length_us.next_multiple_of(100_000)),
             rate: (rate / RATE_MIN).max(1) * RATE_MIN,
-            workload: Some(plan.workload.clone()).filter(|name| !name.is_empty()),
+            // In a plan that a person wrote, this is a description.
+            workload: Some(plan.workload.clone()).filter(|name| workloads::find(name).is_some()),
             chain_depth: usual.chain_depth,
             burst_size: usual.burst_size,
             topology: plan.topology,
@@ -119,6 +122,8 @@ impl Regression {
             ("--time-limit", wishes.time_limit.map(seconds)),
             ("--rate", (wishes.rate != RATE_MIN).then(|| wishes.rate.to_string())),
             ("--topology", (!plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
+            ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
+            ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),
             ("--seed", Some(seed.to_string())),
         ];
         let mut words = vec!["temblor".to_owned(), "run".to_owned(), plan.algorithm.clone()];

@@ -21,7 +21,7 @@ use crate::cli::Executor;
 use crate::exit::usage;
 use crate::grounds::machine::Launch;
 use crate::hunt::violates;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::terminal::progress;
 use crate::trial::Trials;
 use crate::words::counted;
@@ -117,7 +117,7 @@ impl Regression {
         };
         match self.enough() {
             enough if now.of >= enough => (Today::Fixed, format!("{runs}, {before}")),
-            enough => (Today::NotSeen, format!("{runs}, {before}; {enough} runs would tell whether it is fixed")),
+            enough => (Today::NotSeen, format!("{runs}, {before}; {enough} runs would show whether it is fixed")),
         }
     }
 
@@ -169,10 +169,11 @@ impl Regression {
     pub(super) fn trials<'a>(&self, subject: Subject<'a>, scratch: &'a Path) -> Result<Trials<'a>> {
         let executor = Executor::from_str(&self.executor, false)
             .map_err(|_| usage(format!("{} names an unknown executor, {}", self.name(), self.executor)))?;
-        match executor {
-            Executor::Processes => Ok(Trials::on_processes(subject, scratch)),
-            executor => Trials::new(subject, executor, scratch),
-        }
+        let trials = match executor {
+            Executor::Processes => Trials::on_processes(subject, scratch),
+            executor => Trials::new(subject, executor, scratch)?,
+        };
+        Ok(trials.judged_by(self.judged_by.clone()))
     }
 
     /// Runs a plan several times.

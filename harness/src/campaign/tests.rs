@@ -64,8 +64,8 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
     "#]]
     .assert_eq(&report::text(&idle, folder));
     assert_eq!(idle.exit, 3);
-    for told in [report::failures(&idle, folder), junit::junit(&idle, folder), page(&idle, folder)] {
-        assert!(told.contains(WHY), "{told}");
+    for shown in [report::failures(&idle, folder), junit::junit(&idle, folder), page(&idle, folder)] {
+        assert!(shown.contains(WHY), "{shown}");
     }
     assert!(junit::junit(&idle, folder).contains("<error message=\"hardly tested: "));
 }

@@ -32,9 +32,10 @@ use crate::cli::Executor;
 use crate::execution::{RunSpec, block_on, execute, open_as};
 use crate::grounds::machine::Interrupts;
 use crate::grounds::virtual_time::is_clockless;
+use crate::judging::History;
 use crate::past::PastRun;
 use crate::results::RunFolder;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::terminal::progress;
 use crate::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::words::counted;
@@ -162,7 +163,7 @@ pub fn try_again(ground: &Ground<'_>, journal: &mut Journal, until: Option<Insta
         if ground.is_interrupted() || !time.is_enough() {
             break;
         }
-        progress(&format!("run {k}: its plan runs again, to learn how often it fails"));
+        progress(&format!("run {k}: rerunning its plan to see how often it fails"));
         // If real processes can't say anything about it, it is still a failure.
         if regression.examine(&cell_of(ground.definition, k).launch, ground.scratch()?.path(), &time).is_ok() {
             regression.keep(&ground.definition.regressions)?;
@@ -223,8 +224,10 @@ pub fn small(
         // If the trace is incomplete, there are still other ways to reproduce the failure.
         plans.extend(past.concretised(system).ok());
     }
+    let options = History::open(&past.folder)?.options()?;
     for executor in at_hand {
-        let trials = Trials::new(Subject { system, launch: &cell.launch }, *executor, scratch)?;
+        let trials =
+            Trials::new(Subject { system, launch: &cell.launch }, *executor, scratch)?.judged_by(options.clone());
         for plan in &plans {
             let fails = match trials.run(plan) {
                 Ok(trial) => trial.failure().as_ref() == Some(failure),
@@ -246,7 +249,7 @@ pub fn small(
             }
         }
     }
-    Ok(Small::None("it does not return in virtual time".to_owned()))
+    Ok(Small::None("it does not recur in virtual time".to_owned()))
 }
 
 /// Runs a plan in virtual time, with all files.

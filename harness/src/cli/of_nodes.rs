@@ -104,7 +104,7 @@ pub enum AdapterLanguage {
 /// `temblor machine`
 #[derive(Debug, Clone, Args)]
 pub struct MachineArgs {
-    /// The machine's description, as JSON; without one, temblor only tries whether
+    /// The machine's description, as JSON; without one, temblor only checks whether
     /// it can set up a machine
     #[arg(value_name = "FILE")]
     pub blueprint: Option<PathBuf>,

@@ -82,7 +82,7 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     let _ = folder.remove(SCRATCH);
     let lines = journal::read(&folder.journal())?;
     let summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
-    let told = publish(&summary, folder, args.json);
+    let unpublished = publish(&summary, folder, args.json);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let kept =
             seen_from(Path::new("."), &definition.regressions).unwrap_or_else(|_| definition.regressions.clone());
@@ -99,8 +99,8 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     }
     let exit = Exit::of_code(summary.exit);
     // Other problems never hide a violation.
-    told.iter().for_each(complain);
-    let whole = failed.is_none() && told.is_none();
+    unpublished.iter().for_each(complain);
+    let whole = failed.is_none() && unpublished.is_none();
     Ok(if whole { exit } else { exit.worst(Exit::Failed) })
 }
 

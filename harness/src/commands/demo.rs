@@ -13,7 +13,7 @@ use crate::cli::{CampaignArgs, DemoArgs, Executor, SystemArgs};
 use crate::exit::Exit;
 use crate::mark::RunMark;
 use crate::results::point_latest;
-use crate::system::System;
+use crate::systems::System;
 
 /// Runs the preset.
 pub fn demo(args: &DemoArgs) -> Result<Exit> {

@@ -17,7 +17,7 @@ use crate::grounds::machine::{Interrupts, rehearse};
 use crate::machine;
 use crate::machines::examine_contained;
 use crate::render::wrap;
-use crate::system::System;
+use crate::systems::System;
 use crate::words::counted;
 
 /// The column after the names.

@@ -17,7 +17,7 @@ use crate::exit::{Exit, usage};
 use crate::files::replace;
 use crate::hunt::{Hunt, HuntResult, Quiet, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
 use crate::render;
-use crate::system::{Subject, System};
+use crate::systems::{Subject, System};
 use crate::trial::Trials;
 use crate::words::{counted, suggested};
 
@@ -195,10 +195,10 @@ fn search_line(search: &Hunt, start: u64) -> String {
             let plan = found.shrunk.as_ref().unwrap_or(&found.plan);
             let (operations, faults) = sized(size(plan));
             let shrunk_in = found.shrunk_in.as_secs_f64();
-            let told = format!("{name}: {}, seed {}, {seconds} s", found.failure.property, found.plan.seed);
+            let finding = format!("{name}: {}, seed {}, {seconds} s", found.failure.property, found.plan.seed);
             match found.shrunk {
-                Some(_) => format!("{told}; shrunk to {operations}, {faults} in {shrunk_in:.1} s"),
-                None => told,
+                Some(_) => format!("{finding}; shrunk to {operations}, {faults} in {shrunk_in:.1} s"),
+                None => finding,
             }
         }
     }
@@ -295,11 +295,11 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
-        "it is judged as a statistic, which fewer messages do not allow"
+        "it is judged statistically, which needs this many messages"
     } else if slowest >= budget {
         "the time for shrinking was up"
     } else {
-        "without any one of their entries, or any two, the violation does not show"
+        "removing any one or two of their entries makes the violation disappear"
     };
     let plans = counted(large.len(), "plan", "plans");
     let (operations, faults) = sized(SMALL);

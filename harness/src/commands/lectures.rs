@@ -42,7 +42,7 @@ fn about(words: &str) -> Result<Exit> {
     if text.is_empty() {
         let meant =
             suggested(words, SCENES.iter().map(|scene| scene.name).chain(ALGORITHMS.iter().map(|known| known.name)));
-        let text = format!("no scene or topic of the lectures is called {words}{meant}");
+        let text = format!("no lecture scene or topic is called {words}{meant}");
         return Err(usage(format!("{text}\n`temblor lectures` lists all scenes")));
     }
     answer(&text.join("\n"))?;

@@ -6,7 +6,7 @@ use super::{answer, note};
 use crate::cli::PlanArgs;
 use crate::drawing;
 use crate::exit::Exit;
-use crate::system::System;
+use crate::systems::System;
 
 /// Creates a plan and prints it. If the user gave no seed, it is on stderr.
 pub fn plan(args: &PlanArgs) -> Result<Exit> {

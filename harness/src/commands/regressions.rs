@@ -5,7 +5,6 @@ use std::path::{Path, absolute};
 
 use anyhow::{Context, Result};
 use serde_json::json;
-use temblor_checkers::options::Options;
 
 use super::{answer, answer_json, note};
 use crate::campaign::cells::Cell;
@@ -48,8 +47,9 @@ pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
 fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     die_of_panics();
     let past = PastRun::open(run)?;
-    let options = Options::default();
-    let verdict = History::open(run)?.judge(&options)?;
+    let history = History::open(run)?;
+    let options = history.options()?;
+    let verdict = history.judge(&options)?;
     let Some(failure) = first_failure(&verdict) else {
         return Err(usage(format!("{}: the run has no violation to keep", run.display())));
     };
@@ -63,9 +63,10 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
         Small::Plan(executor, plan) => (executor, *plan),
         Small::None(_) => (past.executor, past.plan.clone()),
     };
-    let told = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
+    let full_shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
     let sentence = FailureLine::new(failure.clone(), &verdict).sentence;
-    let mut regression = Regression::new(&cell, executor, base, &failure, &told, &sentence, plan);
+    let mut regression = Regression::new(&cell, executor, base, &failure, &full_shape, &sentence, plan);
+    regression.judged_by = options;
     progress("running its plan again, to learn how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
     let (name, fresh) = (regression.name(), regression.keep(folder)?);

@@ -17,7 +17,7 @@ use crate::grounds::virtual_time::is_clockless;
 use crate::judging::{History, as_then, options};
 use crate::past::PastRun;
 use crate::render;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::trial::{Failure, Trials, first_failure};
 use crate::trust::Consent;
 use crate::words::{counted, quoted};

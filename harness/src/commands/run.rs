@@ -24,7 +24,7 @@ use crate::machine;
 use crate::render;
 use crate::report::run::REPORT;
 use crate::results::RunFolder;
-use crate::system::{Subject, System};
+use crate::systems::{Subject, System};
 use crate::trial::Trials;
 use crate::words::counted;
 
@@ -98,11 +98,11 @@ fn is_for_real_time(plan: &Plan) -> Result<()> {
         |what: String| usage(format!("{what}, which is only possible in virtual time; use --executor lockstep or sim"));
     let of_operations = plan.operations.iter().map(|operation| (&operation.when, operation.number));
     if let Some((_, message)) = of_operations.into_iter().find(|(when, _)| when.needs_virtual_time()) {
-        return Err(refused(format!("the operation {message} waits for an input of a node")));
+        return Err(refused(format!("the operation {message} waits for a node's input")));
     }
     for fault in &plan.faults {
         if fault.when.needs_virtual_time() {
-            return Err(refused(format!("fault {} waits for an input of a node", fault.id)));
+            return Err(refused(format!("fault {} waits for a node's input", fault.id)));
         }
         if fault.fault.needs_virtual_time() {
             return Err(refused(format!("fault {} has messages with an arrival time (at_us)", fault.id)));
@@ -249,7 +249,7 @@ async fn run_one(
     let Execution { folder, ended, verdict, failures } = execution;
     let mut notes: Vec<String> = ended.notes.iter().map(|text| render::wrap(text, 0)).collect();
     if plan.faults.iter().any(|fault| is_of_links(&fault.fault)) && frames(&ended) == Some(0) {
-        notes.push("the nodes exchanged no messages, so no fault of the network could have an effect".to_owned());
+        notes.push("the nodes exchanged no messages, so no network fault could have an effect".to_owned());
     }
     failures.iter().for_each(complain);
     if args.verify

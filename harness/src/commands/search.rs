@@ -17,7 +17,7 @@ use crate::exit::Exit;
 use crate::hunt::clock::SearchClock;
 use crate::hunt::plan;
 use crate::render::wrap;
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::words::counted;
 
 /// The most seeds of undecided runs to list.

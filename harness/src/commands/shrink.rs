@@ -21,7 +21,7 @@ use crate::judging::{History, as_then, options};
 use crate::past::PastRun;
 use crate::render;
 use crate::report::{self, run::REPORT};
-use crate::system::Subject;
+use crate::systems::Subject;
 use crate::trial::{Failure, SameFailure, Trials, first_failure, mentioned};
 use crate::trust::Consent;
 use crate::words::counted;
@@ -101,7 +101,7 @@ fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Opt
 
 fn not_here(failure: &Failure, executor: Executor) -> String {
     format!(
-        "the violation of {} does not show in {}, neither with the plan of the run nor message by message, so there is no way to \
+        "the violation of {} does not show in {}, either with the run's plan or message by message, so there is no way to \
          try smaller plans. `temblor replay` says how often it comes back on real processes\n",
         failure.property,
         executor.name()
@@ -121,7 +121,7 @@ fn smallest(
     let budget = args.budget.map_or(if is_real { BUDGET_REAL } else { BUDGET }, Duration::from_micros);
     let begun = Instant::now();
     let path = past.folder.join(SHRUNK);
-    let (told, failed) = (Cell::new(Duration::ZERO), Cell::new(None));
+    let (last_progress, failed) = (Cell::new(Duration::ZERO), Cell::new(None));
     let mut oracle = SameFailure::new(
         trials,
         failure.clone(),
@@ -130,8 +130,8 @@ fn smallest(
             if let Err(error) = keep(&path, best) {
                 failed.set(Some(error));
             }
-            if begun.elapsed() - told.get() > Duration::from_secs(2) {
-                told.set(begun.elapsed());
+            if begun.elapsed() - last_progress.get() > Duration::from_secs(2) {
+                last_progress.set(begun.elapsed());
                 note(&format!("so far: {}", size(best)));
             }
         },

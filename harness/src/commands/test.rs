@@ -74,7 +74,7 @@ pub fn test(args: &TestArgs) -> Result<Exit> {
     };
     args.consistency_models.iter().try_for_each(|model| judges(model, row))?;
     if args.log_net_send || args.log_net_recv {
-        note("every message is in messages.jsonl of the run's folder");
+        note("every message is in messages.jsonl in the run folder");
     }
     run::run(&as_run(args, row))
 }

@@ -119,13 +119,13 @@ pub struct Halt {
     /// Members that do nothing any more.
     at_rest: BTreeSet<Pid>,
     /// Members that got a SIGSTOP from this process.
-    told: BTreeSet<Pid>,
+    signalled: BTreeSet<Pid>,
 }
 
 impl Halt {
     /// For a family whose first process is already stopped.
     pub fn new(family: Family, first: Pid) -> Self {
-        Self { family, at_rest: BTreeSet::from([first]), told: BTreeSet::new() }
+        Self { family, at_rest: BTreeSet::from([first]), signalled: BTreeSet::new() }
     }
 
     /// Whether everybody is stopped. Running members get SIGSTOP again.
@@ -143,11 +143,11 @@ impl Halt {
             }
             let (running, at_rest): (Vec<_>, Vec<_>) = found.into_iter().partition(|member| match member.state() {
                 ProcessState::Running => true,
-                ProcessState::Held => !self.told.contains(&member.pid),
+                ProcessState::Held => !self.signalled.contains(&member.pid),
                 ProcessState::Stopped | ProcessState::Dead => false,
             });
             self.at_rest.extend(at_rest.iter().map(|member| member.pid));
-            self.told.extend(running.iter().map(|member| member.pid));
+            self.signalled.extend(running.iter().map(|member| member.pid));
             send(&running, Signal::SIGSTOP);
             if !running.is_empty() {
                 return false;

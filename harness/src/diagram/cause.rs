@@ -43,13 +43,13 @@ impl Diagram {
         let Some((at, row)) = steps.into_iter().find(|(at, _)| during(*at).next().is_some()) else { return Vec::new() };
         let when =
             row.step.filter(|_| at + 1 < self.rows.len()).map_or(String::new(), |step| format!(" at step {step}"));
-        let told = |span: &Span| {
+        let describe = |span: &Span| {
             let note = &self.rows[span.from].note;
             let parts = [" cuts ", " holds ", ": "].iter().find_map(|verb| note.split_once(verb));
             let (name, place) = parts.unwrap_or((note, ""));
             format!("{} was in force{when} ({place})", capitalised(name))
         };
-        during(at).map(told).take(NAMED).collect()
+        during(at).map(describe).take(NAMED).collect()
     }
 
     /// The nodes that were killed and restarted between the first row and the last one. They lost everything that they had not

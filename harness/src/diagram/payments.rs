@@ -16,7 +16,7 @@ struct Charge {
     node: String,
     card: String,
     amount: u64,
-    told: &'static str,
+    outcome: &'static str,
 }
 
 /// One record of a ledger.
@@ -49,7 +49,7 @@ impl Payments {
             node: text("node"),
             card: text("card"),
             amount: number("amount").unwrap_or_default(),
-            told: match kind {
+            outcome: match kind {
                 Kind::Invoke => "nothing",
                 Kind::Ok => "charged",
                 Kind::Fail => "failed",
@@ -89,14 +89,14 @@ impl Payments {
             let records = self.records.get(&(charge.card.clone(), charge.amount));
             let records: BTreeSet<&Record> = records.into_iter().flatten().collect();
             let ledger = ledger(&records);
-            let remark = match (charge.told, records.len()) {
+            let remark = match (charge.outcome, records.len()) {
                 ("charged", 0) => "not charged",
                 ("failed", 1..) => "charged all the same",
                 (_, 2..) => "charged twice",
                 _ => "",
             };
             let asked = format!("{}, {}p", charge.node, charge.amount);
-            let cells = vec![number.to_string(), asked, charge.told.to_owned(), ledger];
+            let cells = vec![number.to_string(), asked, charge.outcome.to_owned(), ledger];
             Some(TableRow { cells, wrong: !remark.is_empty(), remark: remark.to_owned() })
         };
         let rows: Vec<TableRow> = named.iter().filter_map(row).collect();

@@ -164,7 +164,7 @@ impl<R: Read> AsJson<R> {
         let mut form = Form { input: &mut self.input, bytes: 0 };
         let read = form
             .next_form(&mut self.is_list)
-            .map_err(|error| bad(format!("form {} is not a history's EDN: {error}", self.form)))?;
+            .map_err(|error| bad(format!("form {} is not an EDN history: {error}", self.form)))?;
         if let Some(value) = read {
             serde_json::to_writer(&mut self.ready, &value)?;
             self.ready.push(b'\n');

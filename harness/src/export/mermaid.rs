@@ -63,15 +63,15 @@ fn over_all(text: &mut String, diagram: &Diagram, words: &str) {
 
 /// A text with entities in place of everything that has a meaning in Mermaid.
 fn plain(text: &str) -> String {
-    let mut told = String::new();
+    let mut safe = String::new();
     for c in clipped(&harmless(text), TEXT_MAX).chars() {
         match c {
             '#' | ';' | '<' | '>' | '"' | '\\' | '{' | '}' | '%' | '|' | '`' => {
-                let _ = write!(told, "#{};", u32::from(c));
+                let _ = write!(safe, "#{};", u32::from(c));
             }
-            '\n' => told.push(' '),
-            c => told.push(c),
+            '\n' => safe.push(' '),
+            c => safe.push(c),
         }
     }
-    told
+    safe
 }

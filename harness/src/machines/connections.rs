@@ -110,14 +110,14 @@ impl Connections {
     }
 
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
-    pub fn reset_all(&mut self, from: usize, to: usize, told: ResetTarget) -> (Vec<RouterFrame>, u64) {
+    pub fn reset_all(&mut self, from: usize, to: usize, target: ResetTarget) -> (Vec<RouterFrame>, u64) {
         let (mut sent, mut count) = (Vec::new(), 0);
         for (ends, connection) in &mut self.all {
             let accepter = if connection.opener == ends.1 { ends.2 } else { ends.1 };
             let is_meant = (connection.opener.machine, accepter.machine) == (from, to);
-            let is_there = if told == ResetTarget::Opener { connection.is_reset } else { connection.is_open() };
+            let is_there = if target == ResetTarget::Opener { connection.is_reset } else { connection.is_open() };
             if is_meant && is_there {
-                sent.extend(connection.reset(ends, told));
+                sent.extend(connection.reset(ends, target));
                 count += 1;
             }
         }
@@ -171,12 +171,12 @@ impl Connection {
     }
 
     /// Resets it. Returns the frames to send.
-    fn reset(&mut self, (_, low, high): &Ends, told: ResetTarget) -> Vec<RouterFrame> {
+    fn reset(&mut self, (_, low, high): &Ends, target: ResetTarget) -> Vec<RouterFrame> {
         self.is_reset = true;
         let [lower, higher] = &self.ways;
         let to_low = (*low, *high, later(lower.expects, higher.next));
         let to_high = (*high, *low, later(higher.expects, lower.next));
-        let is_told = |end: Endpoint| match told {
+        let is_told = |end: Endpoint| match target {
             ResetTarget::Both => true,
             ResetTarget::Accepter => end != self.opener,
             ResetTarget::Opener => end == self.opener,
@@ -235,13 +235,13 @@ mod tests {
 
     #[test]
     fn each_end_is_reset_by_the_number_that_it_expects() {
-        for (told, expected) in [
+        for (target, expected) in [
             (ResetTarget::Both, vec![(0, 111), (1, 0)]),
             (ResetTarget::Accepter, vec![(0, 111)]),
             (ResetTarget::Opener, vec![]),
         ] {
-            let (sent, count) = established().reset_all(1, 0, told);
-            assert_eq!((resets(&sent), count), (expected.clone(), u64::from(!expected.is_empty())), "{told:?}");
+            let (sent, count) = established().reset_all(1, 0, target);
+            assert_eq!((resets(&sent), count), (expected.clone(), u64::from(!expected.is_empty())), "{target:?}");
         }
         assert_eq!(established().reset_all(0, 1, ResetTarget::Both).1, 0, "the server has opened none");
     }

@@ -168,12 +168,12 @@ impl Switchboard {
             let fault = fault.expect("a fault of processes is none of the network's");
             let (effect, at) = (fault.effect, self.place(*from, *to));
             self.links[at].apply(fault);
-            let told = match effect {
+            let target = match effect {
                 FaultEffect::Cut(PartitionMode::Reset) => ResetTarget::Both,
                 FaultEffect::HalfOpen => ResetTarget::Accepter,
                 _ => continue,
             };
-            let closed = self.break_connections((*from, *to), told);
+            let closed = self.break_connections((*from, *to), target);
             self.links[at].policy.close(id, closed);
         }
     }
@@ -243,8 +243,8 @@ impl Switchboard {
         self.send_all(sent);
     }
 
-    fn break_connections(&mut self, (from, to): (usize, usize), told: ResetTarget) -> u64 {
-        let (sent, count) = self.connections.reset_all(from, to, told);
+    fn break_connections(&mut self, (from, to): (usize, usize), target: ResetTarget) -> u64 {
+        let (sent, count) = self.connections.reset_all(from, to, target);
         self.send_all(sent);
         count
     }

@@ -28,7 +28,7 @@ use crate::past::PastRun;
 use crate::report::Facts;
 use crate::report::run as page;
 use crate::serve::listing;
-use crate::system::{Subject, System};
+use crate::systems::{Subject, System};
 use crate::trial::Trials;
 use crate::violations;
 

@@ -215,7 +215,7 @@ impl DrawnViolation<'_> {
                 figcaption {
                     (drawing::legend(diagram))
                     p class="faint" {
-                        "Each column is one event. The order is that of time, but the distances are not to scale. Times are in ms."
+                        "Each column is one event. Events are in time order, but the distances are not to scale. Times are in ms."
                         @if !diagram.others.is_empty() {
                             " Not drawn: " (safe_text(&crate::words::listed(diagram.others.iter().map(String::as_str)))) "."
                         }

@@ -12,11 +12,13 @@
 //! fraction of a second. A trace of more than 2 MB is sampled, but never around the violation, and the page says so.
 
 use std::io::{self, Read, Write};
+use std::sync::LazyLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use memchr::memmem::Finder;
 use serde::Serialize;
 
 /// The greatest size of a compressed trace, in bytes.
@@ -217,15 +219,16 @@ impl Choice {
 /// Whether a line of a history is about a fault, the start or end of a node, or a leader. A line written by temblor names its
 /// process at the beginning; any other line is searched.
 fn is_telling(line: &[u8]) -> bool {
-    const PROCESS: &[u8] = b",\"process\":";
-    let words: [&[u8]; 4] = [b"\"nemesis\"", b"\"start\"", b"\"exit\"", b"\"leader\""];
-    let head = &line[..line.len().min(HEAD)];
-    let Some(at) = memchr::memmem::find(head, PROCESS) else {
-        return words.iter().any(|word| memchr::memmem::find(line, word).is_some());
+    const PROCESS: &str = ",\"process\":";
+    static FINDERS: LazyLock<[Finder<'static>; 6]> =
+        LazyLock::new(|| [PROCESS, "\"f\":", "\"nemesis\"", "\"start\"", "\"exit\"", "\"leader\""].map(Finder::new));
+    let [process, f, words @ ..] = &*FINDERS;
+    let Some(at) = process.find(&line[..line.len().min(HEAD)]) else {
+        return words.iter().any(|word| word.find(line).is_some());
     };
     let rest = &line[at + PROCESS.len()..];
-    let f = memchr::memmem::find(rest, b"\"f\":").map(|at| &rest[at + 4..]);
-    rest.starts_with(words[0]) || words[1..].iter().any(|word| f.is_some_and(|f| f.starts_with(word)))
+    let f = f.find(rest).map_or(&[][..], |at| &rest[at + 4..]);
+    rest.starts_with(words[0].needle()) || words[1..].iter().any(|word| f.starts_with(word.needle()))
 }
 
 #[cfg(test)]
@@ -278,8 +281,9 @@ mod tests {
         let packed = pack_text(&history, None, TraceInfo { violations: vec![shown], ..TraceInfo::default() });
         assert!(packed.about.every > 1 && packed.text.len() < PACKED_MAX * 4 / 3 + 4, "{:?}", packed.about);
         let text = unpacked(&packed);
+        let around = &text[text.find("{\"n\":299700,").unwrap()..];
         for n in 299_700..300_300 {
-            assert!(text.contains(&format!("{{\"n\":{n},")) || n % 10_000 == 7, "{n}");
+            assert!(around.contains(&format!("{{\"n\":{n},")) || n % 10_000 == 7, "{n}");
         }
         assert_eq!(text.matches("nemesis").count(), 40);
     }

@@ -259,7 +259,7 @@ pub enum Misdeed {
 }
 
 /// The evidence of a stop or a continuation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Signalled {
     /// The fault.
     pub fault: u32,
@@ -269,6 +269,8 @@ pub struct Signalled {
     pub after_ns: u64,
     /// The node's output while it was stopped, in bytes.
     pub restless: u64,
+    /// A program among its processes that passes its input on to a service somewhere else, such as `docker`.
+    pub relay: Option<&'static str>,
 }
 
 /// How long harness and nodes had to wait for a processor; they are not to blame for being late.

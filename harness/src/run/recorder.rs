@@ -102,7 +102,8 @@ impl Recorder {
 
     /// Records a reply with a named value. The first parts of a long list have their own lines.
     pub fn returned(&mut self, request: ClientOp<'_>, name: &str, value: &Value) {
-        let list = value.as_array().filter(|_| matches!(request.asked, Asked::Ledger | Asked::Messages | Asked::Value));
+        let list =
+            value.as_array().filter(|_| matches!(request.asked, Asked::Ledger | Asked::Messages | Asked::Content));
         let value = list.map_or_else(|| bounded::whole(value), |list| self.last_part(request, name, list));
         self.begin_client(Type::Ok, Some(name), request);
         self.entry(name, &value);
@@ -127,7 +128,7 @@ impl Recorder {
     }
 
     /// Writes the first part of a client's line, up to the fields of the reply.
-    fn begin_client(&mut self, kind: Type, told: Option<&str>, request: ClientOp<'_>) {
+    fn begin_client(&mut self, kind: Type, result_field: Option<&str>, request: ClientOp<'_>) {
         self.begin_op();
         self.number(u64::from(request.client));
         self.text(",\"type\":\"");
@@ -143,7 +144,8 @@ impl Recorder {
             }
             None => {
                 let value = request.asked.value();
-                let asked = value.as_object().into_iter().flatten().filter(|(key, _)| told != Some(key.as_str()));
+                let asked =
+                    value.as_object().into_iter().flatten().filter(|(key, _)| result_field != Some(key.as_str()));
                 asked.for_each(|(key, value)| self.entry(key, value));
             }
         }

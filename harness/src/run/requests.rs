@@ -160,7 +160,7 @@ impl Conductor<'_> {
         self.recorder.returned(request, name, value);
         self.objects.learn(client, pending.node, pending.asked, value);
         match pending.asked {
-            Asked::Messages | Asked::Value => {
+            Asked::Messages | Asked::Content => {
                 // What a node has is delivered there.
                 let elements = value.as_array().into_iter().flatten().filter_map(Value::as_u64);
                 elements.for_each(|element| self.obligations.delivered(pending.node, element));

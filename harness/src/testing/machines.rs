@@ -10,9 +10,9 @@ use temblor_checkers::verdict::{Outcome, Verdict};
 
 use super::{Check, Passed, Tally, role, violation};
 use crate::containment::end_with_parent;
+use crate::daemons::Real;
 use crate::results::create_group;
-use crate::system::System;
-use crate::systems::Real;
+use crate::systems::System;
 
 /// The most attempts at a run that had no time to prove anything.
 const RUNS: usize = 3;
@@ -69,7 +69,7 @@ impl Check {
         let said = String::from_utf8_lossy(&output.stderr);
         let verdict = output.stdout.split(|byte| *byte == b'\n').find(|line| line.starts_with(b"{"));
         let verdict = verdict.ok_or_else(|| anyhow!("{}", said.trim().trim_start_matches("error: ")))?;
-        serde_json::from_slice(verdict).with_context(|| format!("temblor gave no verdict; it said:\n{said}"))
+        serde_json::from_slice(verdict).with_context(|| format!("temblor gave no verdict; output:\n{said}"))
     }
 
     fn command_line(&self, seed: u64) -> Vec<OsString> {
@@ -121,7 +121,7 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     use super::newer;
-    use crate::systems::Real;
+    use crate::daemons::Real;
 
     #[test]
     fn the_program_that_was_built_last_is_tested() {

@@ -41,7 +41,7 @@ use crate::execution::{Execution, INIT_TIMEOUT_US, RunSpec, block_on, execute, o
 use crate::foreign::NodeCommand;
 use crate::grounds::machine::{Interrupts, Launch};
 use crate::machine;
-use crate::system::{Layers, Subject, System};
+use crate::systems::{Layers, Subject, System};
 use crate::trial::{SameFailure, Trials, first_failure};
 use crate::violations;
 use crate::words::counted;

@@ -140,3 +140,16 @@ fn an_interrupt_ends_the_trial_of_earlier_failures_at_once() {
     assert!(out.contains("2 earlier failures were not tried again; interrupted by SIGINT"), "{out}");
     temblor.nothing_is_left();
 }
+
+#[test]
+fn a_regression_is_judged_by_what_its_run_required() {
+    let temblor = Temblor::new();
+    temblor.write("plan.json", include_str!("../../../workloads/separations/answer-first.json"));
+    temblor.run("run fifo -x sim --plan plan.json --require causal-order").expect(1);
+    temblor.run("regressions add results/latest").expect(0);
+    temblor.run("regressions verify").expect(1);
+    // Causal broadcast fixes it, in new plans too.
+    let kept = fs::read_dir(temblor.file("regressions")).unwrap().next().unwrap().unwrap().path();
+    fs::write(&kept, fs::read_to_string(&kept).unwrap().replace("\"fifo\"", "\"causal\"")).unwrap();
+    temblor.run("regressions verify --new-plans 2").expect(0);
+}

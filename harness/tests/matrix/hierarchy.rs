@@ -4,7 +4,7 @@ use std::path::Path;
 
 use libtest_mimic::{Failed, Trial};
 use temblor::cli::SystemArgs;
-use temblor::system::System;
+use temblor::systems::System;
 use temblor_checkers::table::CHECKERS;
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_node::bugs::BUGS;

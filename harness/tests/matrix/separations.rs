@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use libtest_mimic::{Failed, Trial};
 use temblor::cli::Executor;
-use temblor::system::Subject;
+use temblor::systems::Subject;
 use temblor::trial::Trials;
 use temblor_checkers::table;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing};

@@ -40,14 +40,14 @@ pub const OBJECTS: &[Algorithm] = &[
     REGISTERS,
     Algorithm {
         over: Some("quorums-without-write-back"),
-        what: "the same, with reads that write nothing back: what one has seen the next may not see",
+        what: "the same, with reads that write nothing back: a read may miss what an earlier one saw",
         promises: &[SURVIVES],
         build: |_| registers(RegisterMode::WithoutWriteBack),
         ..REGISTERS
     },
     Algorithm {
         over: Some("last-writer-wins"),
-        what: "registers that answer at once: of two writes at one time one is lost",
+        what: "registers that answer at once: one of two concurrent writes is lost",
         source: "Thomas 1979; Kleppmann, lectures, Eventual consistency",
         model: FAIR_LOSS,
         promises: &[SURVIVES],

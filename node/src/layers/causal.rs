@@ -84,7 +84,7 @@ impl Layer for Causal {
         self.begin(cx);
         let Some(Dependent { sender, deps, m, .. }) = cx.read(from, &packet) else { return };
         let place = cx.place(sender).filter(|_| deps.len() == self.delivered.len());
-        let Some(sender) = place else { return cx.complain(format!("{from} sent what is of another cluster")) };
+        let Some(sender) = place else { return cx.complain(format!("{from} sent a message for another cluster")) };
         if cx.identity.nodes[sender] == cx.me() {
             // After a crash, a layer with a log delivers this node's own broadcasts again.
             self.send_seq = self.send_seq.max(deps[sender] + 1);

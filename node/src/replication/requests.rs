@@ -116,7 +116,7 @@ impl OpenRequests {
             let awaited = self.awaited.remove(&command.seq);
             match command.operation {
                 None => cx.done(command.message),
-                Some(_) if awaited => cx.give_up(command.message, "its result is lost: a snapshot stands for it"),
+                Some(_) if awaited => cx.give_up(command.message, "its result is lost: a snapshot replaced it"),
                 Some(_) => {}
             }
         }

@@ -211,7 +211,7 @@ impl Core {
     }
 
     fn refuse(&mut self, Client { name, msg_id }: &Client, code: u32, text: &str) {
-        let Some(msg_id) = *msg_id else { return log(&format!("refused a request of {name}: {text}")) };
+        let Some(msg_id) = *msg_id else { return log(&format!("refused a request from {name}: {text}")) };
         wire::write(&mut self.out, self.me, name, None, &wire::body(&ErrorReply::of(msg_id, code, text)));
     }
 

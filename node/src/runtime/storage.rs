@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use crate::journal::{FileChange, Files};
+use crate::journal::{FileChange, Files, generation};
 
 /// The data directory. Files are created when they are needed.
 pub struct Storage {
@@ -24,7 +24,7 @@ impl Storage {
         Self { directory, open: None }
     }
 
-    /// All files.
+    /// All files of the journal.
     pub fn files(&self) -> Result<Files> {
         let Some(directory) = &self.directory else { return Ok(Files::new()) };
         let failed = || format!("failed to read {}", directory.display());
@@ -35,7 +35,9 @@ impl Storage {
         let mut files = Files::new();
         for entry in entries {
             let entry = entry.with_context(failed)?;
-            if let (Ok(name), true) = (entry.file_name().into_string(), entry.path().is_file()) {
+            if let (Ok(name), true) = (entry.file_name().into_string(), entry.path().is_file())
+                && generation(&name).is_some()
+            {
                 files.insert(name, fs::read(entry.path()).with_context(failed)?);
             }
         }

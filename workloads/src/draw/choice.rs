@@ -42,7 +42,7 @@ pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workloa
     }
     let fit: Vec<&str> = workloads::of(setting.asks).map(|workload| workload.name).collect();
     let system = &setting.algorithm;
-    Err(DrawError(format!("the workload {name} is not for {system}, whose clients do: {}", fit.join(", "))))
+    Err(DrawError(format!("the workload {name} is not for {system}, which supports: {}", fit.join(", "))))
 }
 
 /// The faults that a name, a class or `all` means, as far as they are possible here.

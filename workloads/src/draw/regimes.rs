@@ -55,11 +55,11 @@ impl Draft<'_> {
         let patience = self.patience_us();
         let mut at = self.log_uniform(1, patience * 2) - 1;
         if self.elects() && !self.one_in(3) {
-            let told = self.add_episode(template, at);
-            if told.is_some() && self.one_in(2) {
+            let added = self.add_episode(template, at);
+            if added.is_some() && self.one_in(2) {
                 return;
             }
-            at = told.unwrap_or(at);
+            at = added.unwrap_or(at);
         }
         let rivals = self.rivals();
         let mut regimes: Vec<Regime> = Vec::new();

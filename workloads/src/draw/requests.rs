@@ -45,10 +45,13 @@ impl Draft<'_> {
         for wanted in requested {
             let is_there =
                 self.plan.faults.iter().any(|fault| is(&wanted, &fault.fault) && self.is_sure_to_bite(fault));
-            if wanted == "partition" && (self.wishes.interval_us.is_none() || !is_there) {
+            if wanted == "partition" {
                 // Each such plan has a split that somebody has to notice, whatever other cuts there are. Where a person sets
                 // the interval, that holds, if it leaves room for any.
-                self.split();
+                match self.wishes.interval_us.is_some() && is_there {
+                    true => self.turn_partition_into_split(),
+                    false => self.split(),
+                }
                 continue;
             }
             if wanted == "pause" && self.may_depose() {

@@ -45,6 +45,20 @@ impl Draft<'_> {
         // Many nodes that were written for Maelstrom wait for seconds before an election.
         let lasts = if self.setting.foreign { lasts.max((horizon * 9 / 20).min(FOREIGN_US)) } else { lasts };
         let begin = self.begin_of_split(horizon, lasts);
+        self.split_at(begin, lasts);
+    }
+
+    /// Replaces the first partition that is sure to bite by a split at the same time.
+    pub(super) fn turn_partition_into_split(&mut self) {
+        let fits = |fault: &Fault| class_of(&fault.fault) == "partition" && self.is_sure_to_bite(fault);
+        if let Some(at) = self.plan.faults.iter().position(fits) {
+            let partition = self.plan.faults.remove(at);
+            let begin = due_us(&partition.when);
+            self.split_at(begin, partition.for_us.unwrap_or(self.plan.length_us.saturating_sub(begin)));
+        }
+    }
+
+    fn split_at(&mut self, begin: u64, lasts: u64) {
         let asked = begin..begin + (lasts / 2).max(1);
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);

@@ -64,7 +64,7 @@ pub const TEMPLATES: &[Template] = &[
     },
     Template {
         name: "regimes",
-        what: "a few rivals lead in turns, and one of them receives the replies to its first term in its second",
+        what: "a few rivals take turns leading, and one gets replies from its first term during its second",
         story: Story::Regimes,
     },
     Template {
@@ -328,34 +328,35 @@ impl Draft<'_> {
     pub(super) fn add_in_turn(&mut self) -> bool {
         let elects = self.setting.leader && self.recovers() && self.may_lose() && self.has("partition");
         let room = self.plan.length_us >= 5 * REIGN_US && self.wishes.rate > 0 && self.plan.nodes.len() > 2;
-        let told = elects && room;
-        if told {
+        let is_drawn = elects && room;
+        if is_drawn {
             let latest = self.plan.length_us - 9 * REIGN_US / 2;
             let begin = self.chance.random_range(0..=latest);
             self.add_whole_story(Story::InTurn, begin);
         }
-        told
+        is_drawn
     }
 
     /// Adds a succession of leaders, if partitions are allowed and the plan has time for it.
     pub(super) fn add_regimes(&mut self) -> bool {
         let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.patience_us();
-        let told = self.has("partition") && room;
-        if told {
+        let is_drawn = self.has("partition") && room;
+        if is_drawn {
             self.add_whole_story(Story::Regimes, 0);
         }
-        told
+        is_drawn
     }
 
     /// Adds two competing candidates, if partitions are allowed.
     pub(super) fn add_rivals(&mut self) -> bool {
-        let told = self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
-        if told {
+        let is_drawn =
+            self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
+        if is_drawn {
             let latest = if self.decides_once() { 0 } else { self.plan.length_us / 4 };
             let begin = self.chance.random_range(0..=latest);
             self.add_whole_story(Story::Rivals, begin);
         }
-        told
+        is_drawn
     }
 
     /// Adds a story that takes the whole plan.

@@ -437,8 +437,8 @@ fn what_is_unknown_is_refused_with_what_was_meant() {
     // Faults that no model allows are not offered.
     let real = Setting { durable: false, patience_us: Some(1_000_000), ..durable() };
     let beyond = Wishes { beyond_model: true, ..wishes(&["disk"]) };
-    let told = draw(&real, &beyond, 7).unwrap_err().0;
-    assert_eq!(told, "disk is impossible: temblor can't damage the disks of real systems");
+    let refusal = draw(&real, &beyond, 7).unwrap_err().0;
+    assert_eq!(refusal, "disk is impossible: temblor can't damage the disks of real systems");
 }
 
 #[test]

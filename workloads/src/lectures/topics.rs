@@ -60,7 +60,7 @@ pub const TOPICS: &[Topic] = &[
         "Relationship between the broadcast models",
         &["doubled", "half-way", "alone", "overtaken", "answer-first", "crossed"],
         &[],
-        "Each of these tells one model from the next. `temblor run` says which models the deliveries of a run fit.",
+        "Each one separates a model from the next. `temblor run` says which models the deliveries of a run fit.",
     ),
     topic(
         "Reliable broadcast, first attempt: send to every node, retransmit",

@@ -1,4 +1,4 @@
-//! The table of requests: everything that clients can request, with the names in a plan.
+//! The requests in a plan: their names, and how often they are drawn.
 //!
 //! Every request has a unique number, and writes, adds or sends this number. So every value in a later read shows which request
 //! it came from. Some requests also have a key, which selects one of many objects.

@@ -188,7 +188,7 @@ pub enum Kind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         silent: Vec<String>,
     },
-    /// SIGSTOP and SIGCONT in turns: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
+    /// alternating SIGSTOP and SIGCONT: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
     Stutter {
         /// A node's name, or `leader`.
         node: String,
@@ -238,7 +238,7 @@ impl Kind {
     /// The disturbance with this name in the table of faults. `choose` gives it its numbers.
     ///
     /// # Panics
-    /// It is no disturbance of links.
+    /// It is not a link fault.
     pub fn disturbance(name: &str, links: Vec<Link>, mut choose: impl FnMut(Number) -> u64) -> Kind {
         match name {
             "loss" => Kind::Loss { chance_ppm: choose(CHANCE) as u32, links },
@@ -253,7 +253,7 @@ impl Kind {
             "flap" => Kind::Flap { up_us: choose(Number::Turn(16)), down_us: choose(Number::Turn(4)), links },
             "half-open" => Kind::HalfOpen { links },
             "reset-connections" => Kind::ResetConnections { links },
-            _ => unreachable!("{name} is no disturbance of links"),
+            _ => unreachable!("{name} is not a link fault"),
         }
     }
 

@@ -58,12 +58,12 @@ async fn main() {
 
 /// Logs each term in which this node leads.
 async fn log_terms(raft: Raft<Types>) {
-    let (mut metrics, mut told) = (raft.metrics(), 0);
+    let (mut metrics, mut logged) = (raft.metrics(), 0);
     while metrics.changed().await.is_ok() {
         let (state, term) = (metrics.borrow().state, metrics.borrow().current_term);
-        if state == ServerState::Leader && term > told {
+        if state == ServerState::Leader && term > logged {
             eprintln!("leads in term {term}");
-            told = term;
+            logged = term;
         }
     }
 }

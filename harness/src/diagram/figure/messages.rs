@@ -55,7 +55,7 @@ pub fn add_timeouts(acts: &mut Acts, frames: &[DescribedFrame]) {
 pub fn choose(
     acts: &Acts,
     frames: &[DescribedFrame],
-    told: usize,
+    drawn_count: usize,
     stamps: &Stamps,
     wanted: &[&str],
 ) -> Vec<DrawnMessage> {
@@ -63,7 +63,7 @@ pub fn choose(
     let known = first_seen(acts, frames);
     let mut choice = Choice { acts, frames, stamps, wanted, known, arrived: BTreeSet::new(), lost: BTreeSet::new() };
     let mut sent: Vec<DrawnMessage> = Vec::new();
-    for (at, (frame, content)) in frames[..told].iter().enumerate() {
+    for (at, (frame, content)) in frames[..drawn_count].iter().enumerate() {
         let act = causes.get(&at).copied();
         if act.is_none() && !choice.takes(frame, content) {
             continue;

@@ -70,10 +70,10 @@ pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<
     }
     let until = acts.all.iter().map(|act| act.time).max().unwrap_or(0) + AFTERMATH_NS;
     known.sort_by_key(|(frame, _)| frame.sent);
-    let told = known.partition_point(|(frame, _)| frame.sent <= until);
-    messages::add_timeouts(&mut acts, &known[..told]);
-    let stamps = stamps::count(&mut acts, &known[..told]);
-    let mut sent = messages::choose(&acts, &known, told, &stamps, focus.steps);
+    let drawn_count = known.partition_point(|(frame, _)| frame.sent <= until);
+    messages::add_timeouts(&mut acts, &known[..drawn_count]);
+    let stamps = stamps::count(&mut acts, &known[..drawn_count]);
+    let mut sent = messages::choose(&acts, &known, drawn_count, &stamps, focus.steps);
     if sent.len() > SENT_MAX {
         sent.retain(|sent| sent.act.is_some());
     }

@@ -52,9 +52,9 @@ fn below(table: &Table, row: &TableRow, style: Style) -> String {
         let title = style.charset.text(&harmless(title));
         let pad = " ".repeat(width.saturating_sub(columns(&title)));
         let indent = if at == 0 { "    " } else { "      " };
-        let told = style.charset.text(&harmless(cell));
+        let printable = style.charset.text(&harmless(cell));
         let room = WIDTH.saturating_sub(indent.len() + width + 2).max(20);
-        for (line, piece) in folded(&told, room).iter().enumerate() {
+        for (line, piece) in folded(&printable, room).iter().enumerate() {
             let front = if line == 0 { format!("{title}{pad}") } else { " ".repeat(width) };
             text.push_str(&format!("{indent}{front}  {piece}\n"));
         }

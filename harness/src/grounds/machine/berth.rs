@@ -8,8 +8,8 @@ use tokio::process::Command;
 
 use super::Setup;
 use super::network::Network;
+use crate::daemons::Membership;
 use crate::machines::{self, Blueprint, Namespace, Program, address};
-use crate::systems::Membership;
 
 /// The berth of a machine.
 #[derive(Debug)]

@@ -22,7 +22,7 @@ use super::events::ControllerEvent;
 use super::output::OutputPipe;
 use super::signals;
 use crate::containment::{Family, end_with_parent};
-use crate::systems::Real;
+use crate::daemons::Real;
 use crate::terminal::note;
 
 /// The longest line of output. The longest correct one is a payment service's ledger: 60 bytes per charge.

@@ -85,6 +85,7 @@ impl Interrupts {
 
 /// Starts the listening thread, which lives as long as the process.
 fn spawn_listener() -> io::Result<watch::Receiver<InterruptState>> {
+    super::descriptors::provide_least().map_err(io::Error::other)?;
     let runtime = Builder::new_current_thread().enable_io().build()?;
     // Signals are caught from here on, even before the thread runs.
     let streams = {

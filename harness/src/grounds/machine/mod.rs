@@ -263,13 +263,13 @@ impl Machine<'_> {
     /// The misbehaviour of nodes, with the details for debugging.
     fn describe_troubles(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        let mut told: Vec<&String> = Vec::new();
+        let mut reported: Vec<&String> = Vec::new();
         for (node, trouble) in &self.troubles {
             // A problem of several nodes probably has one cause.
-            if told.contains(&trouble) {
+            if reported.contains(&trouble) {
                 continue;
             }
-            told.push(trouble);
+            reported.push(trouble);
             let alike = self.troubles.iter().filter(|(other, what)| other != node && what == trouble);
             let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
             let name = &self.setup.plan.nodes[*node];
@@ -285,7 +285,7 @@ impl Machine<'_> {
             }
             notes.extend(lines.iter().map(|line| format!("{name} stderr: {line}")));
             if !alike.is_empty() {
-                notes.push(format!("{} did the same; what they logged is in nodes/", listed(alike.into_iter())));
+                notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.into_iter())));
             }
         }
         notes

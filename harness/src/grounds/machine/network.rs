@@ -131,11 +131,11 @@ impl Network {
         match self {
             Network::Frames(proxy) => proxy.watch(frame, call),
             Network::Packets(network) => {
-                let (tell, told) = oneshot::channel();
+                let (tell, notified) = oneshot::channel();
                 // There is no receiver after the end of the run.
                 network.watch(frame, move || tell.send(()).unwrap_or(()));
                 tokio::task::spawn_local(async move {
-                    if told.await.is_ok() {
+                    if notified.await.is_ok() {
                         call()
                     }
                 });

@@ -179,7 +179,9 @@ impl Machine<'_> {
         let sent = signals::send(pid, signal).is_ok();
         tokio::task::spawn_local(async move {
             let seen = sent && signals::seen(pid, change).await;
-            let signalled = Signalled { fault, seen, after_ns: clock.now_ns() - sent_ns, restless };
+            let after_ns = clock.now_ns() - sent_ns;
+            let relay = if seen && change == ExpectedState::Stopped { signals::relay(pid) } else { None };
+            let signalled = Signalled { fault, seen, after_ns, restless, relay };
             let event = match change {
                 ExpectedState::Stopped => {
                     ControllerEvent::Stopped { signalled, still: seen.then(|| Still::begin(output)) }

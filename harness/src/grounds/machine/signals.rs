@@ -19,6 +19,10 @@ const STEP: Duration = Duration::from_micros(500);
 /// The number of checks after which the fault counts as unverified.
 const STEPS: u32 = 4_000;
 
+/// Programs that have a daemon or another machine run the service. They fall silent when they are stopped, but it runs on.
+const RELAYS: &[&str] =
+    &["docker", "docker-compose", "podman-remote", "nerdctl", "ctr", "kubectl", "lxc", "incus", "ssh"];
+
 /// The expected state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedState {
@@ -70,6 +74,14 @@ pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
         tokio::time::sleep(STEP).await;
     }
     false
+}
+
+/// The name of a process of this node that only relays to a service somewhere else, if there is one.
+pub fn relay(pid: Pid) -> Option<&'static str> {
+    Family::of(pid)?.folders().into_iter().find_map(|folder| {
+        let name = std::fs::read_to_string(format!("/proc/{folder}/comm")).ok()?;
+        RELAYS.iter().copied().find(|relay| *relay == name.trim_end())
+    })
 }
 
 /// Ends the leftover processes of a life; `false` if that is impossible.

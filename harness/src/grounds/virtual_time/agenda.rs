@@ -19,7 +19,8 @@ struct Entry<E> {
     tie: u64,
     /// Equal ties keep the order in which they were entered.
     nth: u64,
-    event: E,
+    /// Events are large, and the heap moves its entries often.
+    event: Box<E>,
 }
 
 impl<E> Default for Agenda<E> {
@@ -32,7 +33,7 @@ impl<E> Agenda<E> {
     /// Adds an event; `tie` decides the order of events at the same time.
     pub fn enter(&mut self, at_ns: u64, tie: u64, event: E) {
         self.entered += 1;
-        self.entries.push(Entry { at_ns, tie, nth: self.entered, event });
+        self.entries.push(Entry { at_ns, tie, nth: self.entered, event: Box::new(event) });
     }
 
     /// Removes the `wanted` events, in their order.
@@ -42,7 +43,7 @@ impl<E> Agenda<E> {
         self.entries = left.into();
         let mut taken: Vec<Entry<E>> = taken;
         taken.sort_by_key(Entry::rank);
-        taken.into_iter().map(|entry| (entry.at_ns, entry.event)).collect()
+        taken.into_iter().map(|entry| (entry.at_ns, *entry.event)).collect()
     }
 
     /// The time of the next event.
@@ -52,7 +53,7 @@ impl<E> Agenda<E> {
 
     /// The next event.
     pub fn pop(&mut self) -> Option<E> {
-        self.entries.pop().map(|entry| entry.event)
+        self.entries.pop().map(|entry| *entry.event)
     }
 }
 

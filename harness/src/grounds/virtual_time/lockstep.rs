@@ -10,6 +10,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::rc::Rc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use temblor_node::journal::Files;
@@ -18,7 +19,7 @@ use temblor_workloads::plan::Plan;
 use super::answer::{self, AnswerLine};
 use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 use super::one_core::OneCore;
-use super::process::LockstepProcess;
+use super::process::{INIT_TIMEOUT, LockstepProcess};
 use crate::containment::end_with_parent;
 use crate::damage::Disk;
 use crate::grounds::machine::Launch;
@@ -48,6 +49,7 @@ pub struct Lockstep {
     lives: Vec<Option<LockstepProcess>>,
     /// Which of them report their syncs, according to their replies to `init`.
     reports_syncs: Vec<bool>,
+    init_timeout: Duration,
     _core: OneCore,
 }
 
@@ -60,7 +62,22 @@ impl Lockstep {
         let (names, topology) = (plan.nodes.clone(), topology(plan));
         let lives = names.iter().map(|_| None).collect();
         let reports_syncs = vec![false; names.len()];
-        Self { launch, names, topology, folder, lives, reports_syncs, _core: OneCore::take() }
+        Self {
+            launch,
+            names,
+            topology,
+            folder,
+            lives,
+            reports_syncs,
+            init_timeout: INIT_TIMEOUT,
+            _core: OneCore::take(),
+        }
+    }
+
+    /// The same, with this much time for each node to answer `init`.
+    #[must_use]
+    pub fn with_init_timeout(self, init_timeout: Duration) -> Self {
+        Self { init_timeout, ..self }
     }
 
     fn spawn(&self, node: usize) -> io::Result<LockstepProcess> {
@@ -73,7 +90,7 @@ impl Lockstep {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(File::options().append(true).create(true).open(self.log(node))?);
         end_with_parent(&mut command);
-        LockstepProcess::spawn(command)
+        LockstepProcess::spawn(command, self.init_timeout)
     }
 
     fn directory(&self, node: usize) -> Directory {

@@ -22,7 +22,7 @@ use crate::run::said::excerpt;
 /// The longest real time until `idle`; after that, the node hangs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for the first input, which includes the program's start.
-const INIT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const INIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the limit is extended for a node without a processor.
 const PUT_OFF: u32 = 5;
 /// How long a node may take to exit after its output has ended.
@@ -41,6 +41,8 @@ pub struct LockstepProcess {
     stdout: ChildStdout,
     /// Inputs so far.
     inputs: u64,
+    /// How long it may take to answer `init`.
+    init_timeout: Duration,
     /// Whether `init` has been answered.
     introduced: bool,
     /// What it will report.
@@ -66,7 +68,7 @@ impl LockstepProcess {
     ///
     /// # Errors
     /// The program can't be started.
-    pub fn spawn(mut command: Command) -> io::Result<Self> {
+    pub fn spawn(mut command: Command, init_timeout: Duration) -> io::Result<Self> {
         let family = Family::found(&mut command);
         let mut child = one_core::spawn(&mut command)?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
@@ -80,6 +82,7 @@ impl LockstepProcess {
             stdin,
             stdout,
             inputs: 0,
+            init_timeout,
             introduced: false,
             observe: Vec::new(),
             was_starved: false,
@@ -241,12 +244,14 @@ impl LockstepProcess {
             Ok(Some(status)) => self.exited(status),
             // It calls a service before it replies to `init`, and waits for the answer in real time.
             _ if !self.introduced && !self.answer.is_empty() => NodeExit::Clockless,
-            _ => NodeExit::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs(), self.inputs)),
+            _ => {
+                NodeExit::Silent(format!("no idle within {} s of input {}", self.timeout().as_secs_f32(), self.inputs))
+            }
         }
     }
 
     fn timeout(&self) -> Duration {
-        if self.introduced { IDLE_TIMEOUT } else { INIT_TIMEOUT }
+        if self.introduced { IDLE_TIMEOUT } else { self.init_timeout }
     }
 
     /// Its output has ended, usually because it exits.

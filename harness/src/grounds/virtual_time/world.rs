@@ -179,12 +179,12 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
                 self.seats[node].is_stopped = true;
-                self.notify(order::Event::Stopped(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
+                self.notify(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
             }
             // It was certainly stopped.
             Order::Inspect { fault } => self.notify(order::Event::Inspected { fault, restless: 0 }),
             Order::Continue { fault, node } => {
-                self.notify(order::Event::Continued(Signalled { fault, seen: true, after_ns: 0, restless: 0 }));
+                self.notify(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
                 self.seats[node].is_stopped = false;
                 self.resume(node);
             }

@@ -147,22 +147,27 @@ impl Conductor<'_> {
     /// Handles the result of a stop.
     pub(in crate::run) fn stopped(&mut self, signalled: Signalled) {
         let (id, now_ns) = (signalled.fault, self.now_ns);
+        let relayed = signalled.relay.map(|relay| format!("only {relay} was stopped; the node runs somewhere else"));
+        let has_stopped = signalled.seen && relayed.is_none();
         match self.faults.get_mut(&id) {
             Some(Active { what: What::Pause(pause), value, .. }) => {
                 pause.state = State::Stopped(now_ns);
-                pause.after_ns = signalled.seen.then_some(signalled.after_ns);
-                if !signalled.seen {
+                pause.after_ns = has_stopped.then_some(signalled.after_ns);
+                if !has_stopped {
                     let mut value = value.clone();
                     value["after_us"] = json!(signalled.after_ns / 1_000);
-                    value["reason"] = json!("some of its processes did not stop");
+                    value["reason"] = json!(relayed.as_deref().unwrap_or("some of its processes did not stop"));
                     self.recorder.nemesis(Type::Info, "pause", &value);
                 }
                 if pause.is_lifted {
                     self.orders.push(Order::Inspect { fault: id });
                 }
             }
-            Some(Active { what: What::Stutter(stutter), .. }) => {
-                stutter.stops += u64::from(signalled.seen);
+            Some(Active { what: What::Stutter(stutter), value, .. }) => {
+                stutter.stops += u64::from(has_stopped);
+                if let Some(reason) = relayed {
+                    value["reason"] = json!(reason);
+                }
                 stutter.state = State::Stopped(now_ns);
                 let (is_lifted, lasts_us) = (stutter.is_lifted, stutter.stopped_us);
                 if is_lifted {

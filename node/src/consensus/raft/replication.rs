@@ -24,14 +24,14 @@ pub(super) struct Progress {
     /// Entries up to here were sent without a reply yet; the next ones must wait.
     pub awaited: Option<u64>,
     /// The last commit index sent to it.
-    pub told: u64,
+    pub commit_sent: u64,
 }
 
 impl Raft {
     /// Figure 2: the initial knowledge of a new leader.
     pub(super) fn no_progress(&self, cx: &Context<'_>) -> BTreeMap<NodeId, Progress> {
         let next_index = self.log.last_index() + 1;
-        let of = |node| (node, Progress { next_index, match_index: 0, awaited: None, told: 0 });
+        let of = |node| (node, Progress { next_index, match_index: 0, awaited: None, commit_sent: 0 });
         cx.others().map(of).collect()
     }
 
@@ -79,21 +79,21 @@ impl Raft {
             (Message::AppendEntries(append), last_index)
         };
         cx.send(To::One(to), message.packet());
-        let told = self.commit_index.min(last_index);
-        self.followers.entry(to).and_modify(|progress| progress.sent(last_index, told));
+        let commit_sent = self.commit_index.min(last_index);
+        self.followers.entry(to).and_modify(|progress| progress.sent(last_index, commit_sent));
     }
 
     /// The lectures' third round trip: immediately tells all nodes with an entry that it is committed.
     pub(super) fn send_commit(&mut self, to: NodeId, cx: &mut Context<'_>) {
         let progress = &self.followers[&to];
-        let told = self.commit_index.min(progress.match_index);
-        if told <= progress.told {
+        let commit_sent = self.commit_index.min(progress.match_index);
+        if commit_sent <= progress.commit_sent {
             return;
         }
         let append = self.append_after(progress.next_index - 1, Vec::new());
-        let commit = Key::of("commit", &[self.term, told]);
+        let commit = Key::of("commit", &[self.term, commit_sent]);
         cx.send(To::One(to), Packet { key: commit, ..Message::AppendEntries(append).packet() });
-        self.followers.entry(to).and_modify(|progress| progress.told = told);
+        self.followers.entry(to).and_modify(|progress| progress.commit_sent = commit_sent);
     }
 
     /// The arguments of AppendEntries for entries after this index, or for the first ones that still exist.
@@ -208,10 +208,10 @@ impl Raft {
 }
 
 impl Progress {
-    /// Records that entries up to here were sent, with the commit index `told`.
-    fn sent(&mut self, last_index: u64, told: u64) {
+    /// Records that entries up to here were sent, with the commit index `commit_sent`.
+    fn sent(&mut self, last_index: u64, commit_sent: u64) {
         self.awaited = Some(last_index);
-        self.told = self.told.max(told);
+        self.commit_sent = self.commit_sent.max(commit_sent);
     }
 
     /// Records that the follower's log matches up to here.

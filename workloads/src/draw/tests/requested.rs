@@ -31,7 +31,9 @@ fn a_class_that_was_asked_for_is_in_every_plan() {
 #[test]
 fn whoever_asks_for_partitions_gets_a_split_that_outlasts_a_retry_with_requests_on_both_sides() {
     for (system, patience_us) in [(setting(3), 200_000), (setting(5), 200_000), (durable(), 100_000)] {
-        for plan in plans(system, &["partition"]).take(500) {
+        let in_turns = Wishes { interval_us: Some(500_000), ..wishes(&["partition"]) };
+        let in_turns = (0..100).map(|seed| draw(&system, &in_turns, seed).unwrap());
+        for plan in plans(system.clone(), &["partition"]).take(500).chain(in_turns) {
             let is_split = |fault: &&Fault| matches!(&fault.fault, Kind::Partition { shape, .. } if shape == SPLIT);
             let split = plan.faults.iter().find(is_split).unwrap();
             let (begin, end) = lasts(&plan, split).unwrap();

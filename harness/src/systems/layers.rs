@@ -1,0 +1,116 @@
+//! Systems that are stacks of layers: the bundled algorithms with their planted bugs, or the layers of a user's test.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use temblor_node::algorithms::{self, Algorithm, Settings};
+use temblor_node::bugs::{self, PlantedBugs};
+
+use super::{Layers, System};
+use crate::cli::{Executor, SystemArgs};
+use crate::exit::usage;
+use crate::grounds::machine::Launch;
+use crate::grounds::virtual_time::Simulated;
+use crate::words::suggested;
+
+impl System {
+    /// An algorithm of the table.
+    pub(super) fn of_algorithm(args: &SystemArgs, algorithm: &'static Algorithm, bug: Option<&str>) -> Result<Self> {
+        if let Some(bug) = bug {
+            check_bugs(algorithm, bug)?;
+        }
+        if args.fanout.is_some() && algorithm.name != "gossip" {
+            return Err(usage(format!("--fanout is only for gossip, not for {}", algorithm.name)));
+        }
+        if args.http && algorithm.name != "rpc" {
+            let why = "only rpc makes calls with replies, which HTTP needs";
+            return Err(usage(format!("--http is only for rpc, not for {}: {why}", algorithm.name)));
+        }
+        // The default layer is left out, so that a plan does not depend on whether the command line has it.
+        let default = algorithms::system(&args.algorithm, None).is_ok_and(|first| first.over == algorithm.over);
+        let over = algorithm.over.filter(|_| !default).map(str::to_owned);
+        let fanout = args.fanout.filter(|fanout| *fanout != Settings::default().fanout);
+        let (http, bug) = (args.http, bug.map(str::to_owned));
+        Ok(Self { algorithm, over, fanout, http, bug, own: None, foreign: false, real: None })
+    }
+
+    /// The same promises and model for custom layers.
+    #[must_use]
+    pub fn of_layers(self, own: Layers) -> Self {
+        Self { own: Some(own), ..self }
+    }
+
+    /// The command that starts a node: this program, as `temblor node`.
+    pub(super) fn launch_bundled(&self) -> Result<Launch> {
+        let program: PathBuf = std::env::current_exe().context("failed to find this program's own file")?;
+        let mut arguments = vec!["node".to_owned(), self.algorithm.name.to_owned()];
+        let fanout = self.fanout.map(|fanout| fanout.to_string());
+        let options =
+            [("--over", self.algorithm.over), ("--fanout", fanout.as_deref()), ("--bug", self.bug.as_deref())];
+        for (flag, value) in options {
+            if let Some(value) = value {
+                arguments.extend([flag.to_owned(), value.to_owned()]);
+            }
+        }
+        Ok(Launch { program, arguments, ..Launch::default() })
+    }
+
+    /// Its nodes as stacks of layers in this process.
+    pub fn simulated(&self, nodes: &[String]) -> Result<Simulated> {
+        self.runs_on(Executor::Sim)?;
+        let bugs = self.bug.as_deref().and_then(PlantedBugs::named).unwrap_or_default();
+        let (build, settings, own) = (self.algorithm.build, self.settings(), self.own);
+        let layers = move || own.map_or_else(|| build(settings), |own| own());
+        Simulated::new(nodes, Box::new(layers), bugs).map_err(|error| usage(error.to_string()))
+    }
+
+    /// The settings of the algorithm.
+    pub fn settings(&self) -> Settings {
+        let default = Settings::default();
+        Settings { fanout: self.fanout.unwrap_or(default.fanout) }
+    }
+
+    /// Whether its real nodes use HTTP between each other.
+    pub fn speaks_http(&self) -> bool {
+        self.http
+    }
+
+    /// Its planted bug.
+    pub fn bug(&self) -> Option<&str> {
+        self.bug.as_deref()
+    }
+
+    /// The same without its bug; `None` if its nodes are not ours.
+    pub fn sound(&self) -> Option<Self> {
+        let is_ours = self.real.is_none() && self.own.is_none() && !self.foreign;
+        is_ours.then(|| Self { bug: None, ..self.clone() })
+    }
+}
+
+fn check_bugs(algorithm: &Algorithm, names: &str) -> Result<()> {
+    names.split(',').try_for_each(|name| check_bug(algorithm, name))?;
+    match PlantedBugs::named(names) {
+        Some(_) => Ok(()),
+        None => Err(usage(format!("{names}: at most {} bugs are planted at once", PlantedBugs::MOST))),
+    }
+}
+
+fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
+    let of = |name: &str| -> Vec<&str> {
+        bugs::BUGS.iter().filter(|entry| entry.algorithm == name).map(|entry| entry.name).collect()
+    };
+    match bugs::find(bug) {
+        Some(entry) if entry.algorithm == algorithm.name => Ok(()),
+        Some(entry) => Err(usage(format!(
+            "{bug} is a bug of {}, not of {}; {} has {}",
+            entry.algorithm,
+            algorithm.name,
+            algorithm.name,
+            of(algorithm.name).join(", ")
+        ))),
+        None => {
+            let (meant, own) = (suggested(bug, bugs::BUGS.iter().map(|entry| entry.name)), of(algorithm.name));
+            Err(usage(format!("unknown bug {bug}{meant} ({} has {})", algorithm.name, own.join(", "))))
+        }
+    }
+}
