@@ -6,6 +6,7 @@ pub mod chance;
 pub mod demonstrations;
 pub mod draw;
 pub mod faults;
+pub mod generator;
 pub mod lectures;
 pub mod link;
 pub mod occurrences;

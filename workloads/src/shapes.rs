@@ -3,10 +3,9 @@
 //! A directed cut is the only primitive, and every named shape is a set of cuts. The shapes come from Jepsen and from the
 //! literature on partial partitions (Alfatafta et al. 2020).
 
-use rand::Rng;
 use rand::seq::SliceRandom;
-use rand_chacha::ChaCha8Rng;
 
+use crate::generator::Generator;
 use crate::plan::{AroundLeader, Direction, Link};
 
 /// One line of the table.
@@ -20,7 +19,7 @@ pub struct Shape {
     pub nodes_min: usize,
     /// Pairs of nodes, by position, whose links are cut in both directions. The first of each pair is inside the group for
     /// `in` and `out`.
-    pub pairs: fn(usize, &mut ChaCha8Rng) -> Vec<(usize, usize)>,
+    pub pairs: fn(usize, &mut Generator) -> Vec<(usize, usize)>,
 }
 
 /// All shapes whose links are known in advance, in alphabetical order.
@@ -61,7 +60,7 @@ pub const LEADER_SHAPES: &[(&str, &str)] = &[
 ];
 
 /// The links that a shape cuts.
-pub fn cut(shape: &Shape, nodes: &[String], direction: Direction, chance: &mut ChaCha8Rng) -> Vec<Link> {
+pub fn cut(shape: &Shape, nodes: &[String], direction: Direction, chance: &mut Generator) -> Vec<Link> {
     let named = |(a, b): (usize, usize)| (nodes[a].clone(), nodes[b].clone());
     directed(&(shape.pairs)(nodes.len(), chance), direction).into_iter().map(named).collect()
 }
@@ -84,7 +83,7 @@ fn between(group: &[usize], rest: &[usize]) -> Vec<(usize, usize)> {
     group.iter().flat_map(|a| rest.iter().map(move |b| (*a, *b))).collect()
 }
 
-fn shuffled(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<usize> {
+fn shuffled(nodes: usize, chance: &mut Generator) -> Vec<usize> {
     let mut order: Vec<usize> = (0..nodes).collect();
     order.shuffle(chance);
     order
@@ -95,43 +94,43 @@ fn split(order: &[usize], first: usize) -> Vec<(usize, usize)> {
     between(group, rest)
 }
 
-fn halves(nodes: usize, _: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn halves(nodes: usize, _: &mut Generator) -> Vec<(usize, usize)> {
     split(&(0..nodes).collect::<Vec<_>>(), nodes / 2)
 }
 
-fn random_halves(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn random_halves(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     split(&shuffled(nodes, chance), nodes / 2)
 }
 
-fn isolate_one(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn isolate_one(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     split(&shuffled(nodes, chance), 1)
 }
 
-fn minority(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn minority(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     let size = chance.random_range(1..=(nodes - 1) / 2);
     split(&shuffled(nodes, chance), size)
 }
 
-fn majority_minority(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn majority_minority(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     split(&shuffled(nodes, chance), nodes / 2 + 1)
 }
 
-fn bridge(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn bridge(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     let order = shuffled(nodes, chance);
     split(&order[1..], (nodes - 1) / 2)
 }
 
-fn partial(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn partial(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     let order = shuffled(nodes, chance);
     vec![(order[0], order[1])]
 }
 
-fn ring(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn ring(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     circle(&shuffled(nodes, chance), 1)
 }
 
 /// Each node keeps enough neighbours on either side for a majority.
-fn majorities_ring(nodes: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+fn majorities_ring(nodes: usize, chance: &mut Generator) -> Vec<(usize, usize)> {
     circle(&shuffled(nodes, chance), (nodes / 2).div_ceil(2))
 }
 
@@ -147,10 +146,8 @@ fn circle(order: &[usize], reach: usize) -> Vec<(usize, usize)> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use rand::SeedableRng;
-    use rand_chacha::ChaCha8Rng;
-
     use super::{SHAPES, Shape, around, cut};
+    use crate::generator::Generator;
     use crate::plan::{AroundLeader, Direction};
 
     fn shape(name: &str) -> &'static Shape {
@@ -159,7 +156,7 @@ mod tests {
 
     /// For each node the nodes that it is still connected to, including itself.
     fn sees(name: &str, nodes: usize, seed: u64) -> Vec<BTreeSet<usize>> {
-        let pairs = (shape(name).pairs)(nodes, &mut ChaCha8Rng::seed_from_u64(seed));
+        let pairs = (shape(name).pairs)(nodes, &mut Generator::new(seed));
         let cut = |a: usize, b: usize| pairs.contains(&(a, b)) || pairs.contains(&(b, a));
         (0..nodes).map(|a| (0..nodes).filter(|b| a == *b || !cut(a, *b)).collect()).collect()
     }
@@ -240,7 +237,7 @@ mod tests {
     #[test]
     fn a_direction_cuts_half_of_the_links() {
         let nodes: Vec<String> = (1..=5).map(|n| format!("n{n}")).collect();
-        let links = |direction| cut(shape("halves"), &nodes, direction, &mut ChaCha8Rng::seed_from_u64(7));
+        let links = |direction| cut(shape("halves"), &nodes, direction, &mut Generator::new(7));
         let (out, into) = (links(Direction::Out), links(Direction::In));
         assert_eq!(links(Direction::Both), [out.clone(), into.clone()].concat());
         assert!(out.iter().all(|(a, b)| into.contains(&(b.clone(), a.clone()))));

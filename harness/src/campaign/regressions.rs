@@ -8,11 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
+use serde_json::value::RawValue;
 use temblor_checkers::options::Options;
 use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::plan::Plan;
-use temblor_workloads::validity::check;
 
 use super::cells::Cell;
 use super::identity::{Identity, Symptom, Tries};
@@ -74,7 +74,14 @@ pub struct Regression {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before: u32,
     /// The smallest plan that reproduces it.
+    #[serde(deserialize_with = "valid_plan")]
     pub plan: Plan,
+}
+
+/// Reads a plan with all its checks: the names of its nodes become parts of paths.
+fn valid_plan<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Plan, D::Error> {
+    let text = Box::<RawValue>::deserialize(deserializer)?;
+    Plan::parse(text.get()).map_err(|error| de::Error::custom(format!("within its plan: {error}; the plan ends")))
 }
 
 impl Regression {
@@ -301,8 +308,7 @@ pub fn read(path: &Path) -> Result<Regression> {
     if regression.format > FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", regression.format)));
     }
-    // The names of the nodes and of the property become parts of paths.
-    check(&regression.plan).map_err(|flaw| wrong(flaw.what))?;
+    // It becomes part of a file name.
     if regression.property.contains('/') {
         return Err(wrong(format!("{:?} is not a property", regression.property)));
     }

@@ -4,8 +4,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use rand::Rng;
-
 use super::{Draft, due_us};
 use crate::plan::{Ask, Link, Operation, When};
 

@@ -8,7 +8,6 @@
 //!
 //! A node that acknowledges before it syncs forgets a decision, and takes part in another one.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

@@ -8,7 +8,6 @@
 //!
 //! The deposed leader must ensure that there is a leader again, although it just heard of a better one.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

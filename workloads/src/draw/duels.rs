@@ -1,7 +1,6 @@
 //! Duels: where nodes agree once, everything happens in the first milliseconds, so several propose then, and faults are there from
 //! the first frame on.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

@@ -3,7 +3,6 @@
 //! Where everybody is started again, healed and asked for something, whoever is stuck is helped along. So in some plans a minority that
 //! the model permits stays down or cut off for good, and the others have to do without it; and some nodes are asked for nothing.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{Draft, due_us};

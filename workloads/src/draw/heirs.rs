@@ -8,7 +8,6 @@
 //!
 //! A node that then waits for others to stand, or asks for more votes than there are, leaves everybody without a leader.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

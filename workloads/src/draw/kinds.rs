@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

@@ -6,7 +6,6 @@
 //! it leads       now and then, and is asked for more
 //! ```
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

@@ -5,8 +5,6 @@
 //! weight that each lane draws for itself. The draw also depends on the plan's state: nobody is paused twice, and where two faults
 //! block links already, a third mostly waits.
 
-use rand::Rng;
-
 use super::{Draft, Latency, overlaps};
 use crate::plan::{Kind, When};
 

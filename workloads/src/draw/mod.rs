@@ -38,11 +38,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
-use rand::{Rng, SeedableRng};
-use rand_chacha::ChaCha8Rng;
-
 use crate::chance::{mix, of_bytes};
 use crate::faults::FaultEntry;
+use crate::generator::Generator;
 use crate::plan::{self, Ask, FORMAT, Kind, Operation, Plan, Rule, TIME_MAX_US, When};
 use crate::setting::Setting;
 use crate::workloads::Pattern;
@@ -135,7 +133,7 @@ impl std::error::Error for DrawError {}
 struct Draft<'a> {
     setting: &'a Setting,
     wishes: &'a Wishes,
-    chance: ChaCha8Rng,
+    chance: Generator,
     plan: Plan,
     /// The faults to choose from.
     faults: Vec<&'static FaultEntry>,
@@ -158,7 +156,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     let (faults, requested) = choice::choose(setting, wishes)?;
     let system = of_bytes(setting.algorithm.as_bytes());
     let below = of_bytes(setting.over.as_deref().unwrap_or("").as_bytes());
-    let chance = ChaCha8Rng::seed_from_u64(mix(seed, &[system, below]));
+    let chance = Generator::new(mix(seed, &[system, below]));
     let plan = Plan {
         format: FORMAT,
         algorithm: setting.algorithm.clone(),
@@ -365,7 +363,7 @@ impl Draft<'_> {
 }
 
 /// A number between `low` and `high` (inclusive) whose logarithm is spread evenly.
-fn log_uniform(chance: &mut ChaCha8Rng, low: u64, high: u64) -> u64 {
+fn log_uniform(chance: &mut Generator, low: u64, high: u64) -> u64 {
     let (low, high) = (low.max(1), high.max(low.max(1)));
     let octaves = (high / low).ilog2();
     if octaves == 0 {

@@ -4,8 +4,6 @@
 //! still get a value that is just out of date. A key lives for a while only, so that whoever has to understand a failure has
 //! few operations to look at.
 
-use rand::Rng;
-
 use super::Draft;
 use crate::plan::{Ask, When};
 

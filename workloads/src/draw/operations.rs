@@ -3,7 +3,6 @@
 //! The operations of all workloads fall into units: single broadcasts, the beginnings of chains, bursts. Units are spread evenly
 //! over the run, and if a fault needs frames on its way, a whole unit is turned to it ([`Draft::aim`]).
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{Draft, steady};

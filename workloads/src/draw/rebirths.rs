@@ -7,7 +7,6 @@
 //! it has to lead     over a quorum that just suffices
 //! ```
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

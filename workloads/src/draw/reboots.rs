@@ -6,8 +6,6 @@
 
 use std::ops::Range;
 
-use rand::Rng;
-
 use super::{Draft, due_us};
 use crate::faults::find;
 use crate::plan::{Ask, Fault, Kind, LEADER, When};

@@ -7,7 +7,6 @@
 
 use std::ops::Range;
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

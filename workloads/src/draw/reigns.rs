@@ -13,7 +13,6 @@
 //! A leader that takes an old acknowledgement, vote or commit for a new one counts nodes that have nothing. With a fixed order of
 //! leaders (views) the others are cut off in turn until it is this node's turn again.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

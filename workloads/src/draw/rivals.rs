@@ -4,7 +4,6 @@
 //! its sender may have voted for the other by then. So elections are broken off half-way, again and again, and whoever counts an old
 //! answer for a new question believes that it was elected.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;

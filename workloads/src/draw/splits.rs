@@ -8,7 +8,6 @@
 
 use std::ops::Range;
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{Draft, due_us, overlaps};

@@ -4,7 +4,6 @@
 //! **Why a random half and a half of templates?** On loopback a timed kill never falls between two sends of one broadcast. The
 //! stories in `templates.rs` put it there by anchors; the random half finds what nobody thought of.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::{Draft, steps};

@@ -3,11 +3,9 @@
 //! A mistake may need four nodes, a burst that is longer than a window, or a run that is over soon, so that another can follow. Nobody knows
 //! beforehand, so a search has all of it. For a single run, the user chooses these.
 
-use rand::{Rng, SeedableRng};
-use rand_chacha::ChaCha8Rng;
-
 use super::{Wishes, log_uniform};
 use crate::chance::mix;
+use crate::generator::Generator;
 use crate::plan::Ask;
 use crate::workloads;
 
@@ -27,7 +25,7 @@ const CALM_STATISTIC: u32 = 3;
 
 /// The nodes of a run, and what its plan is drawn from, as a function of the seed.
 pub fn vary(asks: Ask, is_statistic: bool, seed: u64) -> (Vec<String>, Wishes) {
-    let mut chance = ChaCha8Rng::seed_from_u64(mix(seed, &[VARIETY]));
+    let mut chance = Generator::new(mix(seed, &[VARIETY]));
     let size = SIZES[chance.random_range(0..SIZES.len())];
     let nodes = (1..=size).map(|number| format!("n{number}")).collect();
     let workloads: Vec<_> = workloads::of(asks).collect();

@@ -3,7 +3,6 @@
 //! A story says who hears whom; in half of the plans some frames are lost, doubled or late besides. One that is set aside for longer than its sender
 //! is patient comes after its own repetition, and perhaps in a later term: that is what an old frame is.
 
-use rand::Rng;
 use rand::seq::SliceRandom;
 
 use super::Draft;
