@@ -14,6 +14,7 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser};
+use temblor_node::NodeArgs;
 
 pub use durations::parse_us;
 pub use of_campaigns::{CampaignArgs, Keep, MergeArgs, PruneArgs, RegressionsArgs, RegressionsVerb};
@@ -109,7 +110,7 @@ pub enum Verb {
     /// Write the manual pages
     Man(ManArgs),
     /// Run a single node; `temblor run` starts these for you
-    Node(temblor_node::NodeArgs),
+    Node(NodeArgs),
     /// Run the machine that a file describes; `run --machines` starts these for you
     #[command(hide = true)]
     Machine(MachineArgs),
@@ -139,13 +140,23 @@ pub fn command() -> clap::Command {
 /// # Errors
 /// Something is wrong with it; or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
-    let mut command = command();
     let words: Vec<OsString> = std::env::args_os().collect();
+    if let Some(node) = node(&words) {
+        return Ok(Cli { verb: Verb::Node(node) });
+    }
+    let mut command = command();
     let matches = command.try_get_matches_from_mut(&words).map_err(|error| match negative(&words) {
         Some(text) if error.kind() == ErrorKind::UnknownArgument => clap::Error::raw(ErrorKind::InvalidValue, text),
         _ => error,
     })?;
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+}
+
+/// The arguments of a valid `temblor node`. Runs start it very often, and it needs none of the other verbs.
+fn node(words: &[OsString]) -> Option<NodeArgs> {
+    let words = words.get(1..).filter(|words| words.first().is_some_and(|verb| verb == "node"))?;
+    let command = <NodeArgs as clap::Args>::augment_args(clap::Command::new("node"));
+    NodeArgs::from_arg_matches(&command.try_get_matches_from(words).ok()?).ok()
 }
 
 /// What is wrong with `--seed -1`, if that is it: clap would take the number for an option, and advise `-- -1`.
