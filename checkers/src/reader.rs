@@ -102,7 +102,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Overwrites `op` with the next op. Returns whether there was one. Like [`next`](Reader::next), but without a move.
-    #[inline]
+    #[inline(always)]
     pub fn read(&mut self, op: &mut Op) -> Result<bool, HistoryError> {
         let length = match canonical::read(&self.buffer[self.used..self.filled], &self.context.table) {
             Some((read, length)) => {

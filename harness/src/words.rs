@@ -164,17 +164,8 @@ fn follows(name: &str, next: &str) -> bool {
 }
 
 /// Writes digits without the formatting machinery, which would cost as much as the rest of the line.
-pub fn write_number(out: &mut Vec<u8>, mut number: u64) {
-    let mut digits = [0_u8; 20];
-    let mut at = digits.len();
-    loop {
-        at -= 1;
-        digits[at] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            return out.extend_from_slice(&digits[at..]);
-        }
-    }
+pub fn write_number(out: &mut Vec<u8>, number: u64) {
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
 /// Capitalises the beginning of a sentence, but not names such as `m1`.

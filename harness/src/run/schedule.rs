@@ -4,7 +4,7 @@
 //! the first time.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
 
 use temblor_workloads::plan::{Anchor, LEADER, Plan, Seen, When};
 
@@ -62,7 +62,8 @@ pub struct Schedule {
     queue: BinaryHeap<Reverse<(u64, u64, ScheduleEntry)>>,
     pushed: u64,
     deliveries: BTreeMap<NodeNumber, Waiting>,
-    deliver: BTreeMap<NodeNumber, Waiting>,
+    /// Every delivery looks here, and a plan may have a million rules. Nothing depends on their order.
+    deliver: HashMap<NodeNumber, Waiting>,
     leaders: Vec<(u64, u64, ScheduleEntry)>,
     faults: BTreeMap<u32, Waiting>,
     frames: Vec<(FrameAnchor, u64, ScheduleEntry)>,

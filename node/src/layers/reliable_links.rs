@@ -144,10 +144,7 @@ impl Layer for ReliableLinks {
 
     fn timeout(&mut self, _: u32, cx: &mut Context<'_>) {
         self.armed = None;
-        for (node, peer) in &mut self.peers {
-            peer.send_again(*node, cx);
-        }
-        if let Some(next) = self.peers.values().filter_map(|peer| peer.next_due(cx)).min() {
+        if let Some(next) = self.peers.iter_mut().filter_map(|(node, peer)| peer.send_again(*node, cx)).min() {
             self.arm(next, cx);
         }
     }
@@ -240,7 +237,7 @@ impl ReliableLinks {
         if known && seq < peer.retried_to {
             peer.retrying -= 1;
             peer.widen(from, cx);
-            if let Some(next) = peer.next_due(cx) {
+            if let Some(next) = peer.next_due(0, cx) {
                 self.arm(next, cx);
             }
         }
@@ -266,14 +263,19 @@ impl Peer {
         [link].into_iter().chain(self.unacknowledged.iter().map(sent)).collect()
     }
 
-    /// Resends the frames that are due.
-    fn send_again(&mut self, node: NodeId, cx: &mut Context<'_>) {
+    /// Resends the frames that are due. Returns when the next one is due.
+    fn send_again(&mut self, node: NodeId, cx: &mut Context<'_>) -> Option<Nanos> {
+        let (seen, mut next) = (self.retried_to, None);
         for frame in self.unacknowledged.range_mut(..self.retried_to).map(|(_, frame)| frame) {
             if frame.due <= cx.now && frame.is_retried(cx) {
                 frame.send_again(node, cx);
             }
+            if frame.is_retried(cx) {
+                next = Some(frame.due.min(next.unwrap_or(Nanos::MAX)));
+            }
         }
         self.widen(node, cx);
+        next.into_iter().chain(self.next_due(seen, cx)).min()
     }
 
     /// Resends overdue frames that were sent only once, as far as the window allows.
@@ -288,8 +290,9 @@ impl Peer {
     }
 
     /// The time of the next retransmission.
-    fn next_due(&self, cx: &Context<'_>) -> Option<Nanos> {
-        let retrying = self.unacknowledged.range(..self.retried_to).filter(|(_, frame)| frame.is_retried(cx));
+    /// When the next frame is due, among those from the number `first` on.
+    fn next_due(&self, first: u64, cx: &Context<'_>) -> Option<Nanos> {
+        let retrying = self.unacknowledged.range(first..self.retried_to).filter(|(_, frame)| frame.is_retried(cx));
         let waiting = self.unacknowledged.range(self.retried_to..).take(usize::from(self.retrying < WINDOW));
         retrying.chain(waiting).map(|(_, frame)| frame.due).min()
     }

@@ -271,7 +271,7 @@ impl<C: Cluster> World<'_, C> {
     fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
         self.look_out(&frame);
         let returns = frame.to == node;
-        let departures = self.network.send(self.now_ns, frame);
+        let departures = self.network.send(self.now_ns, frame).into_iter().flatten();
         if returns { self.depart_and_return(departures) } else { self.depart(departures) }
     }
 

@@ -15,14 +15,14 @@ type Link = (usize, usize);
 
 impl<C: Cluster> World<'_, C> {
     /// Adds the arrivals of a frame to the agenda.
-    pub(super) fn depart(&mut self, departures: Vec<ScheduledArrival<C::Body>>) {
+    pub(super) fn depart(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
         for ScheduledArrival { at_ns, tie, frame, fate } in departures {
             self.agenda.enter(at_ns, tie, Event::Arrival(frame, fate));
         }
     }
 
     /// Adds a node's frame to itself to the agenda.
-    pub(super) fn depart_and_return(&mut self, departures: Vec<ScheduledArrival<C::Body>>) {
+    pub(super) fn depart_and_return(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
         for ScheduledArrival { at_ns, tie, frame, fate } in departures {
             self.agenda.enter(at_ns, tie, Event::Return(Box::new((frame, fate)), self.chains.current));
         }

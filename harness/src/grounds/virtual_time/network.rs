@@ -98,13 +98,13 @@ impl<B: Clone> VirtualNetwork<B> {
     }
 
     /// Sends a frame. Returns the future arrivals: none, one, or two.
-    pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> Vec<ScheduledArrival<B>> {
+    pub fn send(&mut self, now_ns: u64, frame: PeerFrame<B>) -> [Option<ScheduledArrival<B>>; 2] {
         self.sent = (self.sent.0 + 1, self.sent.1 + frame.bytes as u64);
         let (seed, place) = (self.seed, self.place((frame.from, frame.to)));
         let link = &mut self.links[place];
         let fate = Transit { in_ns: now_ns, what: FrameFate::Passed, fault: None, resets: link.resets };
         if link.policy.is_clear() {
-            return vec![link.depart(seed, now_ns, frame, fate)];
+            return [Some(link.depart(seed, now_ns, frame, fate)), None];
         }
         let (from, to, bytes) = (frame.from, frame.to, frame.bytes as u64);
         let key = Key { from, to, key: frame.key.as_bytes(), bytes, at_ns: now_ns };
@@ -112,12 +112,12 @@ impl<B: Clone> VirtualNetwork<B> {
         match decision.blocked {
             Some((fault, PartitionMode::Hold)) => {
                 link.held.push(Held { fault, in_ns: now_ns, frame });
-                Vec::new()
+                [None, None]
             }
             Some((fault, mode)) => {
                 let what = if mode == PartitionMode::Reset { FrameFate::Reset } else { FrameFate::Dropped };
                 self.write_down(&frame, Transit { what, fault: Some(fault), ..fate }, None);
-                Vec::new()
+                [None, None]
             }
             None => {
                 let leaves_ns = now_ns.saturating_add(decision.delay_ns);
@@ -127,7 +127,7 @@ impl<B: Clone> VirtualNetwork<B> {
                     .map(|fault| (frame.clone(), Transit { what: FrameFate::Doubled, fault: Some(fault), ..fate }));
                 let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..fate })), copy];
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
-                let leave = |(frame, fate)| {
+                let mut leave = |(frame, fate)| {
                     let departure = match decision.set_aside_by {
                         _ if let Some(arrives_ns) = arrives_ns => {
                             ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, fate }
@@ -138,7 +138,7 @@ impl<B: Clone> VirtualNetwork<B> {
                     link.note_stay(&departure);
                     departure
                 };
-                frames.into_iter().flatten().map(leave).collect()
+                frames.map(|frame| frame.map(&mut leave))
             }
         }
     }
