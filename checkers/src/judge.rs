@@ -64,6 +64,8 @@ pub struct Judge {
     delivery_checkers: Vec<usize>,
     /// The `checkers` that want broadcasts.
     broadcast_checkers: Vec<usize>,
+    /// Those that want inventions.
+    invention_checkers: Vec<usize>,
     counts: Counts,
     /// Requests that have completed in any way.
     completed: u64,
@@ -102,6 +104,7 @@ impl Judge {
         let checkers: Vec<_> = table.iter().map(|checker| (checker.start)(fifo_gaps)).collect();
         let delivery_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_deliveries()).collect();
         let broadcast_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_broadcasts()).collect();
+        let invention_checkers = (0..checkers.len()).filter(|at| checkers[*at].wants_inventions()).collect();
         let (crashes, ok) = header.as_ref().map_or_else(Default::default, |h| (h.crashes, h.ok));
         let mut ledger = Ledger::new(crashes, ok);
         ledger.size = header.as_ref().map(|header| header.nodes.len());
@@ -118,6 +121,7 @@ impl Judge {
             checkers,
             delivery_checkers,
             broadcast_checkers,
+            invention_checkers,
             counts: Counts::default(),
             completed: 0,
             awaited: 0,

@@ -29,6 +29,11 @@ pub trait Property {
         false
     }
 
+    /// Whether it wants deliveries of messages that no node broadcast. Called once.
+    fn wants_inventions(&self) -> bool {
+        false
+    }
+
     /// A node broadcast a message. The ledger has already recorded it.
     fn broadcast(&mut self, _ledger: &Ledger, _node: Node, _id: Id) {}
 

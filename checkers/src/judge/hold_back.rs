@@ -226,7 +226,7 @@ impl Judge {
             (WaitingLine::Delivery(_, at), Some(id)) => self.pass(node, id, at),
             (WaitingLine::Delivery(message, at), None) => {
                 let invention = Invention { node, message, at };
-                self.checkers.iter_mut().for_each(|checker| checker.invented(&invention));
+                self.invention_checkers.iter().for_each(|at| self.checkers[*at].invented(&invention));
             }
         }
     }

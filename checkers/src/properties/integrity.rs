@@ -88,6 +88,10 @@ pub fn no_creation() -> Box<dyn Property> {
 }
 
 impl Property for NoCreation {
+    fn wants_inventions(&self) -> bool {
+        true
+    }
+
     fn invented(&mut self, invention: &Invention) {
         self.tally.add(None, Rank::First, invention.at.index, || *invention);
     }

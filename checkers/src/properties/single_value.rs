@@ -127,6 +127,10 @@ pub fn validity() -> Box<dyn Property> {
 }
 
 impl Property for Validity {
+    fn wants_inventions(&self) -> bool {
+        true
+    }
+
     fn invented(&mut self, invention: &Invention) {
         self.tally.add(None, Rank::First, invention.at.index, || *invention);
     }
