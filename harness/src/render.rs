@@ -144,8 +144,8 @@ fn recoveries(counts: &Counts) -> Option<String> {
     }
     let seen: Vec<_> = counts.recoveries.iter().filter(|(_, recoveries)| recoveries.seen > 0).collect();
     let longest = seen.iter().map(|(_, recoveries)| recoveries.longest_us).max()?;
-    let figure: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
-    Some(wrap(&format!("back in service after: {} (medians; at most {})", figure.join(", "), ms(longest)), 0))
+    let medians: Vec<String> = seen.iter().map(|(fault, of)| format!("{fault} {}", ms(of.median_us))).collect();
+    Some(wrap(&format!("back in service after: {} (medians; at most {})", medians.join(", "), ms(longest)), 0))
 }
 
 /// How long the clients' elements or messages took to become visible everywhere.

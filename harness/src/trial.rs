@@ -34,6 +34,7 @@ pub struct Trials<'a> {
     ground: Ground<'a>,
     /// How to judge its histories, instead of by its promises.
     options: Options,
+    init_timeout_us: u64,
 }
 
 #[derive(Debug)]
@@ -78,18 +79,29 @@ impl<'a> Trials<'a> {
                 return Err(usage("this needs virtual time: --executor sim or lockstep".to_owned()));
             }
         };
-        Ok(Self { system, ground, options: Options::default() })
+        Ok(Self { system, ground, options: Options::default(), init_timeout_us: INIT_TIMEOUT_US })
     }
 
     /// Trials in this process.
     pub fn simulated(system: &'a System) -> Self {
-        Self { system, ground: Ground::Simulated, options: Options::default() }
+        Self { system, ground: Ground::Simulated, options: Options::default(), init_timeout_us: INIT_TIMEOUT_US }
     }
 
     /// Trials on real processes, in real time. `folder` is for the run folders, which are deleted after the judgement.
     pub fn on_processes(subject: Subject<'a>, folder: &'a Path) -> Self {
         let Subject { system, launch } = subject;
-        Self { system, ground: Ground::Processes { launch, folder }, options: Options::default() }
+        Self {
+            system,
+            ground: Ground::Processes { launch, folder },
+            options: Options::default(),
+            init_timeout_us: INIT_TIMEOUT_US,
+        }
+    }
+
+    /// The same, with this much time for a node to answer `init`.
+    #[must_use]
+    pub fn with_init_timeout(self, init_timeout_us: u64) -> Self {
+        Self { init_timeout_us, ..self }
     }
 
     /// The same, judged by these options.
@@ -124,7 +136,7 @@ impl<'a> Trials<'a> {
             foreign: None,
             plan,
             executor: Executor::Processes,
-            init_timeout_us: INIT_TIMEOUT_US.max(self.system.ready_us()),
+            init_timeout_us: self.init_timeout_us.max(self.system.ready_us()),
             results: scratch.path(),
             options: &self.options,
         };
@@ -164,7 +176,8 @@ impl<'a> Trials<'a> {
             Ground::Lockstep { launch, folder } => {
                 // A node's directory is empty at its first start.
                 let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the nodes")?;
-                let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned());
+                let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned())
+                    .with_init_timeout(std::time::Duration::from_micros(self.init_timeout_us));
                 run(plan, &header, bound_ms, cluster, files)
             }
         };

@@ -199,6 +199,6 @@ fn a_pause_that_only_stops_docker_had_no_effect() {
         temblor
             .run(&format!("run eager --nemesis {fault} --nodes 2 --time-limit 1s --seed 1 --bin sh -- node.sh"))
             .expect(3);
-        assert!(temblor.read("results/latest/history.jsonl").contains("only docker was stopped"), "{fault}");
+        assert!(temblor.read("results/latest/history.jsonl").contains("it uses docker"), "{fault}");
     }
 }

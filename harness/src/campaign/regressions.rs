@@ -8,11 +8,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use serde::{Deserialize, Deserializer, Serialize, de};
-use serde_json::value::RawValue;
+use serde::{Deserialize, Serialize};
 use temblor_checkers::options::Options;
 use temblor_workloads::chance::{mix, of_bytes};
-use temblor_workloads::plan::Plan;
+use temblor_workloads::plan::{Anchor, Plan, Seen, When};
+use temblor_workloads::validity::{Flaw, check};
 
 use super::cells::Cell;
 use super::identity::{Identity, Symptom, Tries};
@@ -74,14 +74,7 @@ pub struct Regression {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub before: u32,
     /// The smallest plan that reproduces it.
-    #[serde(deserialize_with = "valid_plan")]
     pub plan: Plan,
-}
-
-/// Reads a plan with all its checks: the names of its nodes become parts of paths.
-fn valid_plan<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Plan, D::Error> {
-    let text = Box::<RawValue>::deserialize(deserializer)?;
-    Plan::parse(text.get()).map_err(|error| de::Error::custom(format!("within its plan: {error}; the plan ends")))
 }
 
 impl Regression {
@@ -308,13 +301,24 @@ pub fn read(path: &Path) -> Result<Regression> {
     if regression.format > FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", regression.format)));
     }
-    // It becomes part of a file name.
+    // The names of the nodes and of the property become parts of paths.
+    check_plan(regression.plan.clone()).map_err(|flaw| wrong(flaw.what))?;
     if regression.property.contains('/') {
         return Err(wrong(format!("{:?} is not a property", regression.property)));
     }
     let folder = path.parent().unwrap_or(Path::new("."));
     regression.plan.algorithm = system_seen_from(Path::new("."), folder, &regression.plan.algorithm)?;
     Ok(regression)
+}
+
+/// Checks the plan of a regression. If the failure needs no faults, they were removed, and operations may still wait for them.
+fn check_plan(mut plan: Plan) -> Result<(), Flaw> {
+    for operation in &mut plan.operations {
+        if matches!(operation.when, When::After(Anchor { seen: Seen::Fault { .. }, .. })) {
+            operation.when = When::AtUs(0);
+        }
+    }
+    check(&plan)
 }
 
 #[cfg(test)]
@@ -359,6 +363,16 @@ pub(crate) mod tests {
             let error = load(folder.path()).unwrap_err().to_string();
             assert!(error.contains("one.json") && error.contains(why), "{error}");
         }
+    }
+
+    #[test]
+    fn an_operation_may_wait_for_a_fault_that_was_removed() {
+        let (folder, mut regression) = (tempfile::tempdir().unwrap(), regression());
+        let waiting =
+            json!({ "when": { "after": { "seen": { "fault": { "id": 3 } } } }, "node": "n1", "broadcast": 1 });
+        regression.plan.operations.push(serde_json::from_value(waiting).unwrap());
+        regression.keep(folder.path()).unwrap();
+        assert_eq!(load(folder.path()).unwrap(), [regression]);
     }
 
     /// One that only real processes showed.

@@ -226,8 +226,9 @@ pub fn small(
     }
     let options = History::open(&past.folder)?.options()?;
     for executor in at_hand {
-        let trials =
-            Trials::new(Subject { system, launch: &cell.launch }, *executor, scratch)?.judged_by(options.clone());
+        let trials = Trials::new(Subject { system, launch: &cell.launch }, *executor, scratch)?
+            .judged_by(options.clone())
+            .with_init_timeout(cell.init_timeout_us);
         for plan in &plans {
             let fails = match trials.run(plan) {
                 Ok(trial) => trial.failure().as_ref() == Some(failure),

@@ -264,7 +264,7 @@ async fn run_one(
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
 fn second(args: &RunArgs, subject: Subject<'_>, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
     let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
-    let trials = Trials::new(subject, args.executor, scratch.path())?;
+    let trials = Trials::new(subject, args.executor, scratch.path())?.with_init_timeout(args.init_timeout);
     let trial = trials.judged_by(options(&args.judge)?).run(plan)?;
     let path = folder.file("history.jsonl");
     let first = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;

@@ -99,6 +99,13 @@ impl Family {
         self.members().iter().map(|member| member.folder).collect()
     }
 
+    /// The names of the programs that living members run.
+    pub fn programs(self) -> Vec<String> {
+        let living = self.members().into_iter().filter(|member| member.state() != ProcessState::Dead);
+        let names = living.filter_map(|member| std::fs::read_to_string(format!("/proc/{}/comm", member.folder)).ok());
+        names.map(|name| name.trim_end().to_owned()).collect()
+    }
+
     /// All members by rising pid, including zombies.
     fn members(self) -> Vec<ProcEntry> {
         let is_marked = |shown: &ProcEntry| process::real_time_limit(shown.pid) == Some(self.mark);

@@ -289,7 +289,6 @@ impl Peer {
         }
     }
 
-    /// The time of the next retransmission.
     /// When the next frame is due, among those from the number `first` on.
     fn next_due(&self, first: u64, cx: &Context<'_>) -> Option<Nanos> {
         let retrying = self.unacknowledged.range(first..self.retried_to).filter(|(_, frame)| frame.is_retried(cx));

@@ -188,7 +188,7 @@ pub enum Kind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         silent: Vec<String>,
     },
-    /// alternating SIGSTOP and SIGCONT: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
+    /// Alternating SIGSTOP and SIGCONT: `{"stutter":{"node":"n2","stopped_us":20000,"running_us":5000}}`.
     Stutter {
         /// A node's name, or `leader`.
         node: String,

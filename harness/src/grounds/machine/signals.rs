@@ -78,10 +78,8 @@ pub async fn seen(pid: Pid, change: ExpectedState) -> bool {
 
 /// The name of a process of this node that only relays to a service somewhere else, if there is one.
 pub fn relay(pid: Pid) -> Option<&'static str> {
-    Family::of(pid)?.folders().into_iter().find_map(|folder| {
-        let name = std::fs::read_to_string(format!("/proc/{folder}/comm")).ok()?;
-        RELAYS.iter().copied().find(|relay| *relay == name.trim_end())
-    })
+    let programs = Family::of(pid)?.programs();
+    RELAYS.iter().copied().find(|relay| programs.iter().any(|program| program == relay))
 }
 
 /// Ends the leftover processes of a life; `false` if that is impossible.
