@@ -23,6 +23,10 @@ use crate::words::suggested;
 
 /// The most plans that are drawn for one run.
 const DRAWS: u64 = 8;
+/// The same for a plan with few requests: it is tried quickly, and its faults miss more often.
+const DRAWS_SPARSE: u64 = 64;
+/// How many requests are few.
+const SPARSE_OPERATIONS: usize = 50;
 /// Plans are tried before they run if their length, for each pair of nodes, is at most this in all, us ...
 const SHORT_US: u64 = 1_500_000_000;
 /// ... if they have no more requests than this.
@@ -85,7 +89,8 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
     let plan = finished(seed)?;
     let Some(sound) = system.sound().filter(|_| !plan.requested.is_empty() && is_short(&plan)) else { return Ok(plan) };
     // Where a requested fault has nothing to disturb, another plan is drawn.
-    let others = (1..DRAWS).map(|nth| finished(mix(seed, &[nth])));
+    let draws = if plan.operations.len() <= SPARSE_OPERATIONS { DRAWS_SPARSE } else { DRAWS };
+    let others = (1..draws).map(|nth| finished(mix(seed, &[nth])));
     for plan in std::iter::once(Ok(plan.clone())).chain(others) {
         let plan = plan?;
         if !Trials::simulated(&sound).run(&plan)?.verdict.misses_a_fault() {

@@ -202,3 +202,9 @@ fn a_pause_that_only_stops_docker_had_no_effect() {
         assert!(temblor.read("results/latest/history.jsonl").contains("it uses docker"), "{fault}");
     }
 }
+
+#[test]
+fn a_requested_fault_takes_effect_at_one_request_a_second() {
+    let sparse = "--nodes 12 --time-limit 5700ms --rate 1 --concurrency 1n --beyond-model --http";
+    Temblor::new().run(&format!("run rpc --over retry -x sim --seed 192156 --nemesis reorder {sparse}")).expect(0);
+}
