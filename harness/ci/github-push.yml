@@ -9,7 +9,7 @@ permissions:
 
 env:
   # Which temblor: a commit of its repository.
-  TEMBLOR_REVISION: ed36abf85e75bbdd7a81373fe0a52070626b23fa
+  TEMBLOR_REVISION: 178f7a17e003851603a30d9dd03bdc965cb4f645
 
 jobs:
   test:
