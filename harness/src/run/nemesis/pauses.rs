@@ -147,7 +147,8 @@ impl Conductor<'_> {
     /// Handles the result of a stop.
     pub(in crate::run) fn stopped(&mut self, signalled: Signalled) {
         let (id, now_ns) = (signalled.fault, self.now_ns);
-        let relayed = signalled.relay.map(|relay| format!("it uses {relay}, so its service may run on somewhere else"));
+        let relayed =
+            signalled.relay.map(|relay| format!("it uses {relay}, so its service may keep running elsewhere"));
         let has_stopped = signalled.seen && relayed.is_none();
         match self.faults.get_mut(&id) {
             Some(Active { what: What::Pause(pause), value, .. }) => {
