@@ -26,6 +26,10 @@ pub struct FaultEntry {
 
 /// This fault is never drawn, only written into plans.
 pub const BITES: &str = "bites";
+/// The fault that runs one of a description's actions.
+pub(crate) const ACTION: &str = "action";
+/// The class of what an operator does. Only real systems have it.
+pub(crate) const ADMIN: &str = "admin";
 
 /// Every fault, in alphabetical order within its class.
 pub const FAULTS: &[FaultEntry] = &[
@@ -223,6 +227,22 @@ pub const FAULTS: &[FaultEntry] = &[
         evidence: "overtaken messages on each link, and how long they were delayed",
         within: |_| true,
     },
+    FaultEntry {
+        name: ACTION,
+        class: ADMIN,
+        what: "one of the commands that a description names runs on a node: a compaction, a transfer of leadership",
+        parameters: "name, node, peer",
+        evidence: "its exit code and its output",
+        within: |setting| !setting.features.actions.is_empty(),
+    },
+    FaultEntry {
+        name: "shutdown",
+        class: ADMIN,
+        what: "SIGTERM to the daemons of a real system; the node restarts once they have ended",
+        parameters: "node",
+        evidence: "how the daemons ended, and how long that took; the node is ready again",
+        within: |setting| setting.is_real() && recovers(setting),
+    },
 ];
 
 /// The fault with this name.
@@ -257,6 +277,8 @@ pub fn name_of(kind: &Kind) -> &'static str {
         Kind::HalfOpen { .. } => "half-open",
         Kind::Stutter { .. } => "stutter",
         Kind::Bites { .. } => BITES,
+        Kind::Shutdown { .. } => "shutdown",
+        Kind::Action { .. } => ACTION,
     }
 }
 
@@ -281,7 +303,11 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
 
 /// Whether the fault can disturb anything: if nodes do not communicate, links do not matter.
 pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
-    !setting.silent || matches!(fault.class, "kill" | "pause")
+    match fault.class {
+        ADMIN if fault.name == ACTION => !setting.features.actions.is_empty(),
+        ADMIN => setting.is_real(),
+        class => !setting.silent || matches!(class, "kill" | "pause"),
+    }
 }
 
 fn recovers(setting: &Setting) -> bool {

@@ -9,6 +9,8 @@ mod kind;
 mod scene;
 mod surroundings;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::topology::Topology;
@@ -28,6 +30,13 @@ pub const FORMAT: u32 = 1;
 
 /// As a target: the node that leads when the fault is due.
 pub const LEADER: &str = "leader";
+
+/// The event of a node that has restarted and answered `init`.
+pub const READY: &str = "ready";
+/// The event of an acknowledged request that changes something.
+pub const WRITE: &str = "write";
+/// The events that [`Seen::Next`] knows of every system; [`LEADER`] is a claim to lead.
+pub const EVENTS: [&str; 3] = [READY, LEADER, WRITE];
 
 /// Everything that a run will do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +99,9 @@ pub struct Plan {
     /// The moments at which the plan waits for the system, in their order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scenes: Vec<Scene>,
+    /// The sizes of the values that are large, in bytes, by the number of their request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sizes: BTreeMap<u64, u32>,
     /// Requests of clients.
     #[serde(default)]
     pub operations: Vec<Operation>,
@@ -183,6 +195,19 @@ pub enum Seen {
     Fault {
         /// The fault's id.
         id: u32,
+    },
+    /// The next event of some kind, or else the end of the wait:
+    /// `{"next":{"event":"snapshot","node":"n2","from_us":3000000,"within_us":2000000}}`.
+    Next {
+        /// One of [`EVENTS`], or an event that the description names.
+        event: String,
+        /// The node at which it happens. Absent: any.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        node: Option<String>,
+        /// When the wait begins, us since the main phase began.
+        from_us: u64,
+        /// The longest wait, us.
+        within_us: u64,
     },
 }
 
@@ -306,6 +331,22 @@ pub struct Rule {
 }
 
 impl When {
+    /// The time of the plan at which it is due, or begins to wait; `None` if that depends on the run.
+    pub fn earliest_us(&self) -> Option<u64> {
+        match self {
+            When::AtUs(at_us) | When::After(Anchor { seen: Seen::Next { from_us: at_us, .. }, .. }) => Some(*at_us),
+            When::After(_) => None,
+        }
+    }
+
+    /// The same, mutable.
+    pub fn earliest_us_mut(&mut self) -> Option<&mut u64> {
+        match self {
+            When::AtUs(at_us) | When::After(Anchor { seen: Seen::Next { from_us: at_us, .. }, .. }) => Some(at_us),
+            When::After(_) => None,
+        }
+    }
+
     /// Whether this moment needs virtual time, because it is between two outputs of a node.
     pub fn needs_virtual_time(&self) -> bool {
         matches!(self, When::After(Anchor { seen: Seen::Input { .. }, .. }))

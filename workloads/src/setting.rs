@@ -1,5 +1,7 @@
 //! The setting: everything about the system under test that drawing and validating a plan needs.
 
+use serde::Deserialize;
+
 use crate::plan::Ask;
 
 /// What links do to frames in the system's model.
@@ -59,6 +61,64 @@ pub struct Setting {
     pub patience_us: Option<u64>,
     /// The model's bound for deliveries after the heal, ms.
     pub bound_ms: u64,
+    /// What a description declares beyond that.
+    pub features: Features,
+}
+
+/// The optional abilities of a described system. Plans use only those that it has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Features {
+    /// Whether clients can delete registers.
+    pub deletes: bool,
+    /// Whether values may be long strings.
+    pub large_values: bool,
+    /// Whether the lease of a lock can be renewed.
+    pub renewals: bool,
+    /// Whether each lock guards a resource that its holder updates.
+    pub updates: bool,
+    /// The commands that an operator runs.
+    pub actions: Vec<Action>,
+    /// The names of the events that its logs show.
+    pub events: Vec<String>,
+}
+
+/// A command that an operator runs on one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Action {
+    /// Its name in plans and on the command line.
+    pub name: String,
+    /// Where it makes sense.
+    pub on: Role,
+}
+
+/// The nodes that an action is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Role {
+    /// Every node.
+    #[default]
+    Any,
+    /// The leader.
+    Leader,
+    /// Every other node.
+    Follower,
+}
+
+impl Action {
+    /// An action for these nodes.
+    pub fn new(name: &str, on: Role) -> Self {
+        Self { name: name.to_owned(), on }
+    }
+}
+
+impl Features {
+    /// The action with this name.
+    pub(crate) fn action(&self, name: &str) -> Option<&Action> {
+        self.actions.iter().find(|action| action.name == name)
+    }
 }
 
 impl Setting {

@@ -3,6 +3,7 @@
 //! This refuses plans that can't work before anything runs: unknown names, duplicate numbers, entries that would wait for ever.
 //! It reports the first flaw in the file.
 
+mod declared;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +89,7 @@ pub fn check(plan: &Plan) -> Result<(), Flaw> {
 pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     check_system(plan, setting)?;
     check_requests(plan, setting)?;
+    declared::check(plan, setting)?;
     check_end(plan, setting)?;
     if plan.beyond_model {
         return Ok(());
@@ -178,7 +180,8 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         check_name(name)?;
     }
     for name in &plan.requested {
-        if !FAULTS.iter().any(|fault| fault.name == name || fault.class == name) {
+        let is_action = |fault: &Fault| matches!(&fault.fault, Kind::Action { name: action, .. } if action == name);
+        if !FAULTS.iter().any(|fault| fault.name == name || fault.class == name) && !plan.faults.iter().any(is_action) {
             return Err(Place::Whole("requested").flaw(format!("unknown fault or fault class {name}")));
         }
     }
@@ -274,6 +277,10 @@ impl<'a> Names<'a> {
                 counted(*nth, place)
             }
             Seen::Fault { id } => self.end_of_fault(*id, place),
+            Seen::Next { node, from_us, within_us, .. } => {
+                node.iter().try_for_each(|node| self.node(node, place))?;
+                [*from_us, *within_us].into_iter().try_for_each(|time_us| within_a_year(time_us, place))
+            }
         }
     }
 
@@ -297,6 +304,10 @@ impl<'a> Names<'a> {
             }
             kind if kind.ends_lives() => self.reboot(fault, place),
             Kind::Pause { node } => self.target(node, place),
+            Kind::Action { node, peer, .. } => {
+                peer.iter().try_for_each(|peer| self.node(peer, place))?;
+                self.target(node, place)
+            }
             kind @ Kind::Stutter { node, .. } => {
                 kind.check_numbers().map_err(|what| place.flaw(what))?;
                 self.target(node, place)

@@ -71,6 +71,7 @@ fn the_schema_accepts_every_drawn_plan() {
             leader,
             faulty_max: 4,
             bound_ms: 2_000,
+            features: Default::default(),
         };
         let nemesis = vec!["all".to_owned(), "link".to_owned()];
         for workload in workloads::of(asks) {

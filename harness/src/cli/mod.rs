@@ -13,8 +13,11 @@ mod verbs;
 use std::ffi::OsString;
 
 use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser};
 use temblor_node::NodeArgs;
+
+use crate::systems::System;
 
 pub use crate::config::durations::parse_us;
 pub use crate::config::options::{Concurrency, Executor, Gaps, JudgeArgs, Keep, SystemArgs, WishArgs};
@@ -149,7 +152,19 @@ pub fn read() -> Result<Cli, clap::Error> {
         Some(text) if error.kind() == ErrorKind::UnknownArgument => clap::Error::raw(ErrorKind::InvalidValue, text),
         _ => error,
     })?;
-    Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+    let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+    if let (Verb::Run(RunArgs { system, wishes, .. }) | Verb::Plan(PlanArgs { system, wishes, .. }), Some((_, flags))) =
+        (&mut cli.verb, matches.subcommand())
+        && flags.value_source("rate") == Some(ValueSource::DefaultValue)
+    {
+        wishes.rate = described_rate(system, wishes.workload.as_deref()).unwrap_or(wishes.rate);
+    }
+    Ok(cli)
+}
+
+/// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
+fn described_rate(system: &SystemArgs, workload: Option<&str>) -> Option<u32> {
+    System::find(system, None).ok()?.serving(workload.unwrap_or_default()).ok()?.rate()
 }
 
 /// Joins `--bin A=X --bin B=Y` into `--bin A=X,B=Y`, the form in which runs and campaigns record it.

@@ -50,7 +50,7 @@ pub struct WishArgs {
     /// 5s, longer for real systems]
     #[arg(long, value_name = "TIME", value_parser = parse_some_us)]
     pub time_limit: Option<u64>,
-    /// Requests per second, over all nodes
+    /// Requests per second, over all nodes; a real system may have its own default
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     pub rate: u32,
     /// What clients do (see `temblor list workloads`) [default: the first one that

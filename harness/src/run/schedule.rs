@@ -252,6 +252,7 @@ impl Schedule {
             Seen::Input { node, count, cut, .. } => {
                 self.inputs.entry((position(plan, node), *count)).or_default().push((*cut, delay, due));
             }
+            Seen::Next { from_us, within_us, .. } => self.push(start_ns + (from_us + within_us) * 1_000 + delay, due),
             Seen::Fault { id } => self.faults.entry(*id).or_default().push((delay, due)),
             Seen::Frame { from, to, key, nth } => {
                 let (from, to) = (position(plan, from), position(plan, to));

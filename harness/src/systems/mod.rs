@@ -161,6 +161,7 @@ impl System {
             faulty_max: u32::try_from(model.faulty.max(nodes.len())).expect("there are at most 1000 nodes"),
             bound_ms: model.bound_ms,
             patience_us: self.real().map(|real| real.description.model.patience),
+            features: self.real().map(|real| real.description.features()).unwrap_or_default(),
             nodes,
         }
     }

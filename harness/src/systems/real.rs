@@ -74,6 +74,12 @@ impl System {
         (real.description.adapter.asks.len() > 1).then_some(workload.name)
     }
 
+    /// The requests a second that a real system's description asks for.
+    pub(crate) fn rate(&self) -> Option<u32> {
+        let Nodes::Daemons(real, workload) = &self.nodes else { return None };
+        real.description.rate_of(workload.name)
+    }
+
     /// The number of nodes that it can have and that is nearest to this one.
     pub(crate) fn nearest_size(&self, nodes: u16) -> u16 {
         let Some(Real { description, .. }) = self.real() else { return nodes };

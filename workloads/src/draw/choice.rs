@@ -51,7 +51,7 @@ fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static 
         let enough = setting.nodes.len() > 1 || works_alone(fault, setting);
         enough && (fault.name == "kill" || !matches!(fault.class, "kill" | "disk") || comes_back(fault, setting))
     };
-    let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
+    let drawn = FAULTS.iter().filter(|fault| fault.name != BITES && fault.class != crate::faults::ADMIN);
     let meant = drawn.filter(|fault| name == "all" || fault.name == name || fault.class == name);
     let meant: Vec<&'static FaultEntry> = meant.collect();
     if meant.is_empty() {

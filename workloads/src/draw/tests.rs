@@ -35,6 +35,7 @@ pub(super) fn setting(nodes: usize) -> Setting {
         asks: Ask::Broadcast,
         faulty_max: nodes as u32 - 1,
         bound_ms: 2_000,
+        features: Default::default(),
     }
 }
 

@@ -197,6 +197,21 @@ pub enum Kind {
         /// How long it runs in between, us, from 1.
         running_us: u64,
     },
+    /// SIGTERM to the daemons of a real system: `{"shutdown":{"node":"n2"}}`. The node restarts as after a kill.
+    Shutdown {
+        /// A node's name, or `leader`.
+        node: String,
+    },
+    /// A command of the description runs on a node's machine, for at most `for_us`: `{"action":{"name":"compact","node":"n2"}}`.
+    Action {
+        /// Its name in the description.
+        name: String,
+        /// A node's name, or `leader`.
+        node: String,
+        /// The other node that the command may name. Absent: the next one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        peer: Option<String>,
+    },
 }
 
 /// A number that a random disturbance of links needs.
@@ -334,9 +349,9 @@ impl Kind {
         matches!(self, Kind::Bites { frames, .. } if frames.iter().any(|bite| matches!(bite.fate, PlannedFate::AtUs(_))))
     }
 
-    /// Whether it takes no time, so that there is nothing to lift. This includes a kill if nodes never restart.
+    /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
     pub fn is_instant(&self) -> bool {
-        self.ends_lives() || matches!(self, Kind::ResetConnections { .. })
+        self.ends_lives() || matches!(self, Kind::ResetConnections { .. } | Kind::Action { .. })
     }
 
     /// Whether it kills nodes.
@@ -355,7 +370,8 @@ impl Kind {
             | Kind::TornWrite { node, .. }
             | Kind::TruncateTail { node, .. }
             | Kind::Bitflip { node, .. }
-            | Kind::Wipe { node } => Some(node),
+            | Kind::Wipe { node }
+            | Kind::Shutdown { node } => Some(node),
             _ => None,
         }
     }
@@ -363,7 +379,7 @@ impl Kind {
     /// The single node that it affects, or `leader`.
     pub fn target(&self) -> Option<&str> {
         match self {
-            Kind::Pause { node } | Kind::Stutter { node, .. } => Some(node),
+            Kind::Pause { node } | Kind::Stutter { node, .. } | Kind::Action { node, .. } => Some(node),
             other => other.victim(),
         }
     }

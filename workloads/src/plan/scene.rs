@@ -28,9 +28,9 @@ impl Plan {
     /// How often names have changed their meaning by this moment; `None` if that depends on the run.
     pub(crate) fn renamings(&self, when: &When) -> Option<usize> {
         let count = |scenes: &[Scene]| scenes.iter().filter(|scene| scene.leader.is_some()).count();
-        match when {
-            When::AtUs(at_us) => Some(count(&self.scenes[..self.scenes_until(*at_us)])),
-            When::After(_) => (count(&self.scenes) == 0).then_some(0),
+        match when.earliest_us() {
+            Some(at_us) => Some(count(&self.scenes[..self.scenes_until(at_us)])),
+            None => (count(&self.scenes) == 0).then_some(0),
         }
     }
 }

@@ -160,6 +160,7 @@ impl Known {
             Seen::Input { node, .. } => node == LEADER || self.nodes.contains(node),
             Seen::Deliver { node, message } => self.nodes.contains(node) && self.messages.contains(message),
             Seen::Leader { .. } => true,
+            Seen::Next { node, .. } => node.as_ref().is_none_or(|node| self.nodes.contains(node)),
             Seen::Frame { from, to, .. } => self.nodes.contains(from) && self.nodes.contains(to),
             Seen::Fault { id } => self.faults.contains(id),
         }

@@ -268,6 +268,7 @@ fn check_against(fault: &str, change: impl Fn(&mut Setting), expected: Expect) {
         asks: Ask::Broadcast,
         faulty_max: 1,
         bound_ms: 2_000,
+        features: Default::default(),
     };
     change(&mut setting);
     let shown = plan.validate(&text, &setting).map_or_else(|error| error.to_string(), |()| "no error".to_owned());

@@ -102,10 +102,11 @@ impl Real {
 
     /// The commands that its description starts.
     pub fn commands(&self) -> impl Iterator<Item = &[String]> {
-        let Description { prepare, process, adapter, .. } = &self.description;
+        let Description { prepare, process, action, adapter, .. } = &self.description;
         let prepared = prepare.iter().flat_map(|prepare| [&*prepare.first, &*prepare.others]);
         let daemons = process.iter().map(|process| &*process.command);
-        prepared.chain(daemons).chain([&*adapter.command]).filter(|command| !command.is_empty())
+        let actions = action.iter().map(|action| &*action.command);
+        prepared.chain(daemons).chain(actions).chain([&*adapter.command]).filter(|command| !command.is_empty())
     }
 
     /// The folder of its adapter. For a bundled system, it is created in `logs` when it is needed.

@@ -6,9 +6,11 @@ use serde::{Deserialize, Deserializer};
 use temblor_checkers::judge::Judge;
 use temblor_checkers::options::Options;
 use temblor_node::model::{Crashes, Faulty};
+use temblor_workloads::setting::Role;
 use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
+use super::features::{Rate, Support};
 use super::words::misspelt;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
@@ -53,6 +55,8 @@ pub struct Description {
     /// The default faults.
     #[serde(default = "all")]
     pub nemesis: Vec<String>,
+    /// The default number of requests a second.
+    pub(crate) rate: Option<Spanned<Rate>>,
     /// Lists that have an entry for each node.
     #[serde(default)]
     pub each: BTreeMap<String, String>,
@@ -65,6 +69,9 @@ pub struct Description {
     /// Daemons.
     #[serde(default)]
     pub process: Vec<Process>,
+    /// Commands that an operator runs.
+    #[serde(default)]
+    pub(crate) action: Vec<Action>,
     /// The adapter.
     pub adapter: Adapter,
     /// The system's model.
@@ -117,6 +124,25 @@ pub struct Process {
     /// Texts in its log that mean that this node leads.
     #[serde(default)]
     pub leader: Vec<String>,
+    /// The texts in its log that show each named event.
+    #[serde(default)]
+    pub(crate) events: BTreeMap<Spanned<String>, Vec<String>>,
+    /// Further texts whose lines help to explain a violation.
+    #[serde(default)]
+    pub(crate) notable: Vec<String>,
+}
+
+/// A command that an operator runs on one node.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Action {
+    /// Its name in plans and on the command line.
+    pub name: Spanned<String>,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// The nodes that it is for.
+    #[serde(default)]
+    pub on: Role,
 }
 
 /// The adapter.
@@ -135,6 +161,9 @@ pub struct Adapter {
     pub(crate) environment: BTreeMap<String, String>,
     /// The virtual environment of Python in which it runs.
     pub(crate) venv: Option<String>,
+    /// Its optional abilities.
+    #[serde(default)]
+    pub(crate) supports: Vec<Support>,
 }
 
 /// A system's model.
@@ -207,14 +236,16 @@ impl Description {
         if self.adapter.asks.is_empty() {
             return whole("adapter.asks must name a workload");
         }
-        if self.adapter.command.is_empty() || self.process.iter().any(|process| process.command.is_empty()) {
+        let daemons = self.process.iter().map(|process| &process.command);
+        let commands = daemons.chain(self.action.iter().map(|action| &action.command)).chain([&self.adapter.command]);
+        if commands.clone().any(Vec::is_empty) {
             return whole("a command is empty");
         }
         if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
             return whole("min-nodes is larger than max-nodes");
         }
         let venv = self.adapter.venv.as_ref().filter(|venv| !venv.starts_with(['/', '{']));
-        let started = self.process.iter().map(|process| &process.command[0]).chain([&self.adapter.command[0]]);
+        let started = commands.map(|command| &command[0]);
         if let Some(program) = started.chain(&self.programs).find(|program| is_relative(program)).or(venv) {
             let message = format!("{program} is a relative path; write {{here}}/... or an absolute one");
             return Err(Mistake { message, span: text.find(program).map(|at| at..at + program.len()) });
@@ -235,7 +266,7 @@ impl Description {
                 return Err(Mistake::at(property, error.to_string()));
             }
         }
-        Ok(())
+        self.check_features()
     }
 
     /// The properties to check for a workload.
@@ -250,13 +281,15 @@ fn is_relative(program: &str) -> bool {
     program.contains('/') && !program.starts_with(['/', '{'])
 }
 
-/// Applies a variant to a description: its values replace the old ones, but commands are appended to those of the process with
-/// the same name, and texts to the file with the same path.
+/// Applies a variant to a description: its values replace the old ones, but commands are appended to those of the process or action
+/// with the same name, and texts to the file with the same path.
 fn merge(table: &mut Table, changes: &Table) {
     for (key, change) in changes {
         match (table.get_mut(key), change) {
             (Some(Value::Table(old)), Value::Table(new)) => old.extend(new.clone()),
-            (Some(Value::Array(old)), Value::Array(new)) if key == "process" => add(old, new, "name", "command"),
+            (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
+                add(old, new, "name", "command")
+            }
             (Some(Value::Array(old)), Value::Array(new)) if key == "file" => add(old, new, "path", "text"),
             _ => drop(table.insert(key.clone(), change.clone())),
         }

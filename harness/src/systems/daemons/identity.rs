@@ -31,7 +31,17 @@ impl Real {
             "programs": programs,
             "description": info::hash(self.text.as_bytes()),
             "adapter": self.adapter(),
+            "notable": self.notable(),
         })
+    }
+
+    /// For each daemon, the texts whose lines help to explain a violation.
+    fn notable(&self) -> Value {
+        let texts = self.description.process.iter().map(|process| {
+            let texts: Vec<&String> = process.notable.iter().chain(process.events.values().flatten()).collect();
+            (process.name.clone(), json!(texts))
+        });
+        texts.collect::<serde_json::Map<String, Value>>().into()
     }
 
     /// What the system says of its version, if its description has a command for that.

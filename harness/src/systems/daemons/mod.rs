@@ -5,6 +5,7 @@
 
 mod catalogue;
 mod description;
+mod features;
 mod identity;
 mod leads;
 mod machine;

@@ -7,7 +7,19 @@ use temblor_workloads::draw::nearest;
 use crate::config::diagnostic::Mistake;
 
 /// The words, beside the keys of `[each]`.
-const KNOWN: [&str; 8] = ["name", "number", "address", "address6", "data", "first.address", "majority", "here"];
+const KNOWN: [&str; 11] = [
+    "name",
+    "number",
+    "address",
+    "address6",
+    "data",
+    "first.address",
+    "majority",
+    "here",
+    "peer.name",
+    "peer.number",
+    "peer.address",
+];
 
 /// The first word of a description that is nearly a known one: `{adress}`. The daemon would get it as it stands.
 pub fn misspelt<'a>(text: &'a str, each: impl Iterator<Item = &'a str>) -> Option<Mistake> {

@@ -1,0 +1,125 @@
+//! The optional parts of a description that shape its plans: the rate, the adapter's abilities, actions and events.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Deserializer};
+use temblor_workloads::faults::FAULTS;
+use temblor_workloads::plan::EVENTS;
+use temblor_workloads::setting::{Action, Features, Role};
+use temblor_workloads::workloads;
+use toml::{Spanned, Value};
+
+use super::Description;
+use crate::config::diagnostic::Mistake;
+
+/// The most requests a second, as for `--rate`.
+const RATE_MAX: u32 = 100_000;
+/// The longest name of an action or an event, in bytes.
+const NAME_MAX: usize = 64;
+
+/// Requests a second.
+#[derive(Clone, Debug)]
+pub(crate) enum Rate {
+    /// For every workload.
+    All(u32),
+    /// For these workloads.
+    ByWorkload(BTreeMap<String, u32>),
+}
+
+/// An optional ability of an adapter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Support {
+    Delete,
+    LargeValues,
+    Renew,
+    Update,
+}
+
+impl Description {
+    /// The default rate of a workload, if it has one.
+    pub(crate) fn rate_of(&self, workload: &str) -> Option<u32> {
+        match self.rate.as_ref()?.get_ref() {
+            Rate::All(rate) => Some(*rate),
+            Rate::ByWorkload(rates) => rates.get(workload).copied(),
+        }
+    }
+
+    /// What the planner may use.
+    pub(crate) fn features(&self) -> Features {
+        let supports = |ability| self.adapter.supports.contains(&ability);
+        let events: BTreeSet<&String> = self.events().map(|(name, _)| name.get_ref()).collect();
+        let mut features = Features::default();
+        (features.deletes, features.large_values) = (supports(Support::Delete), supports(Support::LargeValues));
+        (features.renewals, features.updates) = (supports(Support::Renew), supports(Support::Update));
+        features.actions = self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)).collect();
+        features.events = events.into_iter().cloned().collect();
+        features
+    }
+
+    pub(super) fn check_features(&self) -> Result<(), Mistake> {
+        let mut taken: BTreeSet<&str> = FAULTS.iter().flat_map(|fault| [fault.name, fault.class]).collect();
+        taken.extend(["all", "none"]);
+        for action in &self.action {
+            let name = check_name(&action.name)?;
+            if !taken.insert(name) {
+                return Err(Mistake::at(&action.name, format!("{name} already names a fault or an action")));
+            }
+            if action.on != Role::Any && self.process.iter().all(|process| process.leader.is_empty()) {
+                let message = format!("{name} needs to know the leader, but no process has `leader` texts");
+                return Err(Mistake::at(&action.name, message));
+            }
+        }
+        for (event, texts) in self.events() {
+            let name = check_name(event)?;
+            if EVENTS.contains(&name) {
+                return Err(Mistake::at(event, format!("every system has the event {name}; choose another name")));
+            }
+            if texts.is_empty() || texts.iter().any(String::is_empty) {
+                return Err(Mistake::at(event, format!("the event {name} needs a text to look for")));
+            }
+        }
+        let Some(rate) = &self.rate else { return Ok(()) };
+        match rate.get_ref() {
+            Rate::ByWorkload(rates) => match rates.keys().find(|name| workloads::find(name).is_none()) {
+                Some(name) => Err(Mistake::at(rate, format!("unknown workload {name} in rate"))),
+                None => Ok(()),
+            },
+            Rate::All(_) => Ok(()),
+        }
+    }
+
+    fn events(&self) -> impl Iterator<Item = (&Spanned<String>, &Vec<String>)> {
+        self.process.iter().flat_map(|process| &process.events)
+    }
+}
+
+/// Names stand in lists on the command line, and in the names of files.
+fn check_name(name: &Spanned<String>) -> Result<&str, Mistake> {
+    let text = name.get_ref();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    if text.len() <= NAME_MAX && text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(is_plain) {
+        return Ok(text);
+    }
+    let rule = format!("begin with a letter, and use at most {NAME_MAX} letters, digits, - and _");
+    Err(Mistake::at(name, format!("{text:?} can't be a name: {rule}")))
+}
+
+impl<'de> Deserialize<'de> for Rate {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let number = |value: &Value| {
+            let rate = value.as_integer().and_then(|rate| u32::try_from(rate).ok());
+            rate.filter(|rate| (1..=RATE_MAX).contains(rate)).ok_or_else(|| {
+                let advice = "write 300, or { lin-kv = 300 } for one workload";
+                serde::de::Error::custom(format!("{value} is not a rate from 1 to {RATE_MAX}; {advice}"))
+            })
+        };
+        match Value::deserialize(deserializer)? {
+            Value::Table(rates) => {
+                let each = rates.iter().map(|(workload, rate)| Ok((workload.clone(), number(rate)?)));
+                each.collect::<Result<_, D::Error>>().map(Self::ByWorkload)
+            }
+            rate => number(&rate).map(Self::All),
+        }
+    }
+}

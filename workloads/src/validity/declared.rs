@@ -1,0 +1,44 @@
+//! Checks that a plan names only actions and events that its system has. No model lets it do more.
+
+use super::{Flaw, Place};
+use crate::plan::{Anchor, EVENTS, Kind, Plan, Seen, When};
+use crate::setting::Setting;
+
+/// Checks every entry.
+pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
+    for (at, operation) in plan.operations.iter().enumerate() {
+        check_event(&operation.when, setting).map_err(|what| Place::Operation(at).flaw(what))?;
+    }
+    for (at, fault) in plan.faults.iter().enumerate() {
+        let checked = check_event(&fault.when, setting).and_then(|()| check_fault(&fault.fault, setting));
+        checked.map_err(|what| Place::Fault(at).flaw(what))?;
+    }
+    Ok(())
+}
+
+fn check_event(when: &When, setting: &Setting) -> Result<(), String> {
+    let When::After(Anchor { seen: Seen::Next { event, .. }, .. }) = when else { return Ok(()) };
+    let known = || EVENTS.into_iter().chain(setting.features.events.iter().map(String::as_str));
+    match known().any(|known| known == event) {
+        true => Ok(()),
+        false => Err(unknown("event", event, known(), setting)),
+    }
+}
+
+fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
+    match kind {
+        Kind::Action { name, .. } if setting.features.action(name).is_none() => {
+            Err(unknown("action", name, setting.features.actions.iter().map(|action| action.name.as_str()), setting))
+        }
+        Kind::Shutdown { .. } if !setting.is_real() => {
+            Err(format!("shutdown stops the daemons of a real system, and {} has none; use kill", setting.algorithm))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a str>, setting: &Setting) -> String {
+    let known: Vec<&str> = known.collect();
+    let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+    format!("{} has no {what} {name} (it has {known})", setting.algorithm)
+}
