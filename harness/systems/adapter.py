@@ -1,4 +1,4 @@
-"""The part that all adapters share: node/PROTOCOL.md on stdin and stdout, each request on a thread of its own.
+"""The part that all adapters share: node/PROTOCOL.md on stdin and stdout, with a thread for each open request.
 
 An adapter turns requests into calls to the daemon on its own machine:
 
@@ -12,22 +12,38 @@ What a function raises decides what the history says, so it has to be exact:
   - Anything else: nobody knows. For a request that changes nothing, that is a refusal as well.
 """
 
+from __future__ import annotations
+
 import json
 import os
+import select
 import socket
 import struct
 import sys
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from http.client import HTTPConnection
+from queue import SimpleQueue
+from typing import Any, Generic, TypeVar
 
 TIMEOUT = 2.0  # seconds that a call may take; the harness gives up on a request after 5
-READS = {"read", "poll", "list_committed_offsets"}  # requests that change nothing
+READS = {"read", "poll", "list_committed_offsets", "load", "list", "watch"}  # requests that change nothing
 UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH = 0, 10, 11, 20, 22
 writing = threading.Lock()
 restarted = threading.Event()
+
+
+class Current(threading.local):
+    """What this thread works on."""
+
+    server: str | None = None  # the node that serves its request
+    stream: Stream | None = None  # the watch that it reads
+
+
+current = Current()
 
 
 class Refused(Exception):
@@ -38,15 +54,26 @@ class Refused(Exception):
         self.code = code
 
 
+class Compacted(Exception):
+    """A watch ends because the system no longer has its next revision. It can still watch from `oldest`."""
+
+    def __init__(self, oldest: int) -> None:
+        super().__init__(f"revisions before {oldest} are compacted")
+        self.oldest = oldest
+
+
 class Connection:
-    """A TCP connection for one request. If it can't be opened, nothing was sent, so the request is refused."""
+    """A TCP connection. If it can't be opened, nothing was sent, so the request is refused."""
 
     def __init__(self, address, port, timeout=TIMEOUT):
         try:
             self.socket = socket.create_connection((address, port), timeout)
         except OSError as error:
             raise Refused(f"no connection to {address}:{port}: {error}") from error
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
+        if current.stream:
+            current.stream.adopt(self.socket)
 
     def __enter__(self):
         return self
@@ -54,6 +81,14 @@ class Connection:
     def __exit__(self, *_):
         self.file.close()
         self.socket.close()
+
+    def is_idle(self) -> bool:
+        """Whether it is open, and the other side has neither closed it nor sent anything unasked."""
+        if self.file.closed:
+            return False
+        poll = select.poll()
+        poll.register(self.socket, select.POLLIN)
+        return not poll.poll(0)
 
     @contextmanager
     def nothing_sent(self):
@@ -85,8 +120,134 @@ class Connection:
         return line.rstrip(b"\r\n")
 
 
+C = TypeVar("C", bound=Connection)
+
+
+class Pool(Generic[C]):
+    """Connections that stay open between requests: `with pool.connection() as connection:`.
+
+    Nothing is retried. A connection that the daemon has closed is replaced before anything is sent. If it breaks later,
+    the outcome is unknown, as on a new one."""
+
+    def __init__(self, connect: Callable[[], C]) -> None:
+        self.connect = connect
+        self.idle: deque[C] = deque()
+
+    @contextmanager
+    def connection(self) -> Iterator[C]:
+        """Lends a connection. After any exception it is closed: a late reply must not answer the next request."""
+        connection = self._take()
+        try:
+            yield connection
+        except BaseException:
+            connection.__exit__()
+            raise
+        self.idle.append(connection)
+
+    def _take(self) -> C:
+        while True:
+            try:
+                connection = self.idle.pop()
+            except IndexError:
+                break
+            if connection.is_idle():
+                return connection
+            connection.__exit__()
+        return self.connect()
+
+
+class Stream:
+    """One watcher's open watch. A thread reads it a little ahead, so a watcher that asks rarely is slow for the system too."""
+
+    AHEAD, REPLY_MAX = 16 << 10, 256 << 10  # bytes of events; a single batch may have more
+    WAIT, WAIT_FOR_MORE = 0.1, 0.005  # seconds
+
+    def __init__(self, watch: Callable[[int], Iterator[list[Any]]], first: int) -> None:
+        self.changed = threading.Condition()
+        self.events: list[Any] = []
+        self.size = 0
+        self.end: Exception | None = None
+        self.is_closed = False
+        self.sockets: list[socket.socket] = []
+        threading.Thread(target=self._read, args=(watch, first), daemon=True).start()
+
+    def adopt(self, opened: socket.socket) -> None:
+        """Notes a connection of the reading thread, so that `close` can wake that thread."""
+        opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+        with self.changed:
+            self.sockets.append(opened)
+            if self.is_closed:
+                self.close()
+
+    def close(self) -> None:
+        with self.changed:
+            self.is_closed = True
+            self.changed.notify_all()
+            for opened in self.sockets:
+                with suppress(OSError):  # it has ended already
+                    opened.shutdown(socket.SHUT_RDWR)
+
+    def changes(self) -> dict[str, Any]:
+        """The reply to `watch`: the events since the last one. The end of the stream is reported after its last events."""
+        events: list[Any] = []
+        size, wait = 0, self.WAIT
+        with self.changed:
+            while size < self.REPLY_MAX and self.changed.wait_for(lambda: self.events or self.end, wait) and self.events:
+                was_full = self.size >= self.AHEAD
+                events, size, wait = events + self.events, size + self.size, self.WAIT_FOR_MORE
+                self.events, self.size = [], 0
+                self.changed.notify_all()
+                if not was_full:
+                    break
+            if events or not self.end:
+                return {"changes": {"events": events}}
+            self.close()
+        if isinstance(self.end, Compacted):
+            return {"changes": {"compacted": self.end.oldest}}
+        raise self.end
+
+    def _read(self, watch: Callable[[int], Iterator[list[Any]]], first: int) -> None:
+        current.stream = self
+        try:
+            for events in watch(first):
+                with self.changed:
+                    self.events += events
+                    self.size += len(json.dumps(events)) if events else 0
+                    self.changed.notify_all()
+                    self.changed.wait_for(lambda: self.size < self.AHEAD or self.is_closed)
+                    if self.is_closed:
+                        break
+            raise OSError("the watch ended")
+        except Exception as error:  # noqa: BLE001 - the watcher gets it
+            with self.changed:
+                self.end = error
+                self.changed.notify_all()
+
+
+class Workers:
+    """Threads that are used again. There are as many as there were open requests at once, so no request waits for one."""
+
+    def __init__(self) -> None:
+        self.idle: deque[SimpleQueue[Any]] = deque()
+
+    def run(self, task: Callable[..., object], *values: object) -> None:
+        """Only one thread may call this."""
+        if self.idle:
+            inbox = self.idle.pop()
+        else:
+            inbox = SimpleQueue()
+            threading.Thread(target=self._work, args=(inbox,), daemon=True).start()
+        inbox.put((task, values))
+
+    def _work(self, inbox: SimpleQueue[Any]) -> None:
+        while True:
+            task, values = inbox.get()
+            task(*values)
+            self.idle.append(inbox)
+
+
 def http(address, port, method, path, body=None, timeout=TIMEOUT):
-    """Makes one HTTP request with a JSON body, and returns the response. It follows no redirect."""
+    """Makes one HTTP request with a JSON body on a new connection, and returns the response. It follows no redirect."""
     connection = HTTPConnection(address, port)
     connection.sock = Connection(address, port, timeout).socket
     # A server that leaves the body of a GET unread resets the connection, which can destroy its response.
@@ -105,7 +266,7 @@ def expect(value, found):
 
 
 @contextmanager
-def partly_done() -> "Iterator[None]":
+def partly_done() -> Iterator[None]:
     """For the steps after a request's first change: if one is refused, the outcome of the request is unknown."""
     try:
         yield
@@ -118,6 +279,11 @@ def is_restart() -> bool:
     return restarted.is_set()
 
 
+def served_by(node: str) -> None:
+    """Records which node serves the current request, by name or address, if it is not this one: after a redirect, say."""
+    current.server = node
+
+
 def write(source, dest, body):
     line = json.dumps({"src": source, "dest": dest, "body": body}) + "\n"
     with writing:
@@ -127,6 +293,8 @@ def write(source, dest, body):
 
 def reply(request, kind, **fields):
     body = {"type": kind, "in_reply_to": request["body"]["msg_id"], **fields}
+    if current.server:
+        body["served_by"], current.server = current.server, None
     write(request["dest"], request["src"], body)
 
 
@@ -172,22 +340,47 @@ def answer(request, requests):
                 return reply(request, kind + "_ok", **(returned if isinstance(returned, dict) else {}))
         raise Refused(f"{kind} with these fields is not supported", NOT_SUPPORTED)
     except Refused as error:
-        reply(request, "error", code=error.code, text=str(error))
+        reply(request, "error", code=error.code, text=str(error)[:500])
     except Exception as error:
         reply(request, "error", code=UNAVAILABLE if kind in READS else UNKNOWN, text=repr(error)[:500])
 
 
-def serve(ready, requests, log=None):
+def serve(ready, requests, log=None, watch=None):
     """Serves requests until stdin ends.
 
     `ready` gets the names of all nodes. It is called until it returns something true.
-    `log`, if there is one, yields all messages in their order, from the first, and goes on to wait for new ones."""
+    `log`, if there is one, yields all messages in their order, from the first, and goes on to wait for new ones.
+    `watch`, if there is one, gets a revision, and yields the changes from there on as the system sends them: lists of
+    `[revision, key, value]`, with `None` for a delete. It may raise `Compacted`."""
+    workers = Workers()
+    streams: dict[int, Stream] = {}
     for line in sys.stdin:
         request = json.loads(line)
-        task, values = answer, (request, requests)
-        if request["body"]["type"] == "init":
-            task, values = start, (request, ready, log)
-        elif request["body"]["type"] == "topology":
-            task, values = reply, (request, "topology_ok")
-        threading.Thread(target=task, args=values, daemon=True).start()
+        body = request["body"]
+        if body["type"] == "init":
+            workers.run(start, request, ready, log)
+        elif body["type"] == "topology":
+            workers.run(reply, request, "topology_ok")
+        elif body["type"] == "watch" and watch:
+            # Chosen here, in the order of the requests: one that was given up must not take events from a later stream.
+            stream = streams.get(body["watcher"])
+            if stream and body.get("open"):
+                stream.close()
+            if not stream or stream.is_closed:
+                stream = streams[body["watcher"]] = Stream(watch, body["from"])
+            workers.run(answer, request, {"watch": stream.changes})
+        else:
+            workers.run(answer, request, requests)
     os._exit(0)  # nobody waits for requests that are still open
+
+
+def act(actions: dict[str, Callable[..., str]]) -> None:
+    """The main function of a script for actions: `SCRIPT ADDRESS ACTION [ARGUMENT...]`.
+
+    An action returns one line of evidence, or raises if it did not happen."""
+    if len(sys.argv) < 3 or sys.argv[2] not in actions:
+        sys.exit(f"usage: {sys.argv[0]} ADDRESS {'|'.join(actions)} [ARGUMENT...]")
+    try:
+        print(actions[sys.argv[2]](*sys.argv[3:]))
+    except (Refused, RuntimeError, OSError) as error:
+        sys.exit(f"{sys.argv[2]} failed: {error}")

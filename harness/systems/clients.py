@@ -1,4 +1,4 @@
-"""Clients for the protocols of Redis, PostgreSQL, ZooKeeper and NATS, each a connection for one request.
+"""Clients for HTTP and for the protocols of Redis, PostgreSQL, ZooKeeper and NATS. Each is a connection, and fits a `Pool`.
 
 Others speak the same protocols: Valkey, CockroachDB, ClickHouse Keeper. What a client raises says whether the request can
 have had an effect, as `adapter.py` wants it. Only the errors that are listed here are refusals.
@@ -9,9 +9,66 @@ import re
 import struct
 import uuid
 from base64 import b64decode
+from collections.abc import Iterator
 from typing import ClassVar
 
-from adapter import Connection, Refused
+from adapter import TIMEOUT, Connection, Refused
+
+
+class Http(Connection):
+    """HTTP/1.1 with JSON bodies, at a fraction of the processor time of Python's own client. It follows no redirect."""
+
+    def __init__(self, address: str, port: int, timeout: "float | None" = TIMEOUT) -> None:
+        super().__init__(address, port, timeout)
+        self.host = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+        self.headers: dict[bytes, bytes] = {}  # of the last response, with names in lower case
+
+    def request(self, method: str, path: str, body: object = None) -> "tuple[int, bytes]":
+        """Makes one request. Returns the status and the body of the response."""
+        status = self.begin(method, path, body)
+        is_empty = status in (204, 304) or method == "HEAD"
+        content = b"" if is_empty else b"".join(self._parts())
+        if self.headers.get(b"connection", b"").lower() == b"close":
+            self.__exit__()
+        return status, content
+
+    def begin(self, method: str, path: str, body: object = None) -> int:
+        """Sends a request, and reads the response up to its body. Returns the status."""
+        content = "" if body is None and method in ("GET", "HEAD", "DELETE") else json.dumps(body)
+        head = f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\nContent-Type: application/json\r\n"
+        self.send(f"{head}Content-Length: {len(content)}\r\n\r\n{content}".encode())
+        status = 100
+        while status < 200:  # interim responses
+            version, code = self.line().split()[:2]
+            status, self.headers = int(code), {} if version == b"HTTP/1.1" else {b"connection": b"close"}
+            while line := self.line():
+                name, _, value = line.partition(b":")
+                self.headers[name.lower()] = value.strip()
+        return status
+
+    def lines(self) -> "Iterator[bytes]":
+        """After `begin`: the lines of the body, as they arrive."""
+        begun: list[bytes] = []
+        for part in self._parts():
+            *ends, rest = part.split(b"\n")
+            for end in ends:
+                yield b"".join([*begun, end])
+                begun.clear()
+            begun.append(rest)
+        if any(begun):
+            yield b"".join(begun)
+
+    def _parts(self) -> "Iterator[bytes]":
+        if self.headers.get(b"transfer-encoding", b"").lower() == b"chunked":
+            while size := int(self.line().partition(b";")[0], 16):
+                yield self.read(size + 2)[:-2]
+            while self.line():  # trailers
+                pass
+        elif b"content-length" in self.headers:
+            yield self.read(int(self.headers[b"content-length"]))
+        else:
+            self.headers[b"connection"] = b"close"
+            yield from iter(self.file.read1, b"")
 
 
 class Redis(Connection):

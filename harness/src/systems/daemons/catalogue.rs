@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files!(
     "clients.py",
     "etcd.py",
     "etcd.toml",
+    "etcd_admin.py",
     "nats.py",
     "nats.toml",
     "postgresql.py",
