@@ -34,6 +34,8 @@ READS = {"read", "poll", "list_committed_offsets", "load", "list", "watch"}  # r
 UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH = 0, 10, 11, 20, 22
 writing = threading.Lock()
 restarted = threading.Event()
+C = TypeVar("C", bound="Connection")
+T = TypeVar("T")
 
 
 class Current(threading.local):
@@ -118,9 +120,6 @@ class Connection:
         if not line.endswith(b"\n"):
             raise OSError("the connection ended")
         return line.rstrip(b"\r\n")
-
-
-C = TypeVar("C", bound=Connection)
 
 
 class Pool(Generic[C]):
@@ -372,6 +371,16 @@ def serve(ready, requests, log=None, watch=None):
         else:
             workers.run(answer, request, requests)
     os._exit(0)  # nobody waits for requests that are still open
+
+
+def wait_for(what: str, look: Callable[[], T | None], seconds: float = 5) -> T:
+    """For an action that the daemon only begins: calls `look` until it returns something true, and returns that."""
+    deadline = time.monotonic() + seconds
+    while not (found := look()):
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"waited {seconds} s for {what}")
+        time.sleep(0.05)
+    return found
 
 
 def act(actions: dict[str, Callable[..., str]]) -> None:

@@ -203,9 +203,11 @@ class Conflict(Refused):
 
 
 class ZooKeeper(Connection):
-    """A session. It ends `lasts_ms` after its connection, and then its ephemeral nodes are deleted."""
+    """A session. It ends `lasts_ms` after its connection, and then its ephemeral nodes are deleted.
 
-    CREATE, DELETE, GET, SET, SYNC, MULTI = 1, 2, 4, 5, 9, 14
+    With the `identity` of an earlier session, it continues that one, on any server."""
+
+    CREATE, DELETE, GET, SET, SYNC, CHECK, MULTI = 1, 2, 4, 5, 9, 13, 14
     EPHEMERAL, SEQUENTIAL = 1, 2
     NO_NODE = -101
     CONFLICTS: ClassVar["dict[int, str]"] = {
@@ -216,12 +218,13 @@ class ZooKeeper(Connection):
         -111: "the node has children",
     }
 
-    def __init__(self, address, lasts_ms=4000, port=2181):
+    def __init__(self, address, lasts_ms=4000, port=2181, identity=None):
         super().__init__(address, port)
         with self.nothing_sent():
-            granted = self.exchange(struct.pack(">iqiq", 0, 0, lasts_ms, 0) + self.text("\0" * 16))
+            granted = self.exchange(struct.pack(">iqi", 0, 0, lasts_ms) + (identity or bytes(8) + self.text("\0" * 16)))
         if struct.unpack(">i", granted[4:8])[0] < lasts_ms:
-            raise Refused("the server grants shorter sessions only")
+            raise Refused("the session has expired" if identity else "the server grants shorter sessions only")
+        self.identity = granted[8:36]  # the number and the password
 
     @staticmethod
     def text(value):
@@ -265,6 +268,10 @@ class ZooKeeper(Connection):
     def delete(self, path, version=-1):
         return self.DELETE, self.text(path) + struct.pack(">i", version)
 
+    def check(self, path: str, version: int = -1) -> "tuple[int, bytes]":
+        """Changes nothing, but makes the commit fail unless the node exists in this version."""
+        return self.CHECK, self.text(path) + struct.pack(">i", version)
+
     def set(self, path, value, version=-1):
         return self.SET, self.text(path) + self.text(value) + struct.pack(">i", version)
 
@@ -286,21 +293,26 @@ class Nats(Connection):
 
     NO_MESSAGE = 10037  # a missing stream has the same status, 404, but another `err_code`
 
-    def __init__(self, address, port=4222):
+    def __init__(self, address, port=4222, **login):
         super().__init__(address, port)
         self.inbox = uuid.uuid4().hex  # unique, because answers go to every client that listens to this name
+        self.requests = 0
         with self.nothing_sent():
-            options = json.dumps({"verbose": False, "no_responders": True, "headers": True})
-            self.send(f"CONNECT {options}\r\nSUB {self.inbox} 1\r\n".encode())
+            options = json.dumps({"verbose": False, "no_responders": True, "headers": True, **login})
+            self.send(f"CONNECT {options}\r\nSUB {self.inbox} 1\r\nSUB {self.inbox}.* 0\r\n".encode())
 
     def request(self, subject, content):
         """Publishes a message and returns the answer."""
         content = json.dumps(content).encode()
-        self.send(f"PUB {subject} {self.inbox} {len(content)}\r\n".encode() + content + b"\r\n")
+        self.requests += 1
+        inbox = f"{self.inbox}.{self.requests}"
+        self.send(f"PUB {subject} {inbox} {len(content)}\r\n".encode() + content + b"\r\n")
         while True:
             kind, *words = self.line().decode().split()
             if kind == "PING":
                 self.send(b"PONG\r\n")
+            elif kind in ("MSG", "HMSG") and words[0].startswith(f"{self.inbox}.") and words[0] != inbox:
+                self.read(int(words[-1]) + 2)  # a second answer to an earlier request, as from a second leader
             elif kind == "MSG":
                 return json.loads(self.read(int(words[-1]) + 2))
             elif kind == "HMSG":

@@ -3,16 +3,17 @@
 
 import sys
 
-from adapter import is_restart, partly_done, serve
+from adapter import Pool, is_restart, partly_done, serve
 from clients import Nats
 
 ADDRESS, STREAM = sys.argv[1], "S"
 POLL_MAX = 32  # messages of a key in one answer
 REPLICAS_MAX = 5  # JetStream's limit
+pool = Pool(lambda: Nats(ADDRESS))
 
 
 def publish(subject, content):
-    with Nats(ADDRESS) as client:
+    with pool.connection() as client:
         answer = client.request(subject, content)
         if "error" in answer or not answer.get("seq"):  # an error has a `seq` too
             raise RuntimeError(answer)
@@ -22,7 +23,7 @@ def publish(subject, content):
 def read(key, offset):
     """Asks the leader of the stream for one message after the other: consumers read any replica, which may be far behind."""
     messages = []
-    with Nats(ADDRESS) as client:
+    with pool.connection() as client:
         while len(messages) < POLL_MAX and (found := client.get(STREAM, seq=max(1, offset), next_by_subj=f"log.{key}")):
             messages.append(found)
             offset = found[0] + 1
@@ -39,7 +40,7 @@ def commit_offsets(offsets):
 
 
 def list_committed_offsets(keys):
-    with Nats(ADDRESS) as client:
+    with pool.connection() as client:
         found = {key: client.get(STREAM, last_by_subj=f"committed.{key}") for key in keys}
         return {"offsets": {key: message[1] for key, message in found.items() if message}}
 
@@ -49,7 +50,7 @@ def is_ready(nodes):
     if not is_restart():
         replicas = min(len(nodes), REPLICAS_MAX)
         stream = {"name": STREAM, "subjects": ["log.*", "committed.*"], "num_replicas": replicas, "storage": "file"}
-        with Nats(ADDRESS) as client:
+        with pool.connection() as client:
             answer = client.request(f"$JS.API.STREAM.CREATE.{STREAM}", stream)
         if "error" in answer:
             print("no new stream:", answer["error"], file=sys.stderr, flush=True)

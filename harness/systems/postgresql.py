@@ -1,19 +1,26 @@
 #!/usr/bin/env python3
 """PostgreSQL: registers as rows of a table."""
 
+import json
 import sys
 
-from adapter import Refused, expect, serve
+from adapter import Pool, Refused, expect, serve
 from clients import PostgreSQL
 
 ADDRESS, STANDBY_READS = sys.argv[1], "standby-reads" in sys.argv
 # A primary that was replaced can't commit any more. So what it read before a commit is not old.
 FRESH = "SELECT pg_logical_emit_message(true, 'read', '');"
+pool = Pool(lambda: PostgreSQL(ADDRESS, "temblor", "postgres"))
 
 
 def query(sql):
-    with PostgreSQL(ADDRESS, "temblor", "postgres") as session:
+    with pool.connection() as session:
         return session.query(sql)
+
+
+def literal(value: object) -> str:
+    """A value as JSON in a text of SQL."""
+    return "'" + json.dumps(value).replace("'", "''") + "'"
 
 
 def value(key):
@@ -22,21 +29,26 @@ def value(key):
 
 def read(key):
     found = query(("" if STANDBY_READS else FRESH) + value(key))[-1]
-    return {"value": found and int(found)}
+    return {"value": found and json.loads(found)}
 
 
 def write(key, new):
-    query(f"INSERT INTO registers VALUES ({key}, {new}) ON CONFLICT (key) DO UPDATE SET value = {new}")
+    query(f"INSERT INTO registers VALUES ({key}, {literal(new)}) ON CONFLICT (key) DO UPDATE SET value = excluded.value")
+
+
+def delete(key: int) -> None:
+    # Without FRESH, a delete that finds no row would not wait for the standby.
+    query(f"DELETE FROM registers WHERE key = {key}; {FRESH}")
 
 
 def cas(key, old, new):
-    update = f"UPDATE registers SET value = {new} WHERE key = {key} AND value = {old} RETURNING 1"
+    update = f"UPDATE registers SET value = {literal(new)} WHERE key = {key} AND value = {literal(old)} RETURNING 1"
     # The update comes first: a standby refuses it, but answers FRESH with an internal error, which proves nothing.
     changed, _, found = query(f"WITH changed AS ({update}) SELECT count(*) FROM changed; {FRESH} {value(key)}")
     if changed == "0":
-        if found == str(old):
+        if found == json.dumps(old):
             raise Refused("the value has only just become this one")
-        expect(old, found and int(found))
+        expect(old, found and json.loads(found))
 
 
 def is_ready(_):
@@ -47,4 +59,4 @@ def is_ready(_):
     return True
 
 
-serve(is_ready, {"read key": read, "write key value": write, "cas key from to": cas})
+serve(is_ready, {"read key": read, "write key value": write, "cas key from to": cas, "delete key": delete})

@@ -11,11 +11,21 @@ db=$data/db
 for name in $(env | sed -n 's/^\(PG[A-Z_]*\)=.*/\1/p'); do unset "$name"; done
 export PGUSER=temblor PGDATABASE=postgres PGCONNECT_TIMEOUT=2
 
+# SIGTERM alone makes PostgreSQL wait for its clients. SIGINT is the fast shutdown that service managers ask for.
+server=
+stop() {
+  test -n "$server" || exit 0
+  kill -INT "$server" 2>/dev/null
+  wait "$server"
+  exit
+}
+trap stop TERM
+
 # A database is made beside its place: what is in its place is whole, whenever this machine crashes.
 create() {
   rm -rf "$db.new"
-  initdb -D "$db.new" -U temblor -A trust --no-sync --wal-segsize=1
-  echo 'CREATE TABLE registers (key bigint PRIMARY KEY, value bigint)' | postgres --single -D "$db.new" postgres
+  initdb -D "$db.new" -U temblor -A trust --no-sync --wal-segsize=1 || exit
+  echo 'CREATE TABLE registers (key bigint PRIMARY KEY, value text)' | postgres --single -D "$db.new" postgres || exit
   mv "$db.new" "$db"
 }
 
@@ -28,6 +38,7 @@ clone() {
   if test -e "$db"; then mv "$db" "$db.old"; fi
   mv "$db.new" "$db"
   rm -rf "$db.old"
+  echo "copied the database of $other"
 }
 
 start() {
@@ -63,6 +74,7 @@ while sleep 0.5 && kill -0 $server 2>/dev/null; do
   if is_replaced; then
     kill -QUIT $server
     wait $server
+    server=
     clone
     start
   elif test "$me" != "$first" && test -e "$db/standby.signal"; then

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Redis: registers and a set. Only a master takes writes, so the other machines refuse them."""
 
+import json
 import sys
 
-from adapter import Refused, expect, is_restart, serve
+from adapter import Pool, Refused, expect, is_restart, serve
 from clients import Redis
 
 ADDRESS, SENTINEL = sys.argv[1], 26379
@@ -11,10 +12,11 @@ ADDRESS, SENTINEL = sys.argv[1], 26379
 CAS = """local value = redis.call('GETEX', KEYS[1])
 if value == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end
 return value"""
+pools = {6379: Pool(lambda: Redis(ADDRESS, 6379)), SENTINEL: Pool(lambda: Redis(ADDRESS, SENTINEL))}
 
 
 def call(*words, port=6379):
-    with Redis(ADDRESS, port) as redis:
+    with pools[port].connection() as redis:
         return redis.call(*words)
 
 
@@ -42,18 +44,19 @@ def is_ready(nodes):
 
 def read(key):
     value = ask_master("GETEX", f"register/{key}")  # a GET that replicas refuse, since it may write
-    return {"value": value and int(value)}
+    return {"value": value and json.loads(value)}
 
 
 def cas(key, old, new):
-    found = ask_master("EVAL", CAS, 1, f"register/{key}", old, new)
-    expect(old, found and int(found))
+    found = ask_master("EVAL", CAS, 1, f"register/{key}", json.dumps(old), json.dumps(new))
+    expect(old, found and json.loads(found))
 
 
 serve(is_ready, {
     "read key": read,
-    "write key value": lambda key, value: ask_master("SET", f"register/{key}", value),
+    "write key value": lambda key, value: ask_master("SET", f"register/{key}", json.dumps(value)),
     "cas key from to": cas,
-    "add element": lambda element: ask_master("SADD", "set", element),
-    "read": lambda: {"value": [int(member) for member in call("SMEMBERS", "set")]},
+    "delete key": lambda key: ask_master("DEL", f"register/{key}"),
+    "add element": lambda element: ask_master("SADD", "set", json.dumps(element)),
+    "read": lambda: {"value": [json.loads(member) for member in call("SMEMBERS", "set")]},
 })

@@ -6,23 +6,35 @@ those that are silent. So both sides of a partition take writes, and after it th
 """
 
 import json
+import os
 import socketserver
 import sys
 import threading
 import time
 import zlib
+from typing import Any
 
-from adapter import Connection, Refused, expect, serve
+from adapter import Connection, Refused
 
 PORT = 7000
 PATIENCE = 2.0  # seconds of silence after which the next machine leads
 
 
+class Client(Connection):
+    """A connection to a store."""
+
+    def __init__(self, address: str, timeout: float) -> None:
+        super().__init__(address, PORT, timeout)
+
+    def ask(self, **request: object) -> Any:
+        self.send(json.dumps(request).encode() + b"\n")
+        return json.loads(self.line())
+
+
 def ask(address, timeout=0.5, **request):
-    """Sends a request to a store and returns the answer."""
-    with Connection(address, PORT, timeout) as connection:
-        connection.send(json.dumps(request).encode() + b"\n")
-        return json.loads(connection.line())
+    """Sends one request to a store and returns the answer."""
+    with Client(address, timeout) as client:
+        return client.ask(**request)
 
 
 class Store:
@@ -46,9 +58,25 @@ class Store:
             print("\n" + json.dumps(change), end="", file=self.log, flush=True)
         if "copy" in change:
             self.values, self.mark = change["copy"]
+            if is_new:
+                print("took the copy of another machine", flush=True)
         else:
             self.values[change["key"]] = change["value"]
             self.mark = [self.mark[0] + 1, zlib.crc32(json.dumps(change).encode(), self.mark[1])]
+
+    def compact(self) -> "list[int]":
+        """Replaces the log by one copy. Returns its sizes before and after."""
+        path = self.log.name
+        before = os.path.getsize(path)
+        with open(path + ".new", "w", encoding="utf-8") as new:
+            json.dump({"copy": [self.values, self.mark]}, new)
+            new.flush()
+            os.fsync(new.fileno())
+        os.replace(path + ".new", path)
+        self.log.close()
+        self.log = open(path, "a", encoding="utf-8")
+        print("compacted the log", flush=True)
+        return [before, os.path.getsize(path)]
 
     def send(self, other, change=None):
         """Brings another copy up to date, by this change if that is all it lacks."""
@@ -64,6 +92,8 @@ class Store:
         with self.lock:
             if request["do"] == "list":
                 return list(self.values)
+            if request["do"] == "compact":
+                return self.compact()
             if request["do"] == "yield":
                 self.leads = False
                 return [self.values, self.mark]
@@ -118,7 +148,8 @@ def run_store(address, addresses, log):
 
     class Handler(socketserver.StreamRequestHandler):
         def handle(self):
-            self.wfile.write(json.dumps(store.answer(json.loads(self.rfile.readline()))).encode() + b"\n")
+            for line in self.rfile:
+                self.wfile.write(json.dumps(store.answer(json.loads(line))).encode() + b"\n")
 
     threading.Thread(target=store.watch, daemon=True).start()
     socketserver.ThreadingTCPServer.allow_reuse_address = True

@@ -52,9 +52,9 @@ class Scripted(Case):
             nats["commit_offsets"]({"a": 1, "b": 2})
 
     def test_a_stream_has_at_most_five_replicas(self):
-        nats = bundled("nats", Nats=MagicMock(), publish=Mock())
+        nats = bundled("nats", pool=MagicMock(), publish=Mock())
         nats["is_ready"](range(7))
-        self.assertEqual(nats["Nats"]().__enter__().request.call_args.args[1]["num_replicas"], 5)
+        self.assertEqual(nats["pool"].connection().__enter__().request.call_args.args[1]["num_replicas"], 5)
 
     def zookeeper(self, record):
         packets = [struct.pack(">ii", 0, 4000), bytes(16) + record]
@@ -71,11 +71,11 @@ class Scripted(Case):
             self.assertEqual(session.get("/a"), ("", 7))
 
     def test_a_stale_copy_does_not_refuse_zookeepers_cas(self):
-        zookeeper = bundled("zookeeper", "local", ZooKeeper=MagicMock())
-        session = zookeeper["ZooKeeper"]().__enter__()
+        zookeeper = bundled("zookeeper", "local", pool=MagicMock())
+        session = zookeeper["pool"].connection().__enter__()
         session.get.side_effect = lambda _: ("2", 8) if session.commit.called else ("1", 7)
         zookeeper["cas"]("a", 2, 3)
-        session.set.assert_called_with("/register-a", 3, 8)
+        session.set.assert_called_with("/register-a", "3", 8)
 
     def test_a_failed_comparison_in_etcd_is_never_acknowledged(self):
         failed = {"responses": [{"response_range": {"kvs": [{"value": "IDE="}]}}]}  # " 1"
@@ -169,7 +169,7 @@ class RealPostgreSQL(Case):
         settings = ["--synchronous_standby_names=absent", "--synchronous_commit=local"]
         cls.start("postgres", "-D", "db", "-F", "-h", HOST, "-p", cls.port, "-k", "", *settings, **options)
         until(lambda: cls.query("SELECT 1"))
-        cls.query("CREATE TABLE registers (key bigint PRIMARY KEY, value bigint)")
+        cls.query("CREATE TABLE registers (key bigint PRIMARY KEY, value text)")
 
     @classmethod
     def query(cls, sql):

@@ -28,16 +28,21 @@ const FILES: &[(&str, &str)] = files!(
     "etcd_admin.py",
     "nats.py",
     "nats.toml",
+    "nats_admin.py",
     "postgresql.py",
     "postgresql.sh",
     "postgresql.toml",
+    "postgresql_admin.py",
     "redis.py",
     "redis.toml",
+    "redis_admin.py",
     "toy.py",
     "toy.toml",
+    "toy_admin.py",
     "toy_store.py",
     "zookeeper.py",
-    "zookeeper.toml"
+    "zookeeper.toml",
+    "zookeeper_admin.py"
 );
 
 /// The bundled systems: their names and descriptions.
