@@ -6,6 +6,7 @@
 pub mod answers;
 pub mod bits;
 pub mod calm;
+pub mod changes;
 pub mod counters;
 pub mod delivery_log;
 pub mod elements;
@@ -21,11 +22,13 @@ pub mod replicas;
 pub mod replicated_log;
 pub mod reports;
 pub mod requests;
+pub mod resources;
 mod runs;
 pub mod service;
 pub mod streams;
 pub mod topics;
 pub mod values;
+pub mod watches;
 
 use crate::header::{Acknowledges, Crashes};
 use crate::op::{Message, Node};
@@ -42,9 +45,11 @@ use recovery::Recovery;
 use registers::RegisterLedger;
 use replicas::Replicas;
 use requests::RequestLedger;
+use resources::Resources;
 use service::Service;
 use streams::{Reporting, Stream};
 use topics::Topics;
+use watches::Watches;
 
 /// A message's position in its sender's order: the messages `first..after` of the sender's stream come before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +94,10 @@ pub struct Ledger {
     pub topics: Topics,
     /// Locks that clients acquire and release.
     pub locks: Locks,
+    /// The resources that the locks guard.
+    pub resources: Resources,
+    /// A store whose changes clients watch.
+    pub watches: Watches,
     /// What the nemesis did.
     pub faults: FaultLedger,
     /// How long the service took to recover from faults.
@@ -129,6 +138,8 @@ impl Ledger {
             counters: Counters::default(),
             topics: Topics::default(),
             locks: Locks::default(),
+            resources: Resources::default(),
+            watches: Watches::default(),
             faults: FaultLedger::default(),
             recovery: Recovery::default(),
             disturbed: Bits::default(),

@@ -137,6 +137,25 @@ impl Event {
     }
 }
 
+/// Requests to objects, with the keys of which each needs one, besides a node. In a foreign history without a header these words
+/// may mean anything.
+pub(crate) const OBJECTS: [(&str, &[&str]); 14] = [
+    ("add", &["element", "delta"]),
+    ("send", &["msg"]),
+    ("poll", &["offsets"]),
+    ("commit_offsets", &["offsets"]),
+    ("list_committed_offsets", &["keys"]),
+    ("acquire", &["key"]),
+    ("release", &["key"]),
+    ("renew", &["token"]),
+    ("load", &["key"]),
+    ("store", &["value"]),
+    ("put", &["value"]),
+    ("remove", &["key"]),
+    ("list", &["node"]),
+    ("watch", &["from"]),
+];
+
 /// The key under which the value of a refused request to an object keeps the code of its error.
 pub(crate) const ERROR_CODE: &str = "error_code";
 

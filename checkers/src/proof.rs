@@ -275,6 +275,7 @@ impl RecordedFault {
             (None, links) => format!("{} on {} links", self.f, links.len()),
         };
         let fact = match self.ended {
+            _ if self.f == "shutdown" => "it shuts down here".to_owned(),
             _ if self.f == "kill" => "it crashes here".to_owned(),
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),

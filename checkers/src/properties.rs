@@ -25,4 +25,7 @@ pub mod stable_log;
 pub mod survives;
 pub mod terms;
 pub mod total_order;
+pub mod updates;
 pub mod validity;
+pub mod watch_contents;
+pub mod watch_streams;

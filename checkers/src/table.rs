@@ -6,7 +6,7 @@ use crate::options::FifoGaps;
 use crate::properties::{
     agreement, availability, causal_order, commitment, counter_sums, durability, eventual_leadership, fifo_order,
     integrity, leaders_log, leadership, linearizable, locks, log_matching, offsets, payments, polls, reads, recovers,
-    replies, single_value, stable_log, survives, terms, total_order, validity,
+    replies, single_value, stable_log, survives, terms, total_order, updates, validity, watch_contents, watch_streams,
 };
 use crate::property::Property;
 
@@ -399,7 +399,7 @@ pub const CHECKERS: &[Checker] = &[
         name: "mutual-exclusion",
         kind: PropertyKind::Safety,
         definition: "no two clients hold a lock at the same time, each from its grant to its release or the end of its \
-                     lease",
+                     lease, which a renewal extends",
         source: "Dijkstra 1965; Gray and Cheriton 1989 (leases)",
         exercise: "granted requests for a lock that another client held in the meantime",
         start: |_| locks::mutual_exclusion(),
@@ -407,11 +407,46 @@ pub const CHECKERS: &[Checker] = &[
     Checker {
         name: "fencing",
         kind: PropertyKind::Safety,
-        definition: "each grant of a lock has a higher token than all before, and nodes refuse a token once there is a \
-                     higher one",
+        definition: "each grant of a lock has a token of its own, higher than all before, and nodes refuse a token once \
+                     there is a higher one",
         source: "Kleppmann 2016, How to do distributed locking",
-        exercise: "grants of a lock after the first one, and replies to releases with an old token",
+        exercise: "grants of a lock after the first one, and replies to releases and renewals with an old token",
         start: |_| locks::fencing(),
+    },
+    Checker {
+        name: "no-lost-update",
+        kind: PropertyKind::Safety,
+        definition: "no two stores to the resource of a lock take effect that are based on the same loaded value, and a \
+                     load only returns what a client stored",
+        source: "Berenson et al. 1995 (lost update); Kleppmann 2016, How to do distributed locking",
+        exercise: "stores to a resource that took effect, after the first one",
+        start: |_| updates::no_lost_update(),
+    },
+    Checker {
+        name: "watch-order",
+        kind: PropertyKind::Safety,
+        definition: "a watcher gets rising revisions, none twice, and none before the one that it asked for",
+        source: "etcd's API guarantees (ordered, unique, resumable)",
+        exercise: "changes that watchers got",
+        start: |_| watch_streams::order(),
+    },
+    Checker {
+        name: "watch-complete",
+        kind: PropertyKind::Both,
+        definition: "a watcher skips no change that was acknowledged or that another watcher got, and in the end \
+                     watchers on correct nodes have all changes",
+        source: "etcd's API guarantees (reliable)",
+        exercise: "changes that watchers got",
+        start: |_| watch_streams::complete(),
+    },
+    Checker {
+        name: "watch-consistent",
+        kind: PropertyKind::Safety,
+        definition: "acknowledgements, watches and listings agree on one history of changes, each requested and not \
+                     refused",
+        source: "etcd's API guarantees (revisions)",
+        exercise: "changes that watchers got, and listings",
+        start: |_| watch_contents::consistent(),
     },
     Checker {
         name: "echoes-exact",

@@ -26,6 +26,27 @@ pub fn of_client(kind: Kind, Other { f, value }: &Other) -> String {
             let what = format!("lock {} with token {}", json("key"), json("token"));
             (format!("releases {what} at {node}"), format!("the release of {what}"))
         }
+        "renew" => {
+            let what = format!("lock {} with token {}", json("key"), json("token"));
+            (format!("renews {what} at {node}"), format!("the renewal of {what}"))
+        }
+        "load" => (format!("asks {node} for resource {}", json("key")), format!("resource {}", json("key"))),
+        "store" => {
+            let what = format!("{} in resource {} with token {}", json("value"), json("key"), json("token"));
+            (format!("asks {node} to store {what}"), what)
+        }
+        "put" => {
+            let what = format!("key {} = {}", json("key"), json("value"));
+            (format!("asks {node} to put {what}"), what)
+        }
+        "remove" | "delete" => {
+            (format!("asks {node} to {f} key {}", json("key")), format!("the removal of key {}", json("key")))
+        }
+        "list" => (format!("asks {node} for a listing"), "its listing".to_owned()),
+        "watch" => {
+            let what = format!("watcher {}", json("watcher"));
+            (format!("watches {node} from revision {} as {what}", json("from")), what)
+        }
         "read" | "echo" | "generate" => (format!("asks {node} to {f}"), format!("its {f}")),
         _ => return f.clone(),
     };
@@ -36,8 +57,24 @@ pub fn of_client(kind: Kind, Other { f, value }: &Other) -> String {
         (Kind::Ok, "list_committed_offsets") => format!("gets committed offsets from {node}: {}", json("offsets")),
         (Kind::Ok, "send") => format!("gets ok from {node} for {what}, offset {}", json("offset")),
         (Kind::Ok, "acquire") => format!("gets {what} from {node} with token {}", json("token")),
+        (Kind::Ok, "load") => format!("loads {} from {what} at {node}", json("value")),
+        (Kind::Ok, "put" | "remove") => format!("gets revision {} from {node} for {what}", json("revision")),
+        (Kind::Ok, "list") => format!("lists {node}: {}", json("listing")),
+        (Kind::Ok, "watch") => format!("gets {} from {node} as {what}", revisions(&value["changes"]["events"])),
         (Kind::Ok, _) => format!("gets ok from {node} for {what}"),
         (Kind::Fail, _) => format!("gets a refusal from {node} for {what}"),
         (Kind::Info, _) => format!("gets no reply from {node} about {what}"),
+    }
+}
+
+/// The revisions of a watch's events: `revisions 4, 5, 7`, `revisions 4, 5, 7, ..., 90`.
+fn revisions(events: &Value) -> String {
+    let revision = |event: &Value| shortened(&event[0].to_string());
+    let joined = |events: &[Value]| events.iter().map(revision).collect::<Vec<_>>().join(", ");
+    match events.as_array().map_or(&[][..], Vec::as_slice) {
+        [] => "no change".to_owned(),
+        [one] => format!("revision {}", revision(one)),
+        all @ [.., last] if all.len() > 6 => format!("revisions {}, ..., {}", joined(&all[..4]), revision(last)),
+        all => format!("revisions {}", joined(all)),
     }
 }

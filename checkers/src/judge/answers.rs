@@ -16,6 +16,9 @@ impl Judge {
         if let Some(records) = list("ledger") {
             self.ledger.payments.read_part(client, records);
         }
+        if let Some(items) = list("events").or_else(|| list("entries")) {
+            self.ledger.watches.part(client, items);
+        }
         if let Some(messages) = list("messages").filter(|_| self.judges_reads).or_else(|| list("value")) {
             self.ledger.reads.read_part(client, messages);
         }

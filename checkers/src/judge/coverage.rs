@@ -37,6 +37,7 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Stri
     let (whole, disturbed) = (whole.without(lacks), disturbed.without(lacks));
     let why = never_succeeded(&whole, ledger)
         .or_else(|| nothing_polled(&whole, ledger))
+        .or_else(|| nothing_watched(ledger))
         .or_else(|| rarely_answered(&whole, ""))
         .or_else(|| rarely_answered(&disturbed, " after the first fault"))
         .or_else(|| match (header?.settle_us?, service.of(Period::Faulty).all().asked) {
@@ -70,6 +71,13 @@ fn nothing_polled(requests: &ByKind, ledger: &Ledger) -> Option<String> {
     let (_, polls) = requests.iter().find(|(kind, _)| *kind == "poll")?;
     (sent > 0 && polls.asked > 0 && polled == 0).then(|| {
         format!("no poll returned any of the {sent} acknowledged messages (check how the nodes handle `poll`)")
+    })
+}
+
+fn nothing_watched(ledger: &Ledger) -> Option<String> {
+    let changes = ledger.watches.changes.known.len();
+    (changes > 0 && ledger.watches.batches.is_empty()).then(|| {
+        format!("no watcher got any of the {changes} acknowledged changes (check how the nodes handle `watch`)")
     })
 }
 

@@ -1,10 +1,10 @@
-//! Requests to sets, counters, logs and locks.
+//! Requests to sets, counters, logs, locks, and stores that clients watch.
 
 use serde_json::Value;
 
 use super::Judge;
 use crate::ledger::faults::Moment;
-use crate::op::{Kind, Message, Names, Node, Op, Other};
+use crate::op::{Kind, Message, Names, Node, OBJECTS, Op, Other};
 
 impl Judge {
     /// Takes a client's op on an object. Returns whether it was one.
@@ -12,8 +12,7 @@ impl Judge {
         let (f, value) = (other.f.as_str(), &other.value);
         self.ledger.requests.count(f, op.kind);
         let is_read = f == "read" && value.get("key").is_none();
-        let is_other =
-            matches!(f, "add" | "send" | "poll" | "commit_offsets" | "list_committed_offsets" | "acquire" | "release");
+        let is_other = OBJECTS.iter().any(|(name, _)| *name == f);
         let node = value.get("node").and_then(Value::as_str).and_then(|name| names.find(name));
         let Some(node) = node.filter(|_| is_read || is_other) else { return false };
         let request = self.ledger.requests.take(op.kind, Moment::of(op), client, node);
@@ -32,7 +31,13 @@ impl Judge {
             "commit_offsets" => ledger.topics.commit(&request, value),
             "list_committed_offsets" => ledger.topics.list(&request, value),
             "acquire" => ledger.locks.acquire(&request, value),
-            _ => ledger.locks.release(&request, value),
+            "release" => ledger.locks.release(&request, value),
+            "renew" => ledger.locks.renew(&request, value),
+            "load" => ledger.resources.load(&request, value),
+            "store" => ledger.resources.store(&request, value),
+            "watch" => ledger.watches.watch(&request, value),
+            "list" => ledger.watches.list(&request, value),
+            _ => ledger.watches.change(&request, value),
         }
         if is_other {
             self.counts_request(op.kind);

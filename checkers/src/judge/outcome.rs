@@ -45,8 +45,8 @@ pub fn judged(checker: &Checker, finding: Finding, header: Option<&Header>, end:
     if by_sender && lost_by_crashes {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
     }
-    // A silent node is lost liveness, whatever property reports it.
-    let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| proof.shape == "silent");
+    // A silent node or stream is lost liveness, whatever property reports it.
+    let is_silence = !kept.is_empty() && kept.iter().all(|(_, proof)| matches!(proof.shape, "silent" | "stuck"));
     if checker.kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }

@@ -146,7 +146,8 @@ impl FaultLedger {
         }
         let node = node.and_then(|name| names.find(name));
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
-        let fault = RecordedFault { f: other.f.clone(), began: Moment::of(op), ended: None, node, links };
+        let f = action(&other.f, &other.value).map_or(other.f.clone(), |name| format!("action {name} on"));
+        let fault = RecordedFault { f, began: Moment::of(op), ended: None, node, links };
         self.open.insert(id, fault);
     }
 
@@ -166,6 +167,7 @@ impl FaultLedger {
         *self.bites.entry(class.to_owned()).or_default() += 1;
         self.bitten.insert(class.to_owned());
         self.bitten.insert(f.to_owned());
+        self.bitten.extend(action(f, value).map(str::to_owned));
     }
 
     fn end(&mut self, op: &Op, value: &Value, named: usize) {
@@ -197,6 +199,11 @@ fn harm(f: &str) -> Harm {
         "pause" | "stutter" => Harm::Delays,
         _ => Harm::Loses,
     }
+}
+
+/// The name of an operator's action, if the op is one.
+fn action<'v>(f: &str, value: &'v Value) -> Option<&'v str> {
+    text(value, "name").filter(|_| f == "action")
 }
 
 fn text<'v>(value: &'v Value, key: &str) -> Option<&'v str> {

@@ -2,14 +2,15 @@
 //!
 //! A client holds a lock from the reply to its request until it requests the release, or until its lease expires. It counts the
 //! lease from its request: whatever the nodes' clocks say, the lease can't expire earlier. A client without a reply may hold the
-//! lock too, but that proves nothing, so it is ignored.
+//! lock too, but that proves nothing, so it is ignored. A successful renewal proves that the client has held the lock ever since the
+//! grant, and extends the lease from its own request on.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
 use super::reads::whole;
-use super::requests::RecordedRequest;
+use super::requests::{NEVER, RecordedRequest};
 use crate::op::{Kind, Node};
 
 /// A client holds a lock.
@@ -23,6 +24,13 @@ pub struct Hold {
     pub line: u64,
     /// When its lease expires, ns.
     pub until_ns: u64,
+    /// The line of the renewal that set this time, if any did.
+    pub renewed: Option<u64>,
+    /// The time of the reply, ns.
+    since_ns: u64,
+    /// The line in which the client requested the release.
+    released: u64,
+    token: Option<i64>,
 }
 
 /// Two clients hold a lock at the same time.
@@ -43,21 +51,36 @@ pub struct StaleToken {
     pub node: Node,
     /// Its token.
     pub token: i64,
-    /// The highest token granted before the request, and the line that granted it.
+    /// The token that rules it out, and the line that granted that one.
     pub newer: (i64, u64),
-    /// Whether the token was granted; otherwise it was used.
-    pub is_given: bool,
+    /// What happened to it.
+    pub misuse: Misuse,
+}
+
+/// How a token breaks fencing.
+#[derive(Clone, Copy, Debug)]
+pub enum Misuse {
+    /// It was granted, and is not higher than one from before the request.
+    NotHigher,
+    /// It was granted to two requests that overlapped.
+    Shared,
+    /// It was accepted, though there was a higher one before the request.
+    Accepted,
 }
 
 /// One lock.
 #[derive(Debug, Default)]
 pub struct LockHistory {
-    /// Two holders at the same time.
-    pub clashes: Vec<Clash>,
     /// Tokens that break fencing.
     pub unfenced: Vec<StaleToken>,
-    /// The holder.
-    holds: Vec<Hold>,
+    /// Every grant, in the order of the history.
+    grants: Vec<Hold>,
+    /// By client: the positions of the grants that it has not released.
+    unreleased: BTreeMap<u32, Vec<usize>>,
+    /// The current holders, with the ends of their leases in ns.
+    holders: BTreeMap<u32, u64>,
+    /// The line that first granted each token.
+    tokens: BTreeMap<i64, u64>,
     /// The highest granted token, and the line that granted it.
     highest: Option<(i64, u64)>,
     /// By client: its open request.
@@ -80,8 +103,8 @@ pub struct Locks {
     pub locks: BTreeMap<String, LockHistory>,
     /// Completed requests for a lock that another client held in the meantime.
     pub contested: u64,
-    /// Replies that could have broken fencing: every grant of a lock after its first, and every reply to a release with an old
-    /// token.
+    /// Replies that could have broken fencing: every grant of a lock after its first, and every reply to a release or a
+    /// renewal with an old token.
     pub fenced: u64,
 }
 
@@ -89,8 +112,8 @@ impl Locks {
     /// Takes a client's request for a lock, or its reply.
     pub fn acquire(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
-        let (now_ns, client) = (request.at.time, request.client);
-        lock.holds.retain(|hold| hold.until_ns > now_ns);
+        let (RecordedRequest { at, client, node, .. }, line) = (*request, request.at.index);
+        lock.holders.retain(|_, until_ns| *until_ns > at.time);
         if request.kind == Kind::Invoke {
             return lock.ask(client);
         }
@@ -99,61 +122,108 @@ impl Locks {
         if request.kind != Kind::Ok {
             return;
         }
-        if let Some(token) = value.get("token").and_then(whole) {
-            self.fenced += u64::from(open.highest.is_some());
-            if let Some(newer) = open.highest.filter(|(highest, _)| *highest >= token) {
-                let (line, node) = (request.at.index, request.node);
-                lock.unfenced.push(StaleToken { line, node, token, newer, is_given: true });
-            }
+        let (token, until_ns) = (value.get("token").and_then(whole), lease_end_ns(request, value));
+        if let Some(token) = token {
+            self.fenced += u64::from(lock.highest.is_some());
+            let first = *lock.tokens.entry(token).or_insert(line);
+            let not_higher = open.highest.filter(|(highest, _)| *highest >= token).map(|of| (of, Misuse::NotHigher));
+            let wrong = not_higher.or((first != line).then_some(((token, first), Misuse::Shared)));
+            lock.unfenced.extend(wrong.map(|(newer, misuse)| StaleToken { line, node, token, newer, misuse }));
             if lock.highest.is_none_or(|(highest, _)| highest < token) {
-                lock.highest = Some((token, request.at.index));
+                lock.highest = Some((token, line));
             }
         }
-        let lease_ns = value.get("lease_ms").and_then(Value::as_u64).map(|lease_ms| lease_ms.saturating_mul(1_000_000));
-        let until_ns = lease_ns.map_or(u64::MAX, |lease_ns| request.asked.time.saturating_add(lease_ns));
-        if until_ns > now_ns {
-            lock.hold(Hold { client, node: request.node, line: request.at.index, until_ns });
-        }
+        lock.unreleased.entry(client).or_default().push(lock.grants.len());
+        lock.grants.push(Hold {
+            client,
+            node,
+            line,
+            until_ns,
+            renewed: None,
+            since_ns: at.time,
+            released: NEVER,
+            token,
+        });
+        lock.hold(request, until_ns);
     }
 
     /// Takes a client's release of a lock, or its reply.
     pub fn release(&mut self, request: &RecordedRequest, value: &Value) {
         let lock = lock(&mut self.locks, value);
         if request.kind == Kind::Invoke {
-            lock.holds.retain(|hold| hold.client != request.client);
-            return lock.ask(request.client);
-        }
-        let Some(open) = lock.open.remove(&request.client) else { return };
-        let Some((token, newer)) = value.get("token").and_then(whole).zip(open.highest) else { return };
-        if token < newer.0 && request.kind != Kind::Info {
-            self.fenced += 1;
-            if request.kind == Kind::Ok {
-                let (line, node) = (request.at.index, request.node);
-                lock.unfenced.push(StaleToken { line, node, token, newer, is_given: false });
+            lock.holders.remove(&request.client);
+            for at in lock.unreleased.remove(&request.client).into_iter().flatten() {
+                lock.grants[at].released = request.at.index;
             }
+        }
+        self.fenced += u64::from(lock.present_token(request, value));
+    }
+
+    /// Takes a client's renewal of its lease, or its reply.
+    pub fn renew(&mut self, request: &RecordedRequest, value: &Value) {
+        let lock = lock(&mut self.locks, value);
+        self.fenced += u64::from(lock.present_token(request, value));
+        let latest = lock.unreleased.get(&request.client).and_then(|grants| grants.last());
+        let Some(hold) = latest.map(|at| &mut lock.grants[*at]) else { return };
+        let until_ns = lease_end_ns(request, value);
+        if request.kind == Kind::Ok && hold.token == value.get("token").and_then(whole) && hold.until_ns < until_ns {
+            (hold.until_ns, hold.renewed) = (until_ns, Some(request.at.index));
+            lock.hold(request, until_ns);
         }
     }
 }
 
 impl LockHistory {
+    /// Each grant to a client while another one held the lock.
+    pub fn clashes(&self) -> Vec<Clash> {
+        let (mut clashes, mut holds) = (Vec::new(), Vec::<Hold>::new());
+        for &second in self.grants.iter().filter(|grant| grant.until_ns > grant.since_ns) {
+            holds.retain(|of| of.client != second.client && of.until_ns > second.since_ns && of.released > second.line);
+            clashes.extend(holds.iter().map(|&first| Clash { first, second }));
+            holds.push(second);
+        }
+        clashes
+    }
+
+    /// Takes a request that needs the current token, or its reply. Returns whether it is the reply to an old token.
+    fn present_token(&mut self, request: &RecordedRequest, value: &Value) -> bool {
+        if request.kind == Kind::Invoke {
+            self.ask(request.client);
+            return false;
+        }
+        let highest = self.open.remove(&request.client).and_then(|open| open.highest);
+        let Some((token, newer)) = value.get("token").and_then(whole).zip(highest) else { return false };
+        if token < newer.0 && request.kind == Kind::Ok {
+            let (line, node) = (request.at.index, request.node);
+            self.unfenced.push(StaleToken { line, node, token, newer, misuse: Misuse::Accepted });
+        }
+        token < newer.0 && request.kind != Kind::Info
+    }
+
     fn ask(&mut self, client: u32) {
         let open = self.opened(client);
         self.open.insert(client, open);
     }
 
     fn opened(&self, client: u32) -> Open {
-        let is_contested = self.holds.iter().any(|hold| hold.client != client);
+        let is_contested = self.holders.keys().any(|holder| *holder != client);
         Open { is_contested, highest: self.highest }
     }
 
-    fn hold(&mut self, second: Hold) {
-        let others = self.holds.iter().filter(|first| first.client != second.client);
-        self.clashes.extend(others.map(|first| Clash { first: *first, second }));
-        self.holds.retain(|hold| hold.client != second.client);
-        self.holds.push(second);
-        let others = self.open.iter_mut().filter(|(client, _)| **client != second.client);
-        others.for_each(|(_, open)| open.is_contested = true);
+    /// The client of this reply holds the lock, unless its lease has expired already.
+    fn hold(&mut self, reply: &RecordedRequest, until_ns: u64) {
+        if until_ns > reply.at.time {
+            self.holders.insert(reply.client, until_ns);
+            let others = self.open.iter_mut().filter(|(client, _)| **client != reply.client);
+            others.for_each(|(_, open)| open.is_contested = true);
+        }
     }
+}
+
+/// The earliest end of the lease that a request asked for, ns.
+fn lease_end_ns(request: &RecordedRequest, value: &Value) -> u64 {
+    let lease_ns = value.get("lease_ms").and_then(Value::as_u64).map(|lease_ms| lease_ms.saturating_mul(1_000_000));
+    lease_ns.map_or(u64::MAX, |lease_ns| request.asked.time.saturating_add(lease_ns))
 }
 
 /// The lock that a request names.

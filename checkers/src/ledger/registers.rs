@@ -39,6 +39,7 @@ impl Access {
         Some(match f {
             "read" => Self::Read(field("value").unwrap_or(NULL)),
             "write" => Self::Write(field("value")?),
+            "delete" => Self::Write(NULL),
             "cas" => Self::Cas(field("from")?, field("to")?),
             "append" => Self::Append(field("value")?),
             _ => return None,

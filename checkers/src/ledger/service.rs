@@ -8,25 +8,33 @@ use super::faults::Moment;
 use crate::op::{ERROR_CODE, Event, Kind, Names, Node, Op};
 
 /// The kinds of requests. The first [`READS`] of them change nothing.
-const KINDS: [&str; 16] = [
+const KINDS: [&str; 24] = [
     "read",
     "poll",
     "list_committed_offsets",
     "ledger",
+    "list",
+    "watch",
     "broadcast",
     "write",
     "cas",
+    "delete",
     "append",
     "add",
     "send",
     "commit_offsets",
     "acquire",
     "release",
+    "renew",
+    "load",
+    "store",
+    "put",
+    "remove",
     "charge",
     "echo",
     "generate",
 ];
-const READS: usize = 4;
+const READS: usize = 6;
 
 /// What became of some requests.
 #[derive(Clone, Copy, Debug, Default)]

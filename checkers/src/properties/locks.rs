@@ -2,12 +2,12 @@
 //!
 //! - Mutual exclusion: no two clients hold a lock at the same time, as far as they can know (`ledger/locks.rs`). Two clients that do
 //!   so several times are one violation.
-//! - Fencing: every grant has a higher token than all earlier ones, and nodes refuse older tokens. So a client that wakes from a
-//!   pause, and wrongly believes that it still holds the lock, does no harm: Kleppmann 2016, "How to do distributed locking".
+//! - Fencing: every grant has a token of its own, higher than all earlier ones, and nodes refuse older tokens. So a client that wakes
+//!   from a pause, and wrongly believes that it still holds the lock, does no harm: Kleppmann 2016, "How to do distributed locking".
 
 use std::collections::BTreeMap;
 
-use crate::ledger::locks::{Clash, Hold, StaleToken};
+use crate::ledger::locks::{Clash, Hold, Misuse, StaleToken};
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
@@ -32,13 +32,13 @@ impl Property for Exclusion {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let mut tally = Tally::new();
         for (key, lock) in &end.ledger.locks.locks {
-            let mut pairs: BTreeMap<[u32; 2], Vec<&Clash>> = BTreeMap::new();
-            for clash in &lock.clashes {
+            let mut pairs: BTreeMap<[u32; 2], Vec<Clash>> = BTreeMap::new();
+            for clash in lock.clashes() {
                 let (first, second) = (clash.first.client, clash.second.client);
                 pairs.entry([first.min(second), first.max(second)]).or_default().push(clash);
             }
             for clashes in pairs.values() {
-                tally.add(None, Rank::First, clashes[0].second.line, || both(key, clashes[0], clashes.len()));
+                tally.add(None, Rank::First, clashes[0].second.line, || both(key, &clashes[0], clashes.len()));
             }
         }
         Finding::of_safety(tally, end.ledger.locks.contested)
@@ -64,22 +64,37 @@ fn both(key: &str, Clash { first, second }: &Clash, count: usize) -> Proof {
         u64::MAX => "it holds the lock from here on".to_owned(),
         until_ns => format!("it holds the lock until {} ms", until_ns / 1_000_000),
     };
-    let point = |hold: &Hold| Point::find(OpRef::Line(hold.line), until(hold));
-    let (points, mut nodes) = (vec![point(first), point(second)], vec![second.node, first.node]);
+    let steps = |hold: &Hold| match hold.renewed {
+        Some(line) => vec![(hold.line, "it holds the lock from here on".to_owned()), (line, until(hold))],
+        None => vec![(hold.line, until(hold))],
+    };
+    let mut steps = [steps(first), steps(second)].concat();
+    steps.sort();
+    let points = steps.into_iter().map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();
+    let mut nodes = vec![second.node, first.node];
     nodes.dedup();
     Proof { sentence, points, nodes, messages: Vec::new(), shape: "held-twice", consequence_of: None }
 }
 
 fn old(key: &str, unfenced: &StaleToken, end: &Ending<'_>) -> Proof {
-    let StaleToken { line, node, token, newer: (newer, given), is_given } = *unfenced;
+    let StaleToken { line, node, token, newer: (newer, given), misuse } = *unfenced;
     let name = end.name(node);
-    let (sentence, shape) = match is_given {
-        true => (format!("{name} granted lock {key} with token {token} after token {newer}"), "token-not-higher"),
-        false => (format!("{name} accepted token {token} for lock {key}, though token {newer} is newer"), "old-token"),
-    };
-    let facts = match is_given {
-        true => ["the next token must be higher".to_owned(), format!("{token} is not")],
-        false => ["older tokens must be refused from here on".to_owned(), format!("{token} is older")],
+    let (sentence, shape, facts) = match misuse {
+        Misuse::NotHigher => (
+            format!("{name} granted lock {key} with token {token} after token {newer}"),
+            "token-not-higher",
+            ["the next token must be higher".to_owned(), format!("{token} is not")],
+        ),
+        Misuse::Shared => (
+            format!("{name} granted lock {key} with token {token}, which another request got too"),
+            "token-shared",
+            ["no other grant may have this token".to_owned(), "this one has".to_owned()],
+        ),
+        Misuse::Accepted => (
+            format!("{name} accepted token {token} for lock {key}, though token {newer} is newer"),
+            "old-token",
+            ["older tokens must be refused from here on".to_owned(), format!("{token} is older")],
+        ),
     };
     let lines = [given, line].into_iter().zip(facts);
     let points = lines.map(|(line, fact)| Point::find(OpRef::Line(line), fact)).collect();

@@ -9,19 +9,7 @@ use serde_json::Value;
 use super::excerpt::{abridged, excerpt};
 use super::{Context, first_line};
 use crate::ledger::registers::Access;
-use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, Message, NULL, Op, Other, Process, error_code};
-
-/// Requests to objects, with the keys of which each needs one, besides a node. In a foreign history without a header these words
-/// may mean anything.
-const OBJECTS: [(&str, &[&str]); 7] = [
-    ("add", &["element", "delta"]),
-    ("send", &["msg"]),
-    ("poll", &["offsets"]),
-    ("commit_offsets", &["offsets"]),
-    ("list_committed_offsets", &["keys"]),
-    ("acquire", &["key"]),
-    ("release", &["key"]),
-];
+use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, Message, NULL, OBJECTS, Op, Other, Process, error_code};
 
 /// The keys of a line. Unknown ones are ignored.
 #[derive(Deserialize)]
@@ -166,10 +154,11 @@ fn register(f: &str, value: Value, context: &mut Context) -> Result<Event, Strin
     Ok(event.unwrap_or_else(|| other(f.to_owned(), value)))
 }
 
-/// Checks a client's request to a set, counter, log or lock. Replies of nodes may contain anything.
+/// Checks a client's request to an object. Replies of nodes may contain anything.
 fn is_request(f: &str, needs: &[&str], value: &Value, context: &mut Context) -> Result<(), String> {
     let node = value.get("node").and_then(Value::as_str).filter(|_| needs.iter().any(|key| value.get(key).is_some()));
-    let needed = || format!("a client's {f} needs a node and {}; found {}", needs.join(" or "), json(value));
+    let more = || if needs == ["node"] { String::new() } else { format!(" and {}", needs.join(" or ")) };
+    let needed = || format!("a client's {f} needs a node{}; found {}", more(), json(value));
     context.node(node.ok_or_else(needed)?).map(drop)
 }
 

@@ -7,7 +7,8 @@ use crate::judge::clients::{Turn, agree, runs};
 
 fn ask(turn: &Turn) -> (&'static str, Value) {
     let key = turn.numbers[0] / 4;
-    match turn.pick % 5 {
+    match turn.pick % 7 {
+        5..=6 => ("renew", json!({ "key": key, "token": turn.numbers[1] + 3, "lease_ms": turn.numbers[2] * 6 })),
         0..=2 => ("acquire", json!({ "key": key, "lease_ms": turn.numbers[1] * 4 })),
         _ => ("release", json!({ "key": key, "token": turn.numbers[1] + turn.numbers[2] })),
     }
@@ -19,11 +20,30 @@ fn answer(turn: &Turn, f: &'static str, value: &mut Value) {
     }
 }
 
+fn update(turn: &Turn) -> (&'static str, Value) {
+    let key = turn.numbers[0] / 4;
+    match turn.pick % 2 {
+        0 => ("load", json!({ "key": key, "token": 1 })),
+        _ => ("store", json!({ "key": key, "token": 1, "value": turn.numbers[1] + 1 })),
+    }
+}
+
+fn loaded(turn: &Turn, f: &'static str, value: &mut Value) {
+    if f == "load" {
+        value["value"] = json!(Some(turn.numbers[0]).filter(|number| *number > 1));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn on_any_requests_for_locks_every_checker_agrees_with_its_twin(run in runs()) {
         agree(&run, ask, answer)?;
+    }
+
+    #[test]
+    fn on_any_loads_and_stores_every_checker_agrees_with_its_twin(run in runs()) {
+        agree(&run, update, loaded)?;
     }
 }

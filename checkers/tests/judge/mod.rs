@@ -18,3 +18,4 @@ mod script;
 mod sets;
 mod topics;
 mod twin;
+mod watches;

@@ -384,7 +384,7 @@ proptest! {
 
     #[test]
     fn no_op_makes_the_judge_panic(
-        picks in prop::collection::vec((0..4u8, 0..5u8, any::<u16>(), any::<u64>(), 0..20usize), 0..30),
+        picks in prop::collection::vec((0..4u8, 0..5u8, any::<u16>(), any::<u64>(), 0..27usize), 0..30),
     ) {
         let op = |(at, (kind, process, node, number, f)): (usize, (u8, u8, u16, u64, usize))| wild(at, kind, process, node, number, f);
         let ops: Vec<Op> = picks.into_iter().enumerate().map(op).collect();
@@ -397,7 +397,7 @@ fn wild(at: usize, kind: u8, process: u8, node: u16, number: u64, f: usize) -> O
     const OBJECT: &str = r#"{"node":"n1","element":1,"value":[1,1,null],"key":"4","msg":2,"offset":-9223372036854775808,
         "offsets":{"4":-9223372036854775808},"msgs":{"4":[[9223372036854775807,2],[3],7]},"lease_ms":18446744073709551615,"token":1}"#;
     const STRANGE: &str = r#"{"node":"n2","delta":9223372036854775807,"value":1e300,"key":{},"msgs":[],"offsets":{"4":1.5,"":9},"token":"x"}"#;
-    const FS: [&str; 20] = [
+    const FS: [&str; 27] = [
         "exit",
         "breach",
         "silent",
@@ -418,6 +418,13 @@ fn wild(at: usize, kind: u8, process: u8, node: u16, number: u64, f: usize) -> O
         "list_committed_offsets",
         "acquire",
         "release",
+        "renew",
+        "load",
+        "store",
+        "put",
+        "remove",
+        "list",
+        "watch",
     ];
     let node = temblor_checkers::op::Node(if node.is_multiple_of(3) { node } else { node % 4 });
     let known = temblor_checkers::op::Node(node.0 % 4);

@@ -25,6 +25,7 @@ mod terms;
 mod topics;
 mod total_order;
 mod validity;
+mod watches;
 
 use temblor_checkers::op::Kind;
 
@@ -54,6 +55,7 @@ pub fn is_undecided(name: &str, past: &Past) -> bool {
         "reads-complete" | "reads-invent-nothing" | "reads-repeat-nothing" => reads::unread(past),
         "counter-sums" => counters::undecided(past),
         "log-complete" => topics::unpolled(past),
+        "watch-complete" => watches::undecided(past),
         _ => false,
     }
 }
@@ -62,8 +64,11 @@ pub fn is_undecided(name: &str, past: &Past) -> bool {
 type Proven = fn(&Past, Kind) -> usize;
 
 /// The twins of the properties that depend on the time to settle.
-pub const OF_STORES: [(&str, Proven); 2] =
-    [("acknowledged-survives", durability::lost), ("recovers", recovers::recovers)];
+pub const OF_STORES: [(&str, Proven); 3] = [
+    ("watch-complete", watches::complete),
+    ("acknowledged-survives", durability::lost),
+    ("recovers", recovers::recovers),
+];
 
 /// Every other property with its twin, by name.
 pub const TWINS: &[(&str, Violations)] = &[
@@ -109,6 +114,10 @@ pub const TWINS: &[(&str, Violations)] = &[
     ("commits-never-behind", topics::commits_never_behind),
     ("mutual-exclusion", locks::mutual_exclusion),
     ("fencing", locks::fencing),
+    ("no-lost-update", locks::no_lost_update),
+    ("watch-order", watches::order),
+    ("watch-complete", watches::gaps),
+    ("watch-consistent", watches::consistent),
     ("echoes-exact", answers::echoes),
     ("ids-unique", answers::ids),
     ("linearizable", linearizable::linearizable),

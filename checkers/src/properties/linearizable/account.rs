@@ -3,11 +3,12 @@
 //! The sentence names the operation that does not fit: the value that it saw, and why that value was impossible.
 
 use super::problem::Problem;
+use crate::ledger::answers::shortened;
 use crate::ledger::registers::{Access, RegisterRequest};
 use crate::linearizability::brute_force::{ObjectState, has_order, possible};
 use crate::linearizability::core::core;
 use crate::linearizability::operation::{Action, NEVER, Object, TimedOperation};
-use crate::op::Node;
+use crate::op::{NULL, Node};
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, listed};
 use crate::verdict::Bar;
@@ -280,7 +281,8 @@ impl Problem<'_> {
     }
 
     fn value(&self, number: u32) -> String {
-        abridged(&self.registers.value(self.values[number as usize]).to_string())
+        let text = self.registers.value(self.values[number as usize]).to_string();
+        if self.object == Object::Register { shortened(&text) } else { abridged(&text) }
     }
 
     /// The original of an operation in the core.
@@ -294,6 +296,7 @@ impl Problem<'_> {
         match self.original(operation).action {
             Action::Read(value) => format!("reads {}", self.value(value)),
             Action::Differs(value) => format!("learns that the value is not {}", self.value(value)),
+            Action::Write(value) if self.values[value as usize] == NULL => "deletes the key".to_owned(),
             Action::Write(value) => format!("writes {}", self.value(value)),
             Action::Cas(from, to) => format!("changes {} to {}", self.value(from), self.value(to)),
             Action::Append(value) => format!("appends {}", self.value(value)),
@@ -304,6 +307,7 @@ impl Problem<'_> {
         match self.original(operation).action {
             Action::Read(value) => format!("read {}", self.value(value)),
             Action::Differs(value) => format!("cas from {} refused", self.value(value)),
+            Action::Write(value) if self.values[value as usize] == NULL => "delete".to_owned(),
             Action::Write(value) => format!("write {}", self.value(value)),
             Action::Cas(from, to) => format!("cas {} to {}", self.value(from), self.value(to)),
             Action::Append(value) => format!("append {}", self.value(value)),

@@ -30,8 +30,16 @@ fn holds(past: &Past) -> Vec<Hold> {
     let mut holds: Vec<Hold> = given(past)
         .into_iter()
         .map(|(acquire, at, value)| {
-            let lease_ns = value["lease_ms"].as_u64().expect("tests have leases") * 1_000_000;
-            let until_ns = past.ops[acquire.asked].time + lease_ns;
+            let end_ns = |request: &Request| {
+                past.ops[request.asked].time + request.part("lease_ms").as_u64().expect("tests have leases") * 1_000_000
+            };
+            let all = requests(past);
+            let later =
+                all.iter().filter(|of| of.client == acquire.client && of.asked > at && *of.part("key") == value["key"]);
+            let held = later.take_while(|of| of.f != "release" && (of.f != "acquire" || of.ok().is_none()));
+            let renewals =
+                held.filter(|of| of.f == "renew" && of.ok().is_some() && *of.part("token") == value["token"]);
+            let until_ns = renewals.map(end_ns).fold(end_ns(&acquire), u64::max);
             Hold { client: acquire.client, key: key(value), from: at, to: usize::MAX, until_ns }
         })
         .filter(|hold| hold.until_ns > past.ops[hold.from].time)
@@ -73,9 +81,38 @@ pub fn fencing(past: &Past) -> Vec<Option<u16>> {
         earlier.filter_map(|(.., other)| other["token"].as_i64()).any(|other| is_newer(other, token))
     };
     let all = requests(past);
-    let used = all.iter().filter(|request| request.f == "release" && request.question.is_some());
+    let used = all.iter().filter(|request| ["release", "renew"].contains(&request.f) && request.question.is_some());
     let used = used.filter_map(|release| release.ok().map(|(_, value)| (release, value)));
     let used = used.filter(|(release, value)| newer(release, value, |other, token| other > token));
-    let not_higher = given.iter().filter(|(acquire, _, value)| newer(acquire, value, |other, token| other >= token));
+    let is_shared = |at: usize, value: &Value| {
+        given
+            .iter()
+            .any(|(_, earlier, other)| *earlier < at && key(other) == key(value) && other["token"] == value["token"])
+    };
+    let not_higher = given
+        .iter()
+        .filter(|(acquire, at, value)| is_shared(*at, value) || newer(acquire, value, |other, token| other >= token));
     used.map(|_| None).chain(not_higher.map(|_| None)).collect()
+}
+
+/// The loads of values that nobody stored, and the stores that took effect on the same base as an earlier one.
+pub fn no_lost_update(past: &Past) -> Vec<Option<u16>> {
+    let all = requests(past);
+    let loads: Vec<(usize, &Value)> = all.iter().filter(|of| of.f == "load").filter_map(Request::ok).collect();
+    let stores: Vec<&Request> = all.iter().filter(|of| of.f == "store" && of.may_be()).collect();
+    let shows =
+        |load: &Value, store: &Request| load["key"] == *store.part("key") && load["value"] == *store.part("value");
+    let is_stored = |(at, load): &&(usize, &Value)| stores.iter().any(|store| store.asked < *at && shows(load, store));
+    let invented = loads.iter().filter(|load| !load.1["value"].is_null() && !is_stored(load)).count();
+    let base = |store: &&Request| {
+        let own = all
+            .iter()
+            .filter(|of| of.client == store.client && of.asked < store.asked && of.part("key") == store.part("key"));
+        let last = own.rev().find(|of| of.f == "store" || of.f == "load" && of.ok().is_some())?;
+        last.ok().filter(|_| last.f == "load").map(|(_, load)| (key(load), load["value"].to_string()))
+    };
+    let effective =
+        stores.iter().filter(|store| store.ok().is_some() || loads.iter().any(|(_, load)| shows(load, store)));
+    let bases: Vec<_> = effective.filter_map(base).collect();
+    vec![None; invented + bases.len() - bases.iter().collect::<BTreeSet<_>>().len()]
 }

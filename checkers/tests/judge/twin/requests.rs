@@ -6,8 +6,23 @@ use temblor_checkers::op::{Event, Kind, Op, Process};
 
 use super::Past;
 
-const OBJECTS: [&str; 8] =
-    ["add", "read", "send", "poll", "commit_offsets", "list_committed_offsets", "acquire", "release"];
+const OBJECTS: [&str; 15] = [
+    "add",
+    "read",
+    "send",
+    "poll",
+    "commit_offsets",
+    "list_committed_offsets",
+    "acquire",
+    "release",
+    "renew",
+    "load",
+    "store",
+    "put",
+    "remove",
+    "list",
+    "watch",
+];
 
 /// A request, and what became of it.
 #[derive(Clone, Debug)]
