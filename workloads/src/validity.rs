@@ -21,6 +21,8 @@ pub const MESSAGE_MAX: u64 = (1 << 53) - 1;
 pub const NODES_MAX: usize = 1_000;
 /// The longest name of a node, bytes. It is used in file names.
 pub const NAME_MAX: usize = 64;
+/// The largest value, bytes. A reply has to hold several.
+const SIZE_MAX: u32 = 1 << 20;
 /// Names with another meaning in plans, histories and messages.
 const RESERVED: &[&str] = &[LEADER, "nemesis", "observer"];
 
@@ -142,13 +144,28 @@ fn check_system(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     Err(Place::Whole("algorithm").flaw(format!("the plan is for {of_plan}, not for {wanted}")))
 }
 
-/// Checks that the system supports the requests.
+/// Checks that the system supports the requests, and their sizes.
 fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
-    match plan.operations.iter().position(|operation| !operation.ask.belongs_to(setting.asks)) {
-        Some(at) => {
-            let (foreign, wanted) = (plan.operations[at].ask.name(), setting.asks.name());
-            let what = format!("`{foreign}` is not a request for {}; use `{wanted}`", setting.algorithm);
-            Err(Place::Operation(at).flaw(what))
+    let system = &setting.algorithm;
+    for (at, operation) in plan.operations.iter().enumerate() {
+        let (place, name) = (Place::Operation(at), operation.ask.name());
+        if !operation.ask.belongs_to(setting.asks) {
+            return Err(place.flaw(format!("`{name}` is not a request for {system}; use `{}`", setting.asks.name())));
+        }
+        let is_large = plan.sizes.contains_key(&operation.number);
+        if is_large && !operation.ask.has_value() {
+            return Err(place.flaw(format!("`sizes` names this request, but `{name}` has no value that can be large")));
+        }
+        let lacks_sizes = (is_large && !setting.features.large_values).then_some("large-values");
+        if let Some(word) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
+            return Err(
+                place.flaw(format!("this request needs an adapter that supports \"{word}\", which {system} lacks"))
+            );
+        }
+    }
+    match plan.sizes.iter().find(|(_, size)| **size > SIZE_MAX) {
+        Some((number, size)) => {
+            Err(Place::Whole("sizes").flaw(format!("{size} bytes for {number}; the maximum is {SIZE_MAX}")))
         }
         None => Ok(()),
     }

@@ -118,6 +118,13 @@ pub const WORKLOADS: &[Workload] = &[
         asks: Ask::Acquire,
         pattern: Pattern::Contended,
     },
+    Workload {
+        name: "watch",
+        what: "clients put and remove a few keys, while watchers follow the changes on every node",
+        options: "",
+        asks: Ask::Put,
+        pattern: Pattern::Contended,
+    },
 ];
 
 /// The workloads for systems with this principal request. The first one is the default.

@@ -7,8 +7,6 @@ use serde_json::{Map, Value, json};
 use temblor_workloads::payments;
 use temblor_workloads::plan::Ask;
 
-use crate::host::text::clipped;
-
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Asked {
@@ -86,6 +84,51 @@ pub enum Asked {
     CommitSeveral(Positions),
     /// Read the committed offsets of several logs.
     CommittedSeveral(Positions),
+    /// Delete the register with this key.
+    Delete(u64),
+    /// Renew the lease of a lock.
+    Renew {
+        /// The lock.
+        key: u64,
+        /// The token from the lock's grant.
+        token: u64,
+    },
+    /// Read the resource that a lock guards.
+    Load {
+        /// The lock.
+        key: u64,
+        /// The token from the lock's grant.
+        token: u64,
+    },
+    /// Write the resource that a lock guards.
+    Store {
+        /// The lock.
+        key: u64,
+        /// The token from the lock's grant.
+        token: u64,
+        /// The new value.
+        value: u64,
+    },
+    /// Set a key of the store that clients watch.
+    Put {
+        /// The key.
+        key: u64,
+        /// Its new value.
+        value: u64,
+    },
+    /// Remove this key from that store.
+    Remove(u64),
+    /// Read all keys of that store, with its revision.
+    List,
+    /// Get the next changes of that store.
+    Watch {
+        /// The watcher whose stream it reads.
+        watcher: u64,
+        /// The revision that the watcher wants next.
+        from: u64,
+        /// Whether it needs a new stream.
+        open: bool,
+    },
 }
 
 /// A client's next offsets in up to three logs with consecutive keys.
@@ -127,9 +170,6 @@ pub struct RequestContext {
 
 /// The lease of a lock, in ms.
 pub const LEASE_MS: u64 = 1_000;
-
-/// How much to show of the type of a wrong reply, in columns.
-const SHOWN: usize = 40;
 
 /// A row of the table, without the body.
 struct Row {
@@ -179,6 +219,7 @@ table! {
     Read(key) => "read" { "key": key } -> "read_ok" ["value"], "linearizable";
     Write { key, value } => "write" { "key": key, "value": value } -> "write_ok", "linearizable";
     Cas { key, from, to } => "cas" { "key": key, "from": from, "to": to } -> "cas_ok", "linearizable";
+    Delete(key) => "delete" { "key": key } -> "delete_ok", "linearizable";
 
     Add(element) => "add" { "element": element } -> "add_ok", "reads-complete";
     Count(delta) => "add" { "delta": delta } -> "add_ok", "counter-sums";
@@ -197,6 +238,15 @@ table! {
 
     Acquire(key) => "acquire" { "key": key, "lease_ms": LEASE_MS } -> "acquire_ok" ["token"], "mutual-exclusion";
     Release { key, token } => "release" { "key": key, "token": token } -> "release_ok", "mutual-exclusion";
+    Renew { key, token } => "renew" { "key": key, "token": token, "lease_ms": LEASE_MS } -> "renew_ok", "mutual-exclusion";
+    Load { key, token } => "load" { "key": key, "token": token } -> "load_ok" ["value"], "no-lost-update";
+    Store { key, token, value } => "store" { "key": key, "token": token, "value": value } -> "store_ok", "no-lost-update";
+
+    Put { key, value } => "put" { "key": key, "value": value } -> "put_ok" ["revision"], "watch-complete";
+    Remove(key) => "remove" { "key": key } -> "remove_ok" ["revision"], "watch-complete";
+    List => "list" {} -> "list_ok" ["listing"], "watch-consistent";
+    Watch { watcher, from, open } => "watch" { "watcher": watcher, "from": from, "open": open }
+        -> "watch_ok" ["changes"], "watch-order";
 }
 
 impl Asked {
@@ -219,7 +269,12 @@ impl Asked {
             Ask::Commit if known.offset == 0 => Self::Poll { key, from: 0 },
             Ask::Commit => Self::Commit { key, offset: known.offset - 1 },
             Ask::Committed => Self::Committed(key),
-            Ask::Acquire => Self::Acquire(key),
+            Ask::Acquire | Ask::Renew | Ask::Update => Self::Acquire(key),
+            Ask::Delete => Self::Delete(key),
+            Ask::Put => Self::Put { key, value: number },
+            Ask::Remove => Self::Remove(key),
+            Ask::List => Self::List,
+            Ask::Watch | Ask::Roam | Ask::Lag | Ask::Replay => Self::Watch { watcher: number, from: 1, open: true },
             Ask::Look => Self::look(known.principal),
         }
     }
@@ -274,30 +329,19 @@ impl Asked {
         self.row().property
     }
 
-    /// What is wrong with a reply of this type that does not fit; the text follows the node's name.
-    pub fn misfit(self, kind: &str, body: &Value) -> String {
-        let Row { wire: [request, reply], result, .. } = self.row();
-        let form = result
-            .map_or(format!("{{\"type\":\"{reply}\"}}"), |result| format!("{{\"type\":\"{reply}\",\"{result}\":...}}"));
-        match result {
-            Some(result) if kind == reply && body.get(result).is_none() => {
-                format!("sent {reply} without `{result}`; the reply to {request} is {form}")
-            }
-            Some(result) if kind == reply && !has_type(result, &body[result]) => {
-                format!("sent {reply} whose `{result}` is not a map from keys to whole numbers")
-            }
-            _ => format!("replied to {request} with {}; the reply is {form}", clipped(kind, SHOWN)),
-        }
-    }
-
     /// The body of its request.
     pub fn body(self, msg_id: u64) -> String {
         if let Self::Broadcast(message) = self {
             return format!("{{\"type\":\"broadcast\",\"msg_id\":{msg_id},\"message\":{message}}}");
         }
+        Value::Object(self.message_fields(msg_id)).to_string()
+    }
+
+    /// All fields of its request's body.
+    pub(super) fn message_fields(self, msg_id: u64) -> Map<String, Value> {
         let mut body = Map::from_iter([("type".to_owned(), self.kind().into()), ("msg_id".to_owned(), msg_id.into())]);
         body.extend(self.fields());
-        Value::Object(body).to_string()
+        body
     }
 
     /// The fields of its request's body, without the type and number.
@@ -319,15 +363,16 @@ impl Asked {
     pub fn is_read(self) -> bool {
         matches!(
             self,
-            Self::Ledger | Self::Messages | Self::Content | Self::Read(_) | Self::Poll { .. } | Self::PollSeveral(_)
+            Self::Ledger
+                | Self::Messages
+                | Self::Content
+                | Self::Read(_)
+                | Self::Poll { .. }
+                | Self::PollSeveral(_)
+                | Self::List
+                | Self::Watch { .. }
         )
     }
-}
-
-/// Whether the result field of a reply has its type, where the checkers would take a wrong one for an absent value.
-pub(crate) fn has_type(field: &str, value: &Value) -> bool {
-    let is_offset = |offset: &Value| offset.is_null() || offset.is_i64() || offset.is_u64();
-    field != "offsets" || value.is_null() || value.as_object().is_some_and(|offsets| offsets.values().all(is_offset))
 }
 
 #[cfg(test)]
@@ -361,6 +406,14 @@ mod tests {
             Asked::Committed(key),
             Asked::Acquire(key),
             Asked::Release { key, token: 3 },
+            Asked::Delete(key),
+            Asked::Renew { key, token: 3 },
+            Asked::Load { key, token: 3 },
+            Asked::Store { key, token: 3, value: 18 },
+            Asked::Put { key, value },
+            Asked::Remove(key),
+            Asked::List,
+            Asked::Watch { watcher: 2, from: 122, open: true },
         ] {
             let request = asked.body(2).replace("\"msg_id\":2,", "").replace(",\"msg_id\":2", "");
             assert!(page.contains(&format!("| `{request}` |")), "{request}");

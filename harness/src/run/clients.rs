@@ -28,6 +28,8 @@ pub struct Clients {
     pending: BTreeMap<u32, Pending>,
     /// The clients whose open request is not overdue, each with its node. Only they count towards the plan's limit.
     busy: BTreeMap<u32, usize>,
+    /// The number of these at each node.
+    busy_at: BTreeMap<usize, usize>,
     /// The number of clients that wait a moment before their next request.
     resting: usize,
     /// For clients that count their own requests: the last one's number on the wire, and in the run.
@@ -81,7 +83,9 @@ impl Clients {
         self.requests += 1;
         let pending = Pending { node, asked, msg_id: self.requests + 1 };
         self.pending.insert(client, pending);
+        self.exempt(client);
         self.busy.insert(client, node);
+        *self.busy_at.entry(node).or_default() += 1;
         pending
     }
 
@@ -92,7 +96,12 @@ impl Clients {
 
     /// The request of `client` with this number, if it is still open.
     pub fn open(&self, client: u32, msg_id: u64) -> Option<Pending> {
-        self.pending.get(&client).copied().filter(|pending| pending.msg_id == msg_id)
+        self.open_of(client).filter(|pending| pending.msg_id == msg_id)
+    }
+
+    /// The open request of `client`, if any.
+    pub fn open_of(&self, client: u32) -> Option<Pending> {
+        self.pending.get(&client).copied()
     }
 
     /// Ends the client's request with a known result, which makes the client free again.
@@ -123,20 +132,27 @@ impl Clients {
     }
 
     fn close(&mut self, client: u32) -> Option<Pending> {
-        self.busy.remove(&client);
+        self.exempt(client);
         self.pending.remove(&client)
     }
 
     /// Lets another client step in if this request is still open. It stays open.
     pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
         if self.open(client, msg_id).is_some() {
-            self.busy.remove(&client);
+            self.exempt(client);
+        }
+    }
+
+    /// The client's open request does not count towards the plan's limit.
+    pub fn exempt(&mut self, client: u32) {
+        if let Some(node) = self.busy.remove(&client) {
+            *self.busy_at.entry(node).or_default() -= 1;
         }
     }
 
     /// The number of open requests to this node that are not overdue.
     pub fn busy_at(&self, node: usize) -> usize {
-        self.busy.values().filter(|at| **at == node).count()
+        self.busy_at.get(&node).copied().unwrap_or(0)
     }
 
     /// Whether one more request is allowed, if this is the most at a time.
@@ -152,6 +168,11 @@ impl Clients {
     /// Whether a node's content is being read.
     pub fn are_reading(&self) -> bool {
         self.pending.values().any(|pending| pending.asked.is_read())
+    }
+
+    /// The open requests, except for those of watchers, which always have one.
+    pub fn awaited(&self) -> impl Iterator<Item = &Pending> {
+        self.pending.values().filter(|pending| !matches!(pending.asked, Asked::Watch { .. }))
     }
 
     /// All open requests, to one node or to all.

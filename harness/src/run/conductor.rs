@@ -12,6 +12,7 @@ use temblor_workloads::plan::{Ask, Plan};
 use temblor_workloads::workloads;
 
 use super::clients::Clients;
+use super::holders::Holders;
 use super::nemesis::Active;
 use super::node::{ClusterNode, Stage};
 use super::objects::ClientKnowledge;
@@ -19,9 +20,10 @@ use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
 use super::phases::{PATIENCE, Phase};
 use super::recorder::{Recorder, Type};
-use super::recovery::Recovery;
+use super::recovery::{Extent, Recovery};
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
+use super::watchers::Watchers;
 use crate::run::client_op::Asked;
 
 /// The settings of a run.
@@ -48,6 +50,9 @@ pub struct Conductor<'a> {
     pub(super) clients: Clients,
     /// The clients' knowledge of registers, logs and locks.
     pub(super) objects: ClientKnowledge,
+    pub(super) holders: Holders,
+    pub(super) watchers: Watchers,
+    pub(super) extent: Extent,
     /// The most important kind of request.
     pub(super) principal: Ask,
     pub(super) schedule: Schedule,
@@ -105,6 +110,9 @@ impl<'a> Conductor<'a> {
             nodes: std::iter::repeat_with(ClusterNode::default).take(nodes).collect(),
             clients: Clients::default(),
             objects: ClientKnowledge::new(nodes, principal(task.plan)),
+            holders: Holders::default(),
+            watchers: Watchers::default(),
+            extent: Extent::of(task.plan),
             principal: principal(task.plan),
             schedule: Schedule::default(),
             waiting: VecDeque::new(),
@@ -259,7 +267,8 @@ impl<'a> Conductor<'a> {
             }
             ScheduleEntry::Probe(node) => self.probe(node),
             ScheduleEntry::Read(node, asked) => self.read(node, asked),
-            ScheduleEntry::Release(client) => self.release(client),
+            ScheduleEntry::Release(client) => self.continue_holder(client),
+            ScheduleEntry::Watch(watcher) => self.watch(watcher),
             ScheduleEntry::Rested => self.clients.wake(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.lift_fault(id),

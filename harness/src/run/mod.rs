@@ -15,6 +15,8 @@ mod truncate;
 
 mod clients;
 mod ending;
+mod holders;
+mod large_values;
 mod nemesis;
 mod node;
 mod objects;
@@ -23,9 +25,11 @@ mod outputs;
 mod phases;
 mod reads;
 mod recovery;
+mod replies;
 mod requests;
 mod scenes;
 mod start;
+mod watchers;
 
 #[cfg(test)]
 mod tests;

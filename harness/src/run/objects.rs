@@ -1,4 +1,4 @@
-//! The clients' knowledge of registers, logs and locks, because some requests depend on earlier replies.
+//! The clients' knowledge of registers and logs, because some requests depend on earlier replies.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,7 @@ use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Ask;
 
-use crate::run::client_op::{Asked, LEASE_MS, Positions, RequestContext};
-
-/// The longest time for holding a lock, in us: every other one only for a twentieth of it, and one in [`FORGETFUL`] for longer
-/// than its lease.
-const HELD_US: u64 = 600_000;
-const FORGETFUL: u64 = 16;
+use crate::run::client_op::{Asked, Positions, RequestContext};
 
 /// What clients know.
 #[derive(Debug, Default)]
@@ -24,21 +19,8 @@ pub struct ClientKnowledge {
     last_to_see: BTreeMap<u64, (u32, u64)>,
     /// The next offset of each client in each log.
     offsets: BTreeMap<(u32, u64), u64>,
-    /// The lock that a client holds, with its token.
-    held: BTreeMap<u32, HeldLock>,
     /// Clients that read a log to its end, with the node and the log.
     finals: BTreeMap<u32, (usize, u64)>,
-}
-
-/// A lock that is held.
-#[derive(Clone, Copy, Debug)]
-pub struct HeldLock {
-    /// The node that granted it.
-    pub node: usize,
-    /// The lock.
-    pub key: u64,
-    /// Its token.
-    pub token: u64,
 }
 
 impl ClientKnowledge {
@@ -84,7 +66,7 @@ impl ClientKnowledge {
     }
 
     /// Records a reply to `client` with this value.
-    pub fn learn(&mut self, client: u32, node: usize, asked: Asked, value: &Value) {
+    pub fn learn(&mut self, client: u32, asked: Asked, value: &Value) {
         match asked {
             Asked::Write { key, value } | Asked::Cas { key, to: value, .. } => self.see(client, key, value),
             Asked::Read(key) => value.as_u64().into_iter().for_each(|value| self.see(client, key, value)),
@@ -92,9 +74,7 @@ impl ClientKnowledge {
                 let next = |key| Some(((client, key), last_offset(value, key)?.saturating_add(1)));
                 self.offsets.extend(asked.polled().into_iter().filter_map(next));
             }
-            Asked::Acquire(key) => {
-                self.held.insert(client, HeldLock { node, key, token: value.as_u64().unwrap_or_default() });
-            }
+            Asked::Delete(key) => drop(self.registers.remove(&(client, key))),
             _ => {}
         }
     }
@@ -114,18 +94,6 @@ impl ClientKnowledge {
         if let Asked::Cas { key, .. } = asked {
             self.registers.remove(&(client, key));
         }
-    }
-
-    /// How long `client` will hold its new lock, in us.
-    pub fn held_us(client: u32, token: u64) -> u64 {
-        let chance = mix(token, &[u64::from(client)]);
-        let most = if chance.is_multiple_of(2) { HELD_US } else { HELD_US / 20 };
-        if chance.is_multiple_of(FORGETFUL) { 1_500 * LEASE_MS } else { 1 + (chance >> 8) % most }
-    }
-
-    /// `client` releases what it holds.
-    pub fn release(&mut self, client: u32) -> Option<HeldLock> {
-        self.held.remove(&client)
     }
 
     /// `client` begins to read this log to its end.
@@ -181,8 +149,8 @@ mod tests {
     #[test]
     fn a_cas_expects_what_its_own_client_saw_last() {
         let mut objects = ClientKnowledge::default();
-        objects.learn(1, 0, Asked::Read(4), &json!(9));
-        objects.learn(2, 0, Asked::Write { key: 4, value: 10 }, &json!(null));
+        objects.learn(1, Asked::Read(4), &json!(9));
+        objects.learn(2, Asked::Write { key: 4, value: 10 }, &json!(null));
         let cas = Asked::Cas { key: 4, from: 9, to: 17 };
         assert_eq!(asked(&objects, 1, Ask::Cas), cas);
         objects.refused(1, cas);
@@ -194,7 +162,7 @@ mod tests {
     fn a_client_polls_on_from_where_it_is() {
         let mut objects = ClientKnowledge::default();
         let messages = json!({ "4": [[7, 70], [9, 90]], "5": [[30, 1]] });
-        objects.learn(1, 0, Asked::Poll { key: 4, from: 0 }, &messages);
+        objects.learn(1, Asked::Poll { key: 4, from: 0 }, &messages);
         assert_eq!(asked(&objects, 1, Ask::Poll), Asked::Poll { key: 4, from: 10 });
         assert_eq!(asked(&objects, 2, Ask::Poll), Asked::Poll { key: 4, from: 0 });
     }
@@ -203,7 +171,7 @@ mod tests {
     fn a_client_commits_what_it_has_read() {
         let mut objects = ClientKnowledge::default();
         assert_eq!(asked(&objects, 1, Ask::Commit), Asked::Poll { key: 4, from: 0 });
-        objects.learn(1, 0, Asked::Poll { key: 4, from: 0 }, &json!({ "4": [[7, 70]] }));
+        objects.learn(1, Asked::Poll { key: 4, from: 0 }, &json!({ "4": [[7, 70]] }));
         assert_eq!(asked(&objects, 1, Ask::Commit), Asked::Commit { key: 4, offset: 7 });
     }
 

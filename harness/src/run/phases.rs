@@ -302,7 +302,7 @@ impl Conductor<'_> {
             Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
             _ => bound_ns,
         };
-        let is_answered = self.clients.unanswered(None).is_empty();
+        let is_answered = self.clients.awaited().next().is_none();
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
         drain.begun_ns = drain.begun_ns.max(self.recovery.written_ns);
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };

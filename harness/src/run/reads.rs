@@ -96,7 +96,7 @@ impl Conductor<'_> {
     pub(super) fn keys(&self) -> BTreeSet<u64> {
         let of_scenes =
             (self.principal == Ask::Write && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
-        self.task.plan.operations.iter().map(|operation| operation.key).chain(of_scenes).collect()
+        self.extent.keys.iter().copied().chain(of_scenes).collect()
     }
 
     /// Whether a promise is about all that a node has.

@@ -7,7 +7,7 @@
 use std::io::{self, Write};
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use temblor_checkers::header::Header;
 
 use crate::host::text::write_number;
@@ -25,6 +25,8 @@ pub struct Recorder {
     now_ns: u64,
     last_ns: u64,
     failure: Option<io::Error>,
+    /// The node that served the request whose completion is next.
+    server: Option<String>,
 }
 
 /// A completion's or an indication's type.
@@ -70,7 +72,7 @@ impl Recorder {
     /// The first line can't be written.
     pub fn begin(file: Option<Box<dyn Write>>, piece: usize, header: &Header) -> io::Result<Self> {
         let (buffer, failure) = (Vec::with_capacity(64 << 10), None);
-        let mut recorder = Self { file, piece, buffer, index: 0, now_ns: 0, last_ns: 0, failure };
+        let mut recorder = Self { file, piece, buffer, index: 0, now_ns: 0, last_ns: 0, failure, server: None };
         recorder.begin_op();
         recorder.string("nemesis");
         recorder.line(Type::Info, "run", &header.sealed());
@@ -86,6 +88,11 @@ impl Recorder {
         self.now_ns = now_ns;
     }
 
+    /// Names the node that served the request whose completion is recorded next.
+    pub(super) fn set_server(&mut self, node: Option<&str>) {
+        self.server = node.map(str::to_owned);
+    }
+
     /// Records a client's op; `error` says why it failed or why its outcome is unknown.
     pub fn client(&mut self, kind: Type, request: ClientOp<'_>, error: Option<(&str, &str)>) {
         self.begin_client(kind, None, request);
@@ -97,17 +104,41 @@ impl Recorder {
             self.string(&truncate::text(text));
             self.text("]");
         }
-        self.text("}\n");
+        self.end_client();
     }
 
     /// Records a reply with a named value. The first parts of a long list have their own lines.
     pub fn returned(&mut self, request: ClientOp<'_>, name: &str, value: &Value) {
-        let list =
-            value.as_array().filter(|_| matches!(request.asked, Asked::Ledger | Asked::Messages | Asked::Content));
-        let value = list.map_or_else(|| truncate::whole(value), |list| self.last_part(request, name, list));
+        let value = match (request.asked, value) {
+            (Asked::Ledger | Asked::Messages | Asked::Content, Value::Array(list)) => {
+                self.last_part(request, name, list)
+            }
+            (Asked::Watch { .. }, _) => self.last_rows(request, value, "events", "compacted"),
+            (Asked::List, _) => self.last_rows(request, value, "entries", "revision"),
+            _ => truncate::whole(value),
+        };
         self.begin_client(Type::Ok, Some(name), request);
         self.entry(name, &value);
-        self.text("}}\n");
+        self.text("}");
+        self.end_client();
+    }
+
+    /// The same as [`Recorder::last_part`] for a result with a list of rows and a number. A long value leaves its row readable.
+    fn last_rows(&mut self, request: ClientOp<'_>, result: &Value, rows: &str, number: &str) -> Value {
+        let mut kept = Map::from_iter(result[number].as_u64().map(|value| (number.to_owned(), value.into())));
+        if let Some(list) = result[rows].as_array() {
+            let list: Vec<Value> = list.iter().map(truncate::row).collect();
+            kept.insert(rows.to_owned(), self.last_part(request, rows, &list));
+        }
+        Value::Object(kept)
+    }
+
+    fn end_client(&mut self) {
+        if let Some(node) = self.server.take() {
+            self.text(",\"served_by\":");
+            self.string(&node);
+        }
+        self.text("}\n");
     }
 
     /// Writes all parts of a list except the last, which it returns.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use temblor_checkers::header::Acknowledges;
-use temblor_workloads::plan::Ask;
+use temblor_workloads::plan::{Ask, Plan};
 
 use super::clients::Pending;
 use super::conductor::Conductor;
@@ -43,16 +43,35 @@ pub(super) struct Recovery {
     pub written_ns: u64,
 }
 
+/// The numbers and keys that a plan uses.
+#[derive(Debug)]
+pub(super) struct Extent {
+    last_number: u64,
+    pub keys: BTreeSet<u64>,
+}
+
+impl Extent {
+    /// Those of this plan.
+    pub fn of(plan: &Plan) -> Self {
+        let numbers = plan.operations.iter().map(|operation| operation.number);
+        let last_number = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
+        Self { last_number, keys: plan.operations.iter().map(|operation| operation.key).collect() }
+    }
+}
+
 impl Recovery {
     /// Records a request that succeeded.
     pub fn served(&mut self, now_ns: u64, pending: Pending) {
         match pending.asked {
             _ if pending.msg_id <= self.since => {}
             Asked::Read(key) => {
-                self.unread.remove(&key);
+                // A system that serves need not wait for the next round to get the next registers.
+                if self.unread.remove(&key) && self.unread.len() >= READS_AT_ONCE && !self.owes_write {
+                    self.next_ns = now_ns;
+                }
                 self.readers.insert(pending.node);
             }
-            Asked::Release { .. } => {}
+            Asked::Release { .. } | Asked::Renew { .. } | Asked::Load { .. } | Asked::Remove(_) => {}
             asked if asked.is_read() => drop(self.readers.insert(pending.node)),
             _ => {
                 self.last_write = self.last_write.max(pending.msg_id);
@@ -76,6 +95,9 @@ impl Conductor<'_> {
         if !self.awaits_recovery() || plan.operations.is_empty() {
             return;
         }
+        if self.principal == Ask::Put {
+            self.begin_final_watchers();
+        }
         if self.judges_contents() {
             self.obligations.reopen();
         }
@@ -94,7 +116,7 @@ impl Conductor<'_> {
     /// Whether the system has served all that it owes, and every restarted node is ready.
     pub(super) fn has_recovered(&self) -> bool {
         let owes_read = !self.recovery.unread.is_empty() || self.recovery.owes_every_node && !self.is_every_node_read();
-        !self.recovery.owes_write && !owes_read && !self.awaits_restart()
+        !self.recovery.owes_write && !owes_read && !self.awaits_restart() && self.have_watchers_caught_up()
     }
 
     fn is_every_node_read(&self) -> bool {
@@ -145,7 +167,7 @@ impl Conductor<'_> {
 
     /// Whether a node has an open request that is newer than the one with this number.
     pub(super) fn is_asked_since(&self, node: usize, since: u64) -> bool {
-        self.clients.unanswered(Some(node)).iter().any(|(_, pending)| pending.msg_id > since)
+        self.clients.awaited().any(|pending| pending.node == node && pending.msg_id > since)
     }
 
     /// Whether the plan lets a node have a request right after the heal.
@@ -158,19 +180,15 @@ impl Conductor<'_> {
         if !self.is_reached(node) {
             return;
         }
-        let plan = self.task.plan;
-        let of_operations = plan.operations.iter().map(|operation| operation.number);
-        let last = of_operations.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
-        let number = last + 1 + node as u64 + self.probe_rounds * self.nodes.len() as u64;
+        let number = self.extent.last_number + 1 + node as u64 + self.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
-        let asked = self.objects.ask(client, node, self.principal, number, self.probed_key());
-        self.ask_as(client, node, asked);
+        self.ask_for(client, node, self.principal, number, self.probed_key());
     }
 
     /// The key of probes. A write would cover what the faults left in a register, so those before scenes share a register of their
     /// own, and those after the heal another.
     pub(super) fn probed_key(&self) -> u64 {
-        let last = self.task.plan.operations.iter().map(|operation| operation.key).max().unwrap_or(0);
+        let last = self.extent.keys.last().copied().unwrap_or(0);
         let is_second = self.heals && !self.task.plan.scenes.is_empty();
         last.saturating_add(if self.principal == Ask::Write { 1 + u64::from(is_second) } else { 0 })
     }

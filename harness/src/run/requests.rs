@@ -6,12 +6,14 @@ use temblor_workloads::plan::{Ask, Operation};
 use super::clients::Pending;
 use super::conductor::Conductor;
 use super::envelope::is_definite;
-use super::objects::{ClientKnowledge, HeldLock, messages};
+use super::large_values;
+use super::objects::messages;
 use super::order::{Order, OutgoingRequest};
 use super::recorder::{self, Type};
-use super::said::{Answer, Reply, is_shallow};
+use super::replies::server;
+use super::said::{Answer, Reply};
 use super::schedule::ScheduleEntry;
-use crate::run::client_op::{Asked, has_type};
+use crate::run::client_op::Asked;
 
 /// The time-out of a request, in ns; then it ends as `info`.
 pub(super) const TIMEOUT_NS: u64 = 5_000_000_000;
@@ -26,6 +28,19 @@ const NO_SUCH_KEY: &str = "code 20";
 /// How many different errors are counted, and how much of each, in characters.
 const ERRORS_MAX: usize = 1_000;
 const ERROR_MAX: usize = 200;
+
+/// How a request ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Outcome<'a> {
+    /// It succeeded, with this result.
+    Done(&'a Value),
+    /// It had no effect.
+    Refused,
+    /// It may have had one, and its node no longer works on it.
+    Unknown,
+    /// Its node may still work on it.
+    Unanswered,
+}
 
 impl Conductor<'_> {
     /// Sends a request to `node` from any client.
@@ -53,14 +68,24 @@ impl Conductor<'_> {
     pub(super) fn operate(&mut self, at: usize) {
         let Operation { node, ask, number, key, .. } = &self.task.plan.operations[at];
         let node = self.meant(node);
+        if matches!(ask, Ask::Watch | Ask::Roam | Ask::Lag | Ask::Replay) {
+            return self.begin_watcher(*ask, *number, node);
+        }
         // Otherwise nearly every cas would fail.
         let best = self.objects.last_to_see(*key).filter(|_| *ask == Ask::Cas);
         let client = self.take_client_for(node, best);
-        let asked = match self.task.plan.surroundings.strict {
-            true => self.objects.ask_strictly(client, node, *ask, *number, *key),
-            false => self.objects.ask(client, node, *ask, *number, *key),
-        };
-        self.ask_as(client, node, asked);
+        match self.task.plan.surroundings.strict && ask.principal() != Ask::Acquire {
+            true => self.ask_as(client, node, self.objects.ask_strictly(client, node, *ask, *number, *key)),
+            false => self.ask_for(client, node, *ask, *number, *key),
+        }
+    }
+
+    /// Sends a taken client's request for what a plan would describe like this.
+    pub(super) fn ask_for(&mut self, client: u32, node: usize, ask: Ask, number: u64, key: u64) {
+        if ask.principal() == Ask::Acquire {
+            self.holders.begin(client, ask, number);
+        }
+        self.ask_as(client, node, self.objects.ask(client, node, ask, number, key));
     }
 
     /// Sends a request of a taken client to `node`.
@@ -83,6 +108,10 @@ impl Conductor<'_> {
     /// Handles a reply to a client. Only the fact that a late reply came matters, and a duplicate does not matter at all.
     pub(super) fn answered(&mut self, node: usize, answer: Answer) {
         let Answer { client, in_reply_to, reply } = answer;
+        let (server, reply) = match reply {
+            Reply::Told(kind, body) => (server(&body, &self.task.plan.nodes), Reply::of(kind, body)),
+            reply => (None, reply),
+        };
         let Some(in_reply_to) = self.clients.replied_to(client, in_reply_to) else { return };
         let Some(pending) = self.clients.open(client, in_reply_to) else {
             self.nodes[node].ignored.remove(&in_reply_to);
@@ -94,21 +123,21 @@ impl Conductor<'_> {
         let node = &mut self.nodes[pending.node];
         node.ignored.clear();
         node.answered = self.clients.latest();
+        self.recorder.set_server(server);
         match reply {
             Reply::Done => self.done(client, pending),
             Reply::Told(kind, _) if kind == pending.asked.reply() && pending.asked.result_field().is_none() => {
                 self.done(client, pending);
             }
-            Reply::Told(kind, body) => self.complete_with_value(client, pending, &kind, &body),
+            Reply::Told(kind, body) => self.complete_with_value(client, pending, &kind, body),
             Reply::Refused(code, text) => {
-                let kind = if is_definite(code) { Type::Fail } else { Type::Info };
+                let (kind, outcome) =
+                    if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
                 self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));
                 if kind == Type::Fail {
                     self.objects.refused(client, pending.asked);
-                    self.clients.settle(client);
-                } else {
-                    self.clients.abandon(client);
                 }
+                self.after_request(client, pending, outcome);
             }
         }
     }
@@ -117,17 +146,15 @@ impl Conductor<'_> {
     pub(super) fn abandon(&mut self, node: Option<usize>, error: (&str, &str)) {
         for (client, pending) in self.clients.unanswered(node) {
             self.complete(client, pending, Type::Info, Some(error));
-            self.objects.abandon(client);
-            self.clients.abandon(client);
+            self.after_request(client, pending, Outcome::Unknown);
         }
     }
 
     /// Ends a request that never left, and so had no effect.
     pub(super) fn unsent(&mut self, client: u32, why: &str) {
-        let open = self.clients.unanswered(None).into_iter().find(|(number, _)| *number == client);
-        if let Some((client, pending)) = open {
+        if let Some(pending) = self.clients.open_of(client) {
             self.complete(client, pending, Type::Fail, Some(("unsent", why)));
-            self.clients.settle(client);
+            self.after_request(client, pending, Outcome::Refused);
             if self.task.plan.clients_max.is_some() {
                 self.clients.rest();
                 self.schedule.push(self.now_ns + REST_NS, ScheduleEntry::Rested);
@@ -145,39 +172,36 @@ impl Conductor<'_> {
                 self.nodes[pending.node].ignored.insert(msg_id);
             }
             self.complete(client, pending, Type::Info, Some(("timeout", "no answer within 5 s")));
-            self.objects.abandon(client);
-            self.clients.abandon(client);
+            self.after_request(client, pending, Outcome::Unanswered);
         }
     }
 
     fn done(&mut self, client: u32, pending: Pending) {
         self.complete(client, pending, Type::Ok, None);
-        self.objects.learn(client, pending.node, pending.asked, &Value::Null);
+        self.objects.learn(client, pending.asked, &Value::Null);
         if let Some(element) = pending.asked.element() {
             self.obligations.acknowledged(pending.node, element);
         }
         if let Asked::Count(delta) = pending.asked {
             self.obligations.counted(delta);
         }
-        self.clients.settle(client);
+        self.after_request(client, pending, Outcome::Done(&Value::Null));
     }
 
     /// Handles a reply with a value, unless its type does not fit the request.
-    fn complete_with_value(&mut self, client: u32, pending: Pending, kind: &str, body: &Value) {
-        let name = pending.asked.result_field().filter(|_| kind == pending.asked.reply());
-        let value = name
-            .and_then(|name| Some((name, body.get(name).filter(|value| is_shallow(value) && has_type(name, value))?)));
-        let Some((name, value)) = value else {
-            let text = pending.asked.misfit(kind, body);
+    fn complete_with_value(&mut self, client: u32, pending: Pending, kind: &str, mut body: Value) {
+        let Some((name, value)) = pending.asked.result_in(kind, &mut body) else {
+            let text = pending.asked.misfit(kind, &body);
             self.complete(client, pending, Type::Info, Some(("unexpected", &text)));
             self.misfit(pending, text);
-            return self.clients.abandon(client);
+            return self.after_request(client, pending, Outcome::Unknown);
         };
+        large_values::restore(pending.asked, value, &self.task.plan.sizes);
         self.count(pending.asked, None);
         self.recovery.served(self.now_ns, pending);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
         self.recorder.returned(request, name, value);
-        self.objects.learn(client, pending.node, pending.asked, value);
+        self.objects.learn(client, pending.asked, value);
         match pending.asked {
             Asked::Messages | Asked::Content => {
                 // What a node has is delivered there.
@@ -191,11 +215,7 @@ impl Conductor<'_> {
             Asked::Send { message, .. } if self.task.plan.settle_us.is_some() => {
                 self.obligations.acknowledged(pending.node, message);
             }
-            Asked::Acquire(_) => {
-                self.clients.keep(client);
-                let held_us = ClientKnowledge::held_us(client, value.as_u64().unwrap_or_default());
-                return self.schedule.push(self.now_ns + held_us * 1_000, ScheduleEntry::Release(client));
-            }
+            Asked::Put { .. } | Asked::Remove(_) => self.watchers.acknowledged(value),
             Asked::Poll { .. } | Asked::PollSeveral(_) => {
                 if self.task.plan.settle_us.is_some() {
                     let polled = pending.asked.polled().into_iter().flat_map(|key| messages(value, key));
@@ -208,7 +228,23 @@ impl Conductor<'_> {
             }
             _ => {}
         }
-        self.clients.settle(client);
+        self.after_request(client, pending, Outcome::Done(value));
+    }
+
+    /// Decides what becomes of a client whose request has ended, and of its lock or watcher.
+    fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
+        match (self.holders.follow(client, pending.node, pending.asked, outcome), outcome) {
+            (Some(pause_us), _) => {
+                self.clients.keep(client);
+                self.schedule.push(self.now_ns + pause_us * 1_000, ScheduleEntry::Release(client));
+            }
+            (None, Outcome::Done(_) | Outcome::Refused) => self.clients.settle(client),
+            (None, Outcome::Unknown | Outcome::Unanswered) => {
+                self.objects.abandon(client);
+                self.clients.abandon(client);
+            }
+        }
+        self.watched(client, outcome);
     }
 
     /// Records that a node's reply does not fit the request, once for each kind of request.
@@ -220,10 +256,14 @@ impl Conductor<'_> {
         }
     }
 
-    /// Releases a client's lock.
-    pub(super) fn release(&mut self, client: u32) {
-        if let Some(HeldLock { node, key, token }) = self.objects.release(client) {
-            self.ask_as(client, node, Asked::Release { key, token });
+    /// Sends the next request of a client that holds a lock. After the heal nobody renews, so that the run can end.
+    pub(super) fn continue_holder(&mut self, client: u32) {
+        match self.holders.next(client) {
+            Some((node, Asked::Renew { key, token })) if self.heals => {
+                self.ask_as(client, node, Asked::Release { key, token });
+            }
+            Some((node, asked)) => self.ask_as(client, node, asked),
+            None => {}
         }
     }
 

@@ -53,10 +53,23 @@ pub struct Answer {
 pub enum Reply {
     /// Success without a value.
     Done,
-    /// A reply of this type, with its body. Whether the type fits the request is checked later.
+    /// A reply of this type, with its body. Whether the type fits the request is checked later. An error that says
+    /// which node served it has this form too.
     Told(String, Value),
     /// An error, with Maelstrom's code and a text.
     Refused(i64, String),
+}
+
+impl Reply {
+    /// The reply with this type and body, which may be an error.
+    pub(super) fn of(kind: String, body: Value) -> Self {
+        match kind.as_str() {
+            "error" => {
+                Self::Refused(body["code"].as_i64().unwrap_or(0), body["text"].as_str().unwrap_or("").to_owned())
+            }
+            _ => Self::Told(kind, body),
+        }
+    }
 }
 
 /// An event that a node reports.
@@ -102,10 +115,13 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
 
 /// Parses a reply to a client.
 pub fn answer(client: u32, raw: &RawValue, body: &Body<'_>) -> Answer {
+    let is_plain = || !raw.get().contains("\"served_by\"");
     let reply = match body.kind.as_ref() {
-        "error" => Reply::Refused(body.code.unwrap_or(0), body.text.as_deref().unwrap_or_default().to_owned()),
+        "error" if is_plain() => {
+            Reply::Refused(body.code.unwrap_or(0), body.text.as_deref().unwrap_or_default().to_owned())
+        }
         // They say no more than that.
-        kind @ ("broadcast_ok" | "charge_ok") => Reply::Told(kind.to_owned(), Value::Null),
+        kind @ ("broadcast_ok" | "charge_ok") if is_plain() => Reply::Told(kind.to_owned(), Value::Null),
         kind => {
             let mut body = serde_json::from_str(raw.get()).unwrap_or_default();
             if !["echo_ok", "generate_ok"].contains(&kind) {

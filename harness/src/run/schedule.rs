@@ -28,8 +28,10 @@ pub enum ScheduleEntry {
     Probe(usize),
     /// A read of this node's content.
     Read(usize, Asked),
-    /// The release of this client's lock.
+    /// The next step of a client that holds a lock, in the end its release.
     Release(u32),
+    /// The next request of the watcher with this number.
+    Watch(u64),
     /// A client whose node was down may ask again.
     Rested,
     /// This client's request with this `msg_id` becomes overdue.
@@ -141,7 +143,9 @@ impl Schedule {
         let entry = |due: &ScheduleEntry| matches!(due, ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_));
         let late = self.queue.iter().filter(|Reverse((_, _, due))| entry(due)).count()
             + self.scenes.iter().map(Vec::len).sum::<usize>();
-        self.queue.retain(|Reverse((_, _, due))| matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_)));
+        self.queue.retain(|Reverse((_, _, due))| {
+            matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_) | ScheduleEntry::Watch(_))
+        });
         *self = Self { queue: std::mem::take(&mut self.queue), pushed: self.pushed, ..Self::default() };
         let note = |count: usize, why: &str| {
             (count > 0).then(|| format!("{} of the plan {why}", counted(count, "entry", "entries")))

@@ -26,6 +26,13 @@ pub fn whole(value: &Value) -> Value {
     if fits(value) { value.clone() } else { Value::String(excerpt(&value.to_string())) }
 }
 
+/// A short list, such as an event of a watch, with a unique text in place of each value that is long or nested.
+pub fn row(row: &Value) -> Value {
+    let is_plain = |value: &Value| value.is_number() || size(value) <= SHOWN && depth(value) == 0;
+    let cell = |value: &Value| if is_plain(value) { value.clone() } else { excerpt(&value.to_string()).into() };
+    row.as_array().into_iter().flatten().map(cell).collect()
+}
+
 /// How many of these values fit in one line: at least one, if there are any.
 pub fn part(items: &[Value]) -> usize {
     let mut bytes = 0;

@@ -5,11 +5,14 @@ import json
 import os
 import sys
 import time
+from typing import Any
 
 workload, flaw = sys.argv[1:]
 path = os.environ["TEMBLOR_DATA_DIR"] + "/state"
 restarted = os.path.exists(path)
 state = {"items": [], "values": {}, "logs": {}, "commits": {}, "held": {}, "count": 0, "asked": 0}
+state |= {"changes": [], "oldest": 1, "fences": {}}
+streams: dict[int, int] = {}
 if restarted and flaw != "forgets":
     with open(path) as file:
         state = json.load(file)
@@ -28,15 +31,69 @@ def read(key):
     return {"value" if workload == "g-set" else "messages": items}
 
 
+def change(key: int, value: object) -> dict[str, object]:
+    changes = state["changes"]
+    if value is None and key not in dict(listing(len(changes))):
+        return {"revision": None}
+    changes.append([len(changes) + 1, key, value])
+    if value is None and len(changes) > state["oldest"] + 20:
+        state["oldest"] = len(changes)
+    return {"revision": len(changes)}
+
+
+def listing(revision: int) -> list[tuple[int, object]]:
+    values = {key: value for _, key, value in state["changes"][:revision]}
+    return [(key, value) for key, value in values.items() if value is not None]
+
+
+def watch(watcher: int, first: int, opens: bool) -> dict[str, object]:
+    if opens or watcher not in streams:
+        streams[watcher] = first + (flaw == "loses-oldest" and first == state["oldest"] > 1)
+    first, streams[watcher] = streams[watcher], max(streams[watcher], len(state["changes"]) + 1)
+    if first < state["oldest"] or flaw == "always-compacted":
+        return {"compacted": state["oldest"]}
+    first -= flaw == "rewinds" and first > 10 and not opens
+    is_mute = flaw == "watches-nothing" or flaw == "stops-watching" and restarted
+    events = [] if is_mute else state["changes"][first - 1:]
+    return {"events": [[revision, key, STRANGE if invents else value] for revision, key, value in events]}
+
+
+def hold(kind: str, key: str, body: dict[str, Any]) -> dict[str, object] | int:
+    """Serves the holder of a lock. The resource refuses a token once it has seen a higher one."""
+    if kind == "renew":
+        if state["held"].get(key, [0])[0] != body["token"]:
+            return 22
+        state["held"][key][1] = time.time() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
+        return {}
+    state["fences"][key] = max(state["fences"].get(key, 0), body["token"])
+    if kind == "load":
+        return {"value": state["values"].get(key)}
+    if body["token"] < state["fences"][key] and flaw != "unfenced":
+        return 22
+    state["values"][key] = body["value"]
+    return {}
+
+
 def serve(kind, key, body):
     """The fields of the reply, or the code of an error."""
     state["count"] += 1
     count = 1 if invents else state["count"]
     if kind == "read":
         return read(key)
+    if kind in ("put", "remove"):
+        return change(body["key"], body.get("value"))
+    if kind == "list":
+        revision = len(state["changes"])
+        return {"listing": {"revision": revision, "entries": listing(revision - (flaw == "lists-old"))}}
+    if kind == "watch":
+        return {"changes": watch(body["watcher"], body["from"], body["open"])}
+    if kind in ("renew", "load", "store"):
+        return hold(kind, key, body)
+    if kind == "write" and flaw == "truncates" and isinstance(body["value"], str):
+        body["value"] = body["value"][:65536]
     if kind == "cas" and (state["values"].get(key) != body["from"] or flaw == "lies" and count % 2):
         return 22
-    if kind in ("write", "cas"):
+    if kind in ("write", "cas") or kind == "delete" and flaw != "keeps-deleted":
         state["values"][key] = body.get("to", body.get("value"))
     elif kind in ("broadcast", "add"):
         state["items"].append(body.get("message", body.get("element", body.get("delta"))))
@@ -91,4 +148,5 @@ for line in sys.stdin:
         json.dump(state, file)
     os.replace(path + ".new", path)
     reply["in_reply_to"] = body["msg_id"]
+    reply |= {"served_by": "10.77.0.1"} if flaw == "names-server" else {}
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}), flush=True)

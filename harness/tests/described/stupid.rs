@@ -20,6 +20,7 @@ fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
         "g-counter" | "pn-counter" => ("counter-sums", &["read"]),
         "kafka" => ("log-complete,polls-invent-nothing", &["poll", "send", "list_committed_offsets"]),
         "lock" => ("mutual-exclusion,fencing", &["release"]),
+        "watch" => ("watch-order,watch-complete,watch-consistent", &["watch", "remove", "list"]),
         other => panic!("the workload {other} needs a row"),
     }
 }

@@ -13,6 +13,7 @@ mod aim;
 mod amnesia;
 mod choice;
 mod comets;
+mod data;
 mod duels;
 mod ending;
 mod heirs;
@@ -36,6 +37,7 @@ mod splits;
 mod steps;
 mod templates;
 mod variety;
+mod watches;
 mod weather;
 
 use std::collections::BTreeMap;
@@ -181,7 +183,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     if draft.plan.scenes.is_empty() {
         draft.aim();
     }
-    draft.keep_cold_key();
+    draft.shape_data();
     draft.surround();
     Ok(draft.plan)
 }

@@ -4,27 +4,39 @@
 //! still get a value that is just out of date. A key lives for a while only, so that whoever has to understand a failure has
 //! few operations to look at.
 
-use super::Draft;
-use crate::plan::{Ask, When};
+use super::{Draft, steady};
+use crate::plan::{Ask, Operation, When};
+use crate::setting::Features;
 
 /// This many requests use the same keys; then new keys follow.
 const LIFE: u64 = 200;
+/// A real system gets new keys at most so often in a run, because each key costs reads at the end.
+const LIVES_MAX: u64 = 100;
+/// Locks that are held for seconds live for so many seconds.
+const LOCK_LIFE_S: u64 = 15;
 /// The number of live keys, where clients share them.
 pub(super) const KEYS: u64 = 2;
 /// At most this many clients ask at once.
 const TOGETHER: u64 = 5;
-/// The writes to the register that stays cold; a single one may be refused.
-const COLD_WRITES: usize = 3;
+/// In a run with bursts, one in so many groups of requests is one. It has up to so many requests, from so many clients per node.
+const BURSTING: u32 = 50;
+const BURST_MAX: u64 = 60;
+const BURST_CLIENTS: u32 = 5;
 /// The window for "at once", us.
 const AT_ONCE_US: u64 = 2_000;
 
 impl Draft<'_> {
-    /// Half of the requests come alone, the others with a few more at once.
+    /// Half of the requests come alone, the others with a few more at once, or in some runs of a real system with many.
     pub(super) fn draw_contended(&mut self, count: u64) {
+        let has_bursts = self.has_load() && self.setting.asks != Ask::Acquire && self.one_in(3);
+        if has_bursts {
+            self.plan.clients_max = self.plan.clients_max.max(Some(BURST_CLIENTS * self.plan.nodes.len() as u32));
+        }
         let mut drawn = 0;
         while drawn < count {
             let at_us = self.moment(drawn, count);
-            let together = if self.one_in(2) { 1 } else { self.chance.random_range(2..=TOGETHER) };
+            let most = if has_bursts && self.one_in(BURSTING / 2) { BURST_MAX } else { TOGETHER };
+            let together = if self.one_in(2) { 1 } else { self.chance.random_range(2..=most) };
             for _ in 0..together.min(count - drawn) {
                 let at_us = (at_us + self.chance.random_range(0..AT_ONCE_US)).min(self.last_moment());
                 let node = self.any_node();
@@ -33,15 +45,32 @@ impl Draft<'_> {
             }
         }
         self.steady = count;
+        if self.setting.asks == Ask::Put {
+            self.draw_watches();
+        }
     }
 
-    /// Moves the first writes of a real system to a register that nobody writes again, so that no write covers a loss of data.
-    pub(super) fn keep_cold_key(&mut self) {
-        let (steady, operations) = (self.steady, &mut self.plan.operations);
-        if self.setting.is_real() && !self.plan.faults.is_empty() && steady >= 10 * COLD_WRITES as u64 {
-            let cold = operations.iter().map(|operation| operation.key + 1).max().unwrap_or(0);
-            let writes = operations.iter_mut().filter(|of| of.ask == Ask::Write && of.number <= steady);
-            writes.take(COLD_WRITES).for_each(|write| write.key = cold);
+    /// Adds a request with the next number.
+    pub(super) fn add_request(&mut self, when: When, node: String, ask: Ask, key: u64) {
+        self.broadcasts += 1;
+        let key = if ask.is_keyed() { key } else { 0 };
+        self.plan.operations.push(Operation { when, node, ask, number: self.broadcasts, key });
+    }
+
+    /// Whether it is a real system with enough requests to vary them.
+    pub(super) fn has_load(&self) -> bool {
+        self.setting.is_real() && steady(self.wishes) >= LIFE
+    }
+
+    /// How many requests use the same keys.
+    fn life(&self) -> u64 {
+        let Features { renewals, updates, .. } = self.setting.features;
+        match self.setting.asks {
+            _ if !self.setting.is_real() => LIFE,
+            Ask::Acquire if renewals || updates => LIFE.max(u64::from(self.wishes.rate) * LOCK_LIFE_S),
+            Ask::Acquire => LIFE,
+            Ask::Put => u64::MAX,
+            _ => LIFE.max(steady(self.wishes) / LIVES_MAX),
         }
     }
 
@@ -53,9 +82,11 @@ impl Draft<'_> {
         // `temblor test` compares the cost of a request with that in Maelstrom, where half of them are reads.
         let halves = self.is_like_maelstrom() && Ask::Look.belongs_to(principal);
         let parts = |ask: Ask| if halves { 1 } else { ask.parts() };
-        let asks = || Ask::ALL.iter().copied().filter(|ask| is_mixed && ask.belongs_to(principal));
+        let features = &self.setting.features;
+        let is_offered = |ask: &Ask| is_mixed && ask.belongs_to(principal) && ask.unsupported_by(features).is_none();
+        let asks = || Ask::ALL.iter().copied().filter(is_offered);
         let all: u32 = asks().map(parts).sum();
-        let mut drawn = if all > 0 { self.chance.random_range(0..all) } else { 0 };
+        let mut drawn = if asks().count() > 1 { self.chance.random_range(0..all) } else { 0 };
         let asked = asks().find(|ask| {
             let is_it = drawn < parts(*ask);
             drawn = drawn.saturating_sub(parts(*ask));
@@ -63,7 +94,7 @@ impl Draft<'_> {
         });
         // Where there are few requests, one of them changes something.
         let ask = asked.filter(|_| number > 1).unwrap_or(principal);
-        let key = if ask.is_keyed() { number / LIFE * KEYS + self.chance.random_range(0..KEYS) } else { 0 };
+        let key = if ask.is_keyed() { number / self.life() * KEYS + self.chance.random_range(0..KEYS) } else { 0 };
         (ask, key)
     }
 }

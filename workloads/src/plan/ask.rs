@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, When};
+use crate::setting::Features;
 
 /// One prime per node. With more nodes, some share a prime: nodes that count in 32 bits must have room for 30,000 requests.
 const PRIMES: [i64; 5] = [2, 3, 5, 7, 11];
@@ -42,7 +43,7 @@ macro_rules! requests {
                 match self { $(Ask::$ask => $keyed),* }
             }
 
-            /// How often it is drawn, in parts; 0 if only the principal request is.
+            /// How often it is drawn, in parts; 0 if it is the only request, or not drawn at the steady rate.
             pub fn parts(self) -> u32 {
                 match self { $(Ask::$ask => $parts),* }
             }
@@ -105,9 +106,29 @@ requests! {
     /// Read the saved position in a log.
     Committed: committed, Send, true, 1;
     /// Hold a lock for a while.
-    Acquire: acquire, Acquire, true, 0;
+    Acquire: acquire, Acquire, true, 3;
     /// Read a whole node: its messages, the elements of a set, or the value of a counter.
     Look: look, Look, false, 1;
+    /// Delete a register.
+    Delete: delete, Write, true, 1;
+    /// Hold a lock for longer, and renew its lease.
+    Renew: renew, Acquire, true, 1;
+    /// Hold a lock, load its resource, and store its number there.
+    Update: update, Acquire, true, 4;
+    /// Set a key to its number, in a store that clients watch.
+    Put: put, Put, true, 12;
+    /// Remove such a key.
+    Remove: remove, Put, true, 7;
+    /// Read all such keys, with the store's revision.
+    List: list, Put, false, 1;
+    /// Begin a watcher that keeps one stream on its node.
+    Watch: watch, Put, false, 0;
+    /// Begin a watcher that moves from node to node.
+    Roam: roam, Put, false, 0;
+    /// Begin a watcher that reads its stream rarely.
+    Lag: lag, Put, false, 0;
+    /// Begin a watcher that reads only the oldest changes that its node has.
+    Replay: replay, Put, false, 0;
 }
 
 impl Ask {
@@ -117,6 +138,21 @@ impl Ask {
             Ask::Look => matches!(principal, Ask::Broadcast | Ask::Add | Ask::Increment | Ask::Change),
             ask => ask.principal() == principal,
         }
+    }
+
+    /// The word in an adapter's `supports` that it needs, if the system lacks that.
+    pub(crate) fn unsupported_by(self, features: &Features) -> Option<&'static str> {
+        match self {
+            Ask::Delete if !features.deletes => Some("delete"),
+            Ask::Renew if !features.renewals => Some("renew"),
+            Ask::Update if !features.updates => Some("update"),
+            _ => None,
+        }
+    }
+
+    /// Whether its number is a value that the system stores, and that may be large.
+    pub(crate) fn has_value(self) -> bool {
+        matches!(self, Ask::Write | Ask::Cas | Ask::Add | Ask::Send | Ask::Put)
     }
 
     /// How much the request with this number adds to a counter, if this node receives it.

@@ -153,7 +153,8 @@ impl Machine<'_> {
 
     fn ask(&mut self, node: usize, request: OutgoingRequest) {
         let OutgoingRequest { client, msg_id, asked } = request;
-        let (name, body) = (serde_json::json!(self.setup.plan.nodes[node]), asked.body(msg_id));
+        let (name, body) =
+            (serde_json::json!(self.setup.plan.nodes[node]), asked.padded_body(msg_id, &self.setup.plan.sizes));
         let line = format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n");
         if !self.seats[node].send(line.into_bytes()) {
             self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
