@@ -3,7 +3,7 @@
 //! Each event is handled completely: its meaning is recorded, and its consequences (a request, a signal) become orders, which
 //! the ground gets once the record is written. So an `invoke` is always in the history before its request leaves.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 use temblor_checkers::header::{Crashes, Header};
@@ -23,6 +23,7 @@ use super::recorder::{Recorder, Type};
 use super::recovery::{Extent, Recovery};
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
+use super::waiting::Waiting;
 use super::watchers::Watchers;
 use crate::run::client_op::Asked;
 
@@ -57,7 +58,7 @@ pub struct Conductor<'a> {
     pub(super) principal: Ask,
     pub(super) schedule: Schedule,
     /// Operations that are due and wait for a free client.
-    pub(super) waiting: VecDeque<usize>,
+    pub(super) waiting: Waiting,
     pub(super) obligations: Obligations,
     pub(super) recovery: Recovery,
     pub(super) scenes: Scenes,
@@ -115,7 +116,7 @@ impl<'a> Conductor<'a> {
             extent: Extent::of(task.plan),
             principal: principal(task.plan),
             schedule: Schedule::default(),
-            waiting: VecDeque::new(),
+            waiting: Waiting::default(),
             obligations: Obligations::new(nodes).promised_by(task.header),
             recovery: Recovery::default(),
             scenes: Scenes::default(),
@@ -186,12 +187,10 @@ impl<'a> Conductor<'a> {
         if self.waiting.is_empty() || !self.clients.has_room(plan.clients_max) {
             return None;
         }
-        let Some(most) = plan.clients_max else { return self.waiting.pop_front() };
-        let each = (most as usize).div_ceil(plan.nodes.len());
-        let is_full = |name: &&String| self.clients.busy_at(self.meant(name)) >= each;
-        let full: Vec<&String> = plan.nodes.iter().filter(is_full).collect();
-        let at = self.waiting.iter().position(|at| !full.contains(&&plan.operations[*at].node))?;
-        self.waiting.remove(at)
+        let each = plan.clients_max.map(|most| (most as usize).div_ceil(plan.nodes.len()));
+        let has_room = |node: usize| each.is_none_or(|each| self.clients.busy_at(self.meant(&plan.nodes[node])) < each);
+        let (_, node) = self.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
+        self.waiting.pop(node)
     }
 
     /// Handles one entry that is due. Returns whether there was one.
@@ -260,7 +259,7 @@ impl<'a> Conductor<'a> {
     fn act(&mut self, due: ScheduleEntry) {
         let plan = self.task.plan;
         match due {
-            ScheduleEntry::Operation(at) => self.waiting.push_back(at),
+            ScheduleEntry::Operation(at) => self.waiting.push(position(plan, &plan.operations[at].node), at),
             ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
                 self.ask(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));

@@ -29,6 +29,7 @@ mod replies;
 mod requests;
 mod scenes;
 mod start;
+mod waiting;
 mod watchers;
 
 #[cfg(test)]

@@ -1,0 +1,62 @@
+//! Operations that are due and wait for a free client.
+//!
+//! Each node has a queue of its own, so the backlog of a slow node is not searched for each request to another.
+
+use std::collections::{BTreeMap, VecDeque};
+
+/// The operations that wait, by their positions in the plan.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    /// By the node's position: when each came, as a count, and the operation.
+    queues: BTreeMap<usize, VecDeque<(u64, usize)>>,
+    arrivals: u64,
+}
+
+impl Waiting {
+    pub(super) fn push(&mut self, node: usize, operation: usize) {
+        self.arrivals += 1;
+        self.queues.entry(node).or_default().push_back((self.arrivals, operation));
+    }
+
+    /// The nodes for which operations wait, each with the arrival of its oldest one.
+    pub(super) fn oldest(&self) -> impl Iterator<Item = (u64, usize)> {
+        self.queues.iter().filter_map(|(node, queue)| Some((queue.front()?.0, *node)))
+    }
+
+    /// Takes the oldest operation for this node.
+    pub(super) fn pop(&mut self, node: usize) -> Option<usize> {
+        let queue = self.queues.get_mut(&node)?;
+        let (_, operation) = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(&node);
+        }
+        Some(operation)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.queues.values().map(VecDeque::len).sum()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.queues.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Waiting;
+
+    #[test]
+    fn operations_leave_in_the_order_of_their_arrival() {
+        let mut waiting = Waiting::default();
+        [(1, 7), (0, 9), (1, 3)].into_iter().for_each(|(node, operation)| waiting.push(node, operation));
+        assert_eq!(waiting.len(), 3);
+        let next = || waiting.oldest().min().and_then(|(_, node)| waiting.pop(node));
+        assert_eq!(std::iter::from_fn(next).collect::<Vec<_>>(), [7, 9, 3]);
+        assert!(waiting.is_empty());
+    }
+}
