@@ -3,13 +3,15 @@
 //! Measured are how long it takes until 3, 5 and 50 machines answer; and, through the router and over loopback in the
 //! same run, the round trip of 64 bytes and one TCP stream; how many packets the router carries in a second of
 //! processor time; where etcd is installed, how many writes a second a cluster of three takes, on loopback and
-//! between machines; and what is left of 50 runs whose controller was killed.
+//! between machines, and how a run of it compares with direct clients; and what is left of 50 runs whose controller
+//! was killed. With `-- load`, only the run of etcd is compared.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod etcd;
 #[path = "../figures/mod.rs"]
 mod figures;
 mod killed;
+mod load;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -36,7 +38,8 @@ fn main() -> ExitCode {
     if arguments.get(1).is_some_and(|role| role == "machine") {
         return machines::run(arguments.get(2).map(Path::new)).into();
     }
-    let measured = contain(ContainmentMode::Auto, || match measure() {
+    let is_load_only = arguments.iter().any(|word| word == "load");
+    let measured = contain(ContainmentMode::Auto, || match if is_load_only { measure_load() } else { measure() } {
         Ok(()) => 0,
         Err(error) => panic!("{error}"),
     });
@@ -60,11 +63,22 @@ fn measure() -> io::Result<()> {
     println!("one TCP stream: loopback {direct:.1} Gbit/s, router {routed:.1} Gbit/s");
     println!("packets of 64 bytes: {:.0} in a second of processor time", packets(&network)?);
     println!("lost since the router was too slow: {}", network.losses().overrun);
-    match (etcd::on_loopback(), etcd::between_machines(&open(3, tempfile::tempdir()?.path())?)) {
+    let writes = etcd::Load::writes();
+    match (etcd::on_loopback(&writes), etcd::between_machines(&open(3, tempfile::tempdir()?.path())?, &writes)) {
         (Ok(direct), Ok(routed)) => println!("writes to etcd: loopback {direct:.0} a second, router {routed:.0}"),
         (Err(error), _) | (_, Err(error)) => println!("writes to etcd: not measured: {error}"),
     }
+    match load::measure(&open(3, tempfile::tempdir()?.path())?) {
+        Ok(rates) => println!("requests to etcd: {rates}"),
+        Err(error) => println!("requests to etcd: not measured: {error}"),
+    }
     println!("left of {} runs that were killed: {:?}", killed::TIMES, killed::left_behind()?);
+    Ok(())
+}
+
+fn measure_load() -> io::Result<()> {
+    figures::heading("cargo bench -p temblor --bench machines -- load");
+    println!("requests to etcd: {}", load::measure(&open(3, tempfile::tempdir()?.path())?)?);
     Ok(())
 }
 
