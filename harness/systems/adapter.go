@@ -26,6 +26,10 @@ import (
 	"time"
 )
 
+var changesNothing = map[string]bool{
+	"read": true, "poll": true, "list_committed_offsets": true, "load": true, "list": true, "watch": true,
+}
+
 // Body holds the fields of a request or a reply. Numbers are of type json.Number.
 type Body map[string]any
 
@@ -90,8 +94,8 @@ func handle(request envelope, ready func([]string) error, answer func(string, Bo
 		body, err := answer(kind, request.Body)
 		if refused, ok := err.(Refused); ok {
 			reply(request, "error", Body{"code": refused.Code, "text": refused.Text})
-		} else if err != nil && (kind == "read" || kind == "poll" || kind == "list_committed_offsets") {
-			reply(request, "error", Body{"code": 11, "text": err.Error()}) // it changes nothing
+		} else if err != nil && changesNothing[kind] {
+			reply(request, "error", Body{"code": 11, "text": err.Error()})
 		} else if err != nil {
 			reply(request, "error", Body{"code": 0, "text": err.Error()})
 		} else {

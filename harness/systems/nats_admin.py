@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
 """An operator's commands for NATS JetStream: `nats_admin.py ADDRESS ACTION`."""
 
-import socket
 import sys
 from collections.abc import Callable
 from typing import Any
@@ -21,7 +20,7 @@ def ask(subject: str, login: "dict[str, str]", timeout: float) -> Any:
 def stream_leader() -> "str | None":
     try:
         return ask("$JS.API.STREAM.INFO.S", {}, 0.5).get("cluster", {}).get("leader")
-    except (socket.timeout, Refused):  # during an election, nobody replies
+    except (OSError, Refused):  # during an election, nobody replies
         return None
 
 

@@ -10,12 +10,14 @@ use libtest_mimic::Trial;
 use crate::command::Temblor;
 use crate::{own_node, unless};
 
-/// The sentence that a class of `protocols.py` proves, the class, and the program that it needs.
-const PROTOCOLS: [(&str, &str, &str); 4] = [
-    ("only listed errors are refusals", "Scripted", "python3"),
-    ("a refusal by Redis had no effect", "RealRedis", "redis-server"),
-    ("an error of NATS is no success", "RealNats", "nats-server"),
-    ("a refusal by PostgreSQL had no effect", "RealPostgreSQL", "initdb"),
+/// The sentence that a Python module or class proves, its name, and the program that it needs.
+const PROTOCOLS: [(&str, &str, &str); 6] = [
+    ("adapter.py reuses connections safely, and keeps a stream for each watcher", "serving", "python3"),
+    ("only listed errors are refusals", "protocols.Scripted", "python3"),
+    ("a refusal by Redis had no effect", "protocols.RealRedis", "redis-server"),
+    ("an error of NATS is no success", "protocols.RealNats", "nats-server"),
+    ("a refusal by PostgreSQL had no effect", "protocols.RealPostgreSQL", "initdb"),
+    ("the adapter of etcd watches, lists, renews and fences", "protocols.RealEtcd", "etcd"),
 ];
 
 /// A language, its build command, and the adapter of a system that has the name of a module of Python.
@@ -26,9 +28,8 @@ const TEMPLATES: [(&str, &[&str], &str); 3] = [
 ];
 
 pub fn trials() -> Vec<Trial> {
-    let protocols = PROTOCOLS.map(|(name, class, program)| {
-        unless(move || absent(program), name, move || passes(&mut unittest(&format!("protocols.{class}"))))
-    });
+    let protocols = PROTOCOLS
+        .map(|(name, class, program)| unless(move || absent(program), name, move || passes(&mut unittest(class))));
     let templates = TEMPLATES.map(|(language, build, adapter)| {
         let name = format!("a new adapter in {language} acknowledges only what the store did");
         unless(move || absent(build.first().unwrap_or(&"python3")), name, move || template(language, build, adapter))

@@ -5,10 +5,12 @@ import shutil
 import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from itertools import islice
 from unittest.mock import MagicMock, Mock, patch
 
 import adapter
-from clients import Nats, PostgreSQL, Redis, ZooKeeper
+from clients import Http, Nats, PostgreSQL, Redis, ZooKeeper
 from stage import HOST, Case, bundled, free_port, until
 
 
@@ -157,6 +159,69 @@ class RealNats(Case):
             self.nats["publish"]("a", 1000)
 
 
+class RealEtcd(Case):
+    def setUp(self):
+        self.port, peer = free_port(), f"http://{HOST}:{free_port()}"
+        client = f"http://{HOST}:{self.port}"
+        urls = {"listen-client": client, "advertise-client": client, "listen-peer": peer, "initial-advertise-peer": peer}
+        flags = [f"--{name}-urls={url}" for name, url in urls.items()]
+        self.start("etcd", f"--data-dir={self.folder()}", f"--initial-cluster=default={peer}", *flags, "--heartbeat-interval=10",
+                   "--election-timeout=100", env={"PATH": os.environ["PATH"]})
+        self.etcd = self.variant()
+        until(self.is_ready)
+
+    def is_ready(self):
+        with suppress(RuntimeError):  # it listens before it has a leader
+            return self.etcd["read"]("ready")
+
+    def variant(self, *words):
+        return bundled("etcd", *words, PORT=self.port, pool=adapter.Pool(lambda: Http(HOST, self.port, 60)))
+
+    def compact(self):
+        self.etcd["call"]("kv/compaction", revision=self.etcd["listing"]()["listing"]["revision"], physical=True)
+
+    def test_a_watch_sees_deletes_and_is_told_of_a_compaction(self):
+        put = self.etcd["revision"](self.etcd["call"]("kv/put", **self.etcd["pair"]("watched/4", "17:x")))
+        self.assertEqual([self.etcd["remove"](4), self.etcd["remove"](4)], [{"revision": put + 1}, {"revision": None}])
+        self.assertEqual(next(filter(None, self.etcd["watch"](put))), [[put, 4, "17:x"], [put + 1, 4, None]])
+        self.compact()
+        with self.assertRaises(adapter.Compacted) as caught:
+            list(self.etcd["watch"](put))
+        self.assertEqual(caught.exception.oldest, put + 1)
+
+    def test_a_listing_has_all_pages(self):
+        self.etcd["PAGE"] = 2
+        for key in [1, 10, 11, 2, 3]:
+            self.etcd["call"]("kv/put", **self.etcd["pair"](f"watched/{key}", key))
+        self.assertEqual(self.etcd["listing"]()["listing"]["entries"], [[key, key] for key in [1, 10, 11, 2, 3]])
+
+    def test_the_log_survives_a_compaction(self):
+        def broadcast(message):
+            self.etcd["call"]("kv/put", **self.etcd["pair"](f"message/{message}", message))
+
+        for message in [3, 1, 2]:
+            broadcast(message)
+        self.compact()
+        log = self.etcd["log"]()
+        self.assertEqual(list(islice(log, 3)), [3, 1, 2])
+        broadcast(4)
+        self.assertEqual(next(log), 4)
+
+    def test_only_the_holder_renews_and_stores(self):
+        for etcd, acquire in [(self.etcd, "acquire"), (self.variant("lock-call"), "wait_for_lock")]:
+            old = etcd[acquire](1, 600_000)["token"]
+            etcd["release"](1, old)
+            new = etcd[acquire](1, 600_000)["token"]
+            etcd["renew"](1, new, 600_000)
+            etcd["store"](1, new, 5)
+            for request in ["renew", "store"]:
+                with self.subTest(acquire, request=request), self.refused(22):
+                    etcd[request](1, old, 6)
+            self.assertEqual(etcd["get"]("resource/1"), {"value": 5})
+        self.variant("unfenced")["store"](1, old, 6)
+        self.assertEqual(self.etcd["get"]("resource/1"), {"value": 6})
+
+
 class RealPostgreSQL(Case):
     @classmethod
     def setUpClass(cls):
@@ -208,3 +273,7 @@ class RealPostgreSQL(Case):
         postgresql["cas"](5, 1, 0)
         with self.refused(22):
             postgresql["cas"](5, 1, 0)
+        postgresql["cas"](5, 0, "6:large")
+        self.assertEqual(postgresql["read"](5), {"value": "6:large"})
+        postgresql["delete"](5)
+        self.assertEqual(postgresql["read"](5), {"value": None})

@@ -3,6 +3,7 @@
 import os
 from http.server import BaseHTTPRequestHandler
 from subprocess import PIPE
+from unittest import skipUnless
 
 from stage import HOST, Case, ask, free_port
 
@@ -49,6 +50,10 @@ class Template(Case):
         for status in [307, 308]:
             self.assertEqual(self.ask("write", status)["type"], "write_ok")
             self.assertEqual(seen[1:], [("PUT", "/leader", b"5")])
+
+    @skipUnless(os.environ["ADAPTER"].endswith(".py"), "only this template reports it")
+    def test_a_redirect_names_the_server(self):
+        self.assertEqual([self.ask("write", key).get("served_by") for key in [307, "leader"]], [HOST, None])
 
     def test_a_doubtful_write_is_unknown_and_sent_once(self):
         for key in [202, 301, 302, 303, 500, 503, "silent", "gone"]:

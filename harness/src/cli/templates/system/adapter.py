@@ -9,7 +9,7 @@ import sys
 from http.client import HTTPResponse
 from urllib.parse import urljoin, urlsplit
 
-from adapter import Refused, http, partly_done, serve
+from adapter import Refused, http, partly_done, serve, served_by
 
 ADDRESS, PORT = sys.argv[1], %PORT%  # this machine's address, not localhost
 
@@ -34,13 +34,16 @@ def send(method: str, url: str, value: object, redirects: int = 4) -> HTTPRespon
     to = urlsplit(url)
     # If no connection can be opened, nothing has happened: `http` raises Refused. Its time-out is 2 seconds. Keep time-outs below
     # 4 seconds, since temblor gives up after 5. For another protocol, `Connection` does the same.
+    # For hundreds of requests a second, keep connections open with `Pool`: see harness/docs/adapters.md.
     response = http(to.hostname, to.port or 80, method, f"{to.path}?{to.query}" if to.query else to.path, value)
     location = response.getheader("Location")
     follows = response.status in (307, 308) or (method == "GET" and response.status in (301, 302, 303))
     if not (follows and location and redirects):
         return response
+    url = urljoin(url, location)
+    served_by(urlsplit(url).hostname or ADDRESS)  # for `temblor explain`
     with partly_done():
-        return send(method, urljoin(url, location), value, redirects - 1)
+        return send(method, url, value, redirects - 1)
 
 
 def read(key):
@@ -62,9 +65,9 @@ def is_ready(nodes):
     return True
 
 
-# A pattern is a request and its fields. Others: "cas key from to"; "add element" or "add delta" with "read"; "send key msg";
-# "acquire key lease_ms". harness/docs/workloads.md in temblor's repository has them all. What is not here is refused. Several
-# requests run at once, each on a thread of its own.
+# A pattern is a request and its fields. Others: "cas key from to"; "delete key"; "add element" or "add delta" with "read";
+# "send key msg"; "acquire key lease_ms". harness/docs/workloads.md in temblor's repository has them all. What is not here is
+# refused. Several requests run at once, each on a thread of its own.
 #
 # Report no `broadcast`: the adapter can't know the order in which the daemon takes messages.
 serve(is_ready, {
