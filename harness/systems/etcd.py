@@ -123,6 +123,10 @@ def wait_for_lock(key: int, lease_ms: int) -> Json:
         if "session is expired" in str(error):
             raise Refused("the lease ended during the wait") from error
         raise
+    if "checked" in VARIANT:
+        granted = call("kv/range", key=granted["key"])
+        if "kvs" not in granted:
+            raise Refused("the lease ended during the wait")
     return {"token": revision(granted)}
 
 
