@@ -25,7 +25,6 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from http.client import HTTPConnection
 from queue import SimpleQueue
 from typing import Any, Generic, TypeVar
 
@@ -247,6 +246,8 @@ class Workers:
 
 def http(address, port, method, path, body=None, timeout=TIMEOUT):
     """Makes one HTTP request with a JSON body on a new connection, and returns the response. It follows no redirect."""
+    from http.client import HTTPConnection  # only here, because it doubles the time that an action needs to start
+
     connection = HTTPConnection(address, port)
     connection.sock = Connection(address, port, timeout).socket
     # A server that leaves the body of a GET unread resets the connection, which can destroy its response.

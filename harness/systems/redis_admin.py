@@ -48,6 +48,9 @@ def failover() -> str:
 
         old = master()
         with Redis(old, 6379) as redis:
+            redis.call("CLIENT", "SETNAME", "failover")
+            if redis.call("CLIENT", "LIST").count(" name=failover ") > 1:
+                raise RuntimeError("another failover is under way")
             if info(redis, "replication")["role"] != "master":
                 raise RuntimeError(f"{old} is no longer the master")
             redis.call("CLIENT", "PAUSE", 8000, "WRITE")  # it ends by itself if this script is killed
