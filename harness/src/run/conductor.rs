@@ -19,11 +19,13 @@ use super::objects::ClientKnowledge;
 use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
 use super::phases::{PATIENCE, Phase};
+use super::reached::Reached;
 use super::recorder::{Recorder, Type};
 use super::recovery::{Extent, Recovery};
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
 use super::waiting::Waiting;
+use super::waits::Waits;
 use super::watchers::Watchers;
 use crate::run::client_op::Asked;
 
@@ -62,6 +64,8 @@ pub struct Conductor<'a> {
     pub(super) obligations: Obligations,
     pub(super) recovery: Recovery,
     pub(super) scenes: Scenes,
+    pub(super) waits: Waits<'a>,
+    pub(super) reached: Reached,
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
     /// The lateness that excuses a restarted node that is not ready, if any does.
@@ -120,6 +124,8 @@ impl<'a> Conductor<'a> {
             obligations: Obligations::new(nodes).promised_by(task.header),
             recovery: Recovery::default(),
             scenes: Scenes::default(),
+            waits: Waits::default(),
+            reached: Reached::default(),
             probe_rounds: 0,
             restart_lateness: None,
             skipped: BTreeMap::new(),
@@ -163,6 +169,7 @@ impl<'a> Conductor<'a> {
             }
             Event::Wrote(fault) => self.wrote(fault),
             Event::Forgotten(fault) => self.forgotten(fault),
+            Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
             Event::Weighed(lateness) => self.weighed(lateness),
             // Nodes went on meanwhile, and what was due came late: the run proves nothing.
@@ -196,6 +203,7 @@ impl<'a> Conductor<'a> {
     /// Handles one entry that is due. Returns whether there was one.
     pub fn wake(&mut self, now_ns: u64) -> bool {
         self.set_time(now_ns);
+        self.end_overdue_waits();
         let due = self.schedule.pop(now_ns);
         if let Some(due) = due {
             self.act(due);
@@ -206,7 +214,7 @@ impl<'a> Conductor<'a> {
 
     /// When the next entry is due, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        self.schedule.next_ns()
+        self.schedule.next_ns().into_iter().chain(self.waits.next_ns()).min()
     }
 
     /// The orders for the ground. Their causes have already been written.
@@ -259,6 +267,7 @@ impl<'a> Conductor<'a> {
     fn act(&mut self, due: ScheduleEntry) {
         let plan = self.task.plan;
         match due {
+            ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_) if self.begin_wait(due) => {}
             ScheduleEntry::Operation(at) => self.waiting.push(position(plan, &plan.operations[at].node), at),
             ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
@@ -339,6 +348,8 @@ impl<'a> Conductor<'a> {
             self.dead(id, node, status);
         }
         self.end_pauses_of(node);
+        self.end_actions_of(node);
+        self.end_shutdown_of(node);
         if is_unstarted {
             self.never_started(node, &format!("exited during the start ({status})"));
         }

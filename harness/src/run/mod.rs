@@ -23,6 +23,7 @@ mod objects;
 mod obligations;
 mod outputs;
 mod phases;
+mod reached;
 mod reads;
 mod recovery;
 mod replies;
@@ -30,6 +31,7 @@ mod requests;
 mod scenes;
 mod start;
 mod waiting;
+mod waits;
 mod watchers;
 
 #[cfg(test)]

@@ -104,6 +104,15 @@ pub enum Order {
     },
     /// Stop waiting for that.
     Forget(u32),
+    /// Do what an operator does on the machine of a node, and report the outcome.
+    Administer {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+        /// What.
+        admin: Admin,
+    },
     /// Report when these frames are seen, by their positions in the list.
     LookOut(Vec<FrameAnchor>),
     /// A node misbehaved: keep all details that explain why.
@@ -117,6 +126,45 @@ pub enum Order {
     Watch,
     /// Report whether they did.
     Weigh,
+}
+
+/// What an operator does on a machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Admin {
+    /// Run an action of the description.
+    Run {
+        /// Its name.
+        action: String,
+        /// The other node that its command may name.
+        peer: usize,
+    },
+    /// Kill that command.
+    Cancel,
+    /// Send SIGTERM to the daemons.
+    Terminate,
+}
+
+/// What became of that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// It did not begin, for this reason.
+    Refused(String),
+    /// The command of an action has ended.
+    Ran {
+        /// Its status in the words of a history.
+        status: String,
+        /// The end of its output.
+        output: String,
+    },
+    /// The daemons have ended, or have had their time.
+    Terminated {
+        /// The status of each that has ended, by its name.
+        statuses: BTreeMap<String, String>,
+        /// Whether all their processes have ended.
+        is_complete: bool,
+    },
 }
 
 /// A new life of a node.
@@ -239,6 +287,15 @@ pub enum Event {
     Wrote(u32),
     /// The wait for a write ended before there was one.
     Forgotten(u32),
+    /// The outcome of what an operator did.
+    Administered {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+        /// What became of it.
+        outcome: Outcome,
+    },
     /// The frame at this position in the list has been seen.
     Seen(usize),
     /// The lateness since the ground began to watch.

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use temblor_workloads::plan::{LEADER, WRITE};
 
 use super::conductor::Conductor;
+use super::phases::Phase;
 use super::said::{Indication, Said};
 
 /// The most invalid lines to record for each node; all are counted.
@@ -25,24 +27,41 @@ impl Conductor<'_> {
             }
             Said::Indication(Indication::Leader(term)) => {
                 self.recorder.node(name, "leader", &BTreeMap::from([("term", term)]));
-                self.led(node, term);
+                self.led(node, Some(term));
             }
             Said::Indication(Indication::Other(kind, value)) => {
                 self.recorder.node(name, &kind, &value);
                 self.obligations.record_report(node, &kind, &value);
                 if kind == "leader" {
-                    self.led(node, self.leader.map_or(1, |(rank, _)| rank + 1));
+                    self.led(node, None);
+                }
+                if let ("event", Some(event)) = (kind.as_str(), value["name"].as_str()) {
+                    self.reached.logged(event);
+                    self.happened(event, node);
                 }
                 if let ("synced", Some((file, bytes))) = (kind.as_str(), synced(&value)) {
                     self.nodes[node].synced.insert(file.to_owned(), bytes);
                 }
             }
-            Said::Answer(answer) => self.answered(node, answer),
+            Said::Answer(answer) => {
+                let last_write = self.recovery.last_write;
+                self.answered(node, answer);
+                if self.recovery.last_write > last_write {
+                    self.happened(WRITE, node);
+                }
+            }
             Said::Nonsense { line, why } => self.nonsensical(node, &line, &why),
         }
     }
 
-    fn led(&mut self, node: usize, rank: u64) {
+    fn led(&mut self, node: usize, term: Option<u64>) {
+        let rank = term.unwrap_or(self.leader.map_or(1, |(rank, _)| rank + 1));
+        // Without terms, a leader that repeats its claim looks like one that was elected again.
+        let is_new = self.leader.is_none_or(|(latest, leader)| rank > latest && (term.is_some() || leader != node));
+        if is_new && !matches!(self.phase, Phase::Starting(_) | Phase::Excusing) {
+            self.reached.elections += 1;
+            self.happened(LEADER, node);
+        }
         self.leader = self.leader.max(Some((rank, node)));
         self.obligations.led(node, rank);
         self.schedule.led(self.now_ns, rank);

@@ -132,6 +132,7 @@ impl Conductor<'_> {
             Phase::Main(_) => match self.next_scene() {
                 Some(wait) => self.look_at_scene(wait),
                 None => {
+                    self.drop_waits();
                     let dropped = self.schedule.drop_plan().into_iter().chain(self.drop_waiting());
                     self.report.notes.extend(dropped.collect::<Vec<_>>());
                     self.heal();
@@ -160,6 +161,7 @@ impl Conductor<'_> {
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
     pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
+        self.drop_waits();
         self.schedule.drop_plan();
         self.waiting.clear();
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
@@ -339,6 +341,7 @@ impl Conductor<'_> {
         self.note_errors();
         self.note_skipped_faults();
         self.note_forced_scenes();
+        self.report.notes.extend(self.reached.notes());
         let unmet = self.obligations.unmet();
         let (kind, value) = match (met, is_late) {
             (true, _) => (Type::Ok, json!({})),

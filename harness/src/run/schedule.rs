@@ -4,7 +4,7 @@
 //! the first time.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque};
 
 use temblor_workloads::plan::{Anchor, LEADER, Plan, Seen, When};
 
@@ -75,6 +75,8 @@ pub struct Schedule {
     inputs: BTreeMap<NodeNumber, Vec<(u32, u64, ScheduleEntry)>>,
     /// Anchors for inputs that are counted from some time on.
     later_inputs: Vec<LaterInput>,
+    /// The entries that have begun to wait for their next event. They come due a second time when that is over.
+    pub(super) waited: BTreeSet<ScheduleEntry>,
 }
 
 /// An anchor for an input that is counted from some time on.
@@ -256,7 +258,8 @@ impl Schedule {
             Seen::Input { node, count, cut, .. } => {
                 self.inputs.entry((position(plan, node), *count)).or_default().push((*cut, delay, due));
             }
-            Seen::Next { from_us, within_us, .. } => self.push(start_ns + (from_us + within_us) * 1_000 + delay, due),
+            // The conductor lets it wait when it comes due.
+            Seen::Next { from_us, .. } => self.enter(plan, &When::AtUs(*from_us), start_ns, due),
             Seen::Fault { id } => self.faults.entry(*id).or_default().push((delay, due)),
             Seen::Frame { from, to, key, nth } => {
                 let (from, to) = (position(plan, from), position(plan, to));

@@ -11,8 +11,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use nix::unistd::Pid;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, ChildStderr, ChildStdin, Command};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::{mpsc, oneshot};
 
 use super::berth::Berth;
@@ -22,6 +23,7 @@ use super::signals;
 use crate::host::containment::{Family, end_with_parent};
 use crate::host::terminal::note;
 use crate::systems::launch::Launch;
+use crate::testbed::machines::control::{self, Channel, Request};
 
 /// The longest line of output. The longest correct one is a payment service's ledger: 60 bytes per charge.
 pub const LINE_MAX: usize = 64 << 20;
@@ -60,6 +62,8 @@ pub struct NodeProcess {
     /// Its output.
     pub output: Rc<OutputPipe>,
     inbox: mpsc::Sender<Vec<u8>>,
+    /// The lines for its machine, if it is a node of a real system.
+    control: Option<mpsc::Sender<Vec<u8>>>,
 }
 
 impl NodeProcess {
@@ -75,6 +79,8 @@ impl NodeProcess {
             Some(berth) => berth.command()?,
             None => command(launch),
         };
+        let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
+        let control = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
         furnish(&mut command, launch, place);
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
@@ -89,7 +95,7 @@ impl NodeProcess {
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), events };
         tokio::task::spawn_local(watch(child, family, listener));
-        Ok(Self { pid, output, inbox })
+        Ok(Self { pid, output, inbox, control })
     }
 
     /// A sender for the node's stdin, for others than the controller.
@@ -102,14 +108,11 @@ impl NodeProcess {
     pub fn send(&self, line: Vec<u8>) -> bool {
         self.inbox.try_send(line).is_ok()
     }
-}
 
-/// The exit status of a process in the words of a history: `code 101` or `signal 9`.
-pub fn status_text(status: ExitStatus) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("code {code}"),
-        (None, Some(signal)) => format!("signal {signal}"),
-        (None, None) => format!("status {}", status.into_raw()),
+    /// Queues a request for its machine; `false` if that failed.
+    #[must_use]
+    pub fn request(&self, request: &Request) -> bool {
+        self.control.as_ref().is_some_and(|control| control.try_send(control::line(request)).is_ok())
     }
 }
 
@@ -131,8 +134,24 @@ fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     end_with_parent(command.as_std_mut());
 }
 
+/// Serves the harness's end of a machine's control channel. Returns the queue for its requests.
+fn connect(channel: Channel, node: usize, events: mpsc::Sender<ControllerEvent>) -> io::Result<mpsc::Sender<Vec<u8>>> {
+    let (control, requests) = mpsc::channel(INBOX_MAX);
+    let mut lines = BufReader::new(pipe::Receiver::from_owned_fd(channel.input)?).lines();
+    tokio::task::spawn_local(write(pipe::Sender::from_owned_fd(channel.output)?, requests));
+    tokio::task::spawn_local(async move {
+        while let Ok(Some(line)) = lines.next_line().await {
+            // A kill may have cut the line short, and there is no receiver after the end of the run.
+            if let Ok(response) = serde_json::from_str(&line) {
+                let _ = events.send(ControllerEvent::Responded { node, response }).await;
+            }
+        }
+    });
+    Ok(control)
+}
+
 /// Writes the queued lines to the node, many at once, until the queue or the node is closed.
-async fn write(mut stdin: ChildStdin, mut requests: mpsc::Receiver<Vec<u8>>) {
+async fn write(mut stdin: impl AsyncWrite + Unpin, mut requests: mpsc::Receiver<Vec<u8>>) {
     let mut lines = Vec::new();
     while requests.recv_many(&mut lines, 256).await > 0 {
         let bytes = lines.concat();

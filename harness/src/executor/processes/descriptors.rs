@@ -7,7 +7,7 @@ use crate::host::text::counted;
 
 /// A listener and the two ends of a connection for each link.
 const PER_LINK: u64 = 3;
-/// Three pipes for each node, and one descriptor to wait for it.
+/// Three pipes for each node, and one descriptor to wait for it. Machines need two more pipes, but no links.
 const PER_NODE: u64 = 4;
 /// Files, signals, the runtime itself.
 const BESIDE: u64 = 64;

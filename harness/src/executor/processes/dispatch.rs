@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::Machine;
-use super::child::status_text;
 use super::events::ControllerEvent;
 use super::shim::Shim;
 use super::wakes::HALTED;
+use crate::host::containment::status_text;
 use crate::run::envelope::{self, Body, CONTROLLER};
 use crate::run::order::{self, Misdeed};
 use crate::run::said::{self, Indication, Said};
@@ -72,6 +72,11 @@ impl Machine<'_> {
                 };
                 self.notify(order::Event::Said { node, said: Said::Indication(indication) });
             }
+            ControllerEvent::Logged { node, event } => {
+                let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
+                self.notify(order::Event::Said { node, said: Said::Indication(indication) });
+            }
+            ControllerEvent::Responded { node, response } => self.responded(node, response),
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
         }

@@ -59,10 +59,24 @@ pub enum ControllerEvent {
     Leads {
         /// The node.
         node: usize,
-        /// The position of its daemon among those with `leader` texts.
+        /// The position of its daemon in the description.
         log: usize,
         /// What the log says.
         claim: crate::systems::daemons::Leadership,
+    },
+    /// A node's daemon has logged the event with this name.
+    Logged {
+        /// The node.
+        node: usize,
+        /// The name in the description.
+        event: String,
+    },
+    /// A node's machine has responded on its control channel.
+    Responded {
+        /// The node.
+        node: usize,
+        /// Its response.
+        response: crate::testbed::machines::control::Response,
     },
     /// Something has suspended the harness, and it continues.
     Woken,

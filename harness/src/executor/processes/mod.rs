@@ -3,6 +3,7 @@
 //! Everything happens on one thread. A loop takes events (lines from nodes, ends of processes, evidence of signals, the clock),
 //! passes them to the conductor, and carries out its orders.
 
+mod admin;
 mod berth;
 mod child;
 mod descriptors;
@@ -33,8 +34,8 @@ use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use tokio::sync::mpsc;
 
+pub use crate::host::containment::status_text;
 pub use crate::systems::launch::Launch;
-pub use child::status_text;
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
 pub use processor::Waits;
@@ -120,7 +121,7 @@ struct Machine<'a> {
     troubles: Vec<(usize, String)>,
     /// The services for nodes.
     services: Calls,
-    /// The daemons that have claimed to lead on some node, by their positions among those with `leader` texts.
+    /// The daemons that have claimed to lead on some node, by their positions in the description.
     claiming: BTreeSet<usize>,
 }
 
@@ -314,7 +315,7 @@ impl Machine<'_> {
     /// Notes about the daemons whose logs never showed a leader.
     fn unmatched_leader_texts(&self) -> Vec<String> {
         let daemons = self.setup.launch.real.iter().flat_map(|real| &real.description.process);
-        let daemons = daemons.filter(|daemon| !daemon.leader.is_empty()).enumerate();
+        let daemons = daemons.enumerate().filter(|(_, daemon)| !daemon.leader.is_empty());
         let unmatched = daemons.filter(|(log, _)| !self.claiming.contains(log)).map(|(_, daemon)| {
             let (name, texts) = (&daemon.name, &daemon.leader);
             format!("no log line matched `leader` = {texts:?}; compare it with nodes/*.{name}.log")
@@ -331,6 +332,9 @@ impl Machine<'_> {
                 (name, json!({ "pid": seat.pid, "listen": listen, "nonsense": nonsense }))
             })
             .collect();
-        json!({ "nodes": nodes, "network": self.network.facts(), "served": self.services.served() })
+        let features = self.setup.launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
+        let mut facts = json!({ "nodes": nodes, "network": self.network.facts(), "served": self.services.served() });
+        self.conductor.add_reached(&features, &mut facts);
+        facts
     }
 }

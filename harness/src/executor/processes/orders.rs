@@ -20,7 +20,7 @@ use crate::executor::inflict;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled};
 use crate::run::schedule::FrameAnchor;
-use crate::systems::daemons::Claims;
+use crate::systems::daemons::{Claims, Sign};
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::proxy::Awaited;
 
@@ -61,6 +61,7 @@ impl Machine<'_> {
                 let event = if has_sprung { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) };
                 self.notify(event);
             }
+            Order::Administer { fault, node, admin } => self.administer(fault, node, admin),
             Order::LookOut(anchors) => self.look_out(&anchors),
             Order::Explain { node, what } => {
                 let is_unended = self.seats[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
@@ -110,16 +111,20 @@ impl Machine<'_> {
         }
     }
 
-    /// Begins to search the logs of a real system's daemons for the leader.
+    /// Begins to search the logs of a real system's daemons for the leader and for named events.
     fn read_logs(&mut self, node: usize, logs: Vec<Claims>) {
         for (log, mut claims) in logs.into_iter().enumerate() {
             let events = self.sender.clone();
             self.seats[node].tasks.spawn_local(async move {
                 loop {
                     tokio::time::sleep(LOG_PAUSE).await;
-                    for claim in claims.leaderships() {
+                    for sign in claims.signs() {
+                        let event = match sign {
+                            Sign::Leads(claim) => ControllerEvent::Leads { node, log, claim },
+                            Sign::Event(event) => ControllerEvent::Logged { node, event },
+                        };
                         // There is no receiver after the end of the run.
-                        let _ = events.send(ControllerEvent::Leads { node, log, claim }).await;
+                        let _ = events.send(event).await;
                     }
                 }
             });

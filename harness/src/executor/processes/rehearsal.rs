@@ -9,9 +9,10 @@ use nix::unistd::Pid;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::child::{LifeSetup, NodeProcess, status_text};
+use super::child::{LifeSetup, NodeProcess};
 use super::events::ControllerEvent;
 use super::signals::{self, ExpectedState};
+use super::status_text;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 use crate::store::logs::last_lines;
 use crate::systems::launch::Launch;

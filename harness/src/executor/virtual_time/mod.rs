@@ -19,9 +19,10 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use serde_json::json;
+use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::setting::Features;
 
 pub use cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 pub use lockstep::Lockstep;
@@ -92,10 +93,12 @@ pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
     let (history, messages) = (setup.folder.file("history.jsonl"), setup.folder.file("messages.jsonl"));
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
     let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
-    let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } =
-        run(setup.plan, setup.header, setup.bound_ms, cluster, files)?;
+    let (report, mut facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files)?;
+    let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } = report;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
-    let facts = json!({ "inputs": inputs, "frames": frames, "bytes": bytes, "length_ns": length_ns, "served": served });
+    let counts =
+        [("inputs", inputs), ("frames", frames), ("bytes", bytes), ("length_ns", length_ns), ("served", served)];
+    counts.into_iter().for_each(|(name, count)| facts[name] = json!(count));
     Ok(RunEnd { aborted, notes, facts, failure })
 }
 
@@ -110,6 +113,17 @@ pub fn run<C: Cluster>(
     cluster: C,
     files: RunIo<'_>,
 ) -> Result<VirtualReport> {
+    Ok(run_with_facts(plan, header, bound_ms, cluster, files)?.0)
+}
+
+/// The same, with what the run reached, as in `run.json`.
+pub(crate) fn run_with_facts<C: Cluster>(
+    plan: &Plan,
+    header: &Header,
+    bound_ms: u64,
+    cluster: C,
+    files: RunIo<'_>,
+) -> Result<(VirtualReport, Value)> {
     let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
     let file = files.history.map(create).transpose().with_context(unwritten)?;
     let recorder = Recorder::begin(file.map(|file| Box::new(file) as Box<dyn Write>), PIECE, header);
@@ -124,11 +138,13 @@ pub fn run<C: Cluster>(
     play(&mut world, &files.interrupts);
     let (frames, bytes) = world.network.sent;
     let untraced = world.network.close_trace();
+    let mut facts = json!({});
+    world.conductor.add_reached(&Features::default(), &mut facts);
     let (recorder, Report { notes, aborted, failure, .. }) = world.conductor.into_parts();
     if let Some(failure) = failure {
         return Err(anyhow!(failure));
     }
-    Ok(VirtualReport {
+    let report = VirtualReport {
         notes: [notes, world.notes].concat(),
         inputs: world.inputs,
         frames,
@@ -138,7 +154,8 @@ pub fn run<C: Cluster>(
         untraced,
         served: world.services.served(),
         aborted,
-    })
+    };
+    Ok((report, facts))
 }
 
 /// Continues until the run is over.

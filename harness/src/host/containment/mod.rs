@@ -57,8 +57,8 @@ pub use family::{Family, Halt};
 pub use mode::ContainmentMode;
 pub use pids::outer_pid;
 pub use probe::{Probe, probe};
-pub(crate) use process::{ANY, Wait, fork, heed_broken_pipes, reap};
-pub use process::{begin_in_network, end_with_parent, waiting};
+pub(crate) use process::{ANY, Wait, fork, heed_broken_pipes, pass_on, reap};
+pub use process::{begin_in_network, end_with_parent, status_text, waiting};
 pub use remedy::remedy;
 
 use error::Unavailable;

@@ -12,7 +12,7 @@ use std::process::{Command, ExitStatus};
 use std::sync::OnceLock;
 
 use nix::errno::Errno;
-use nix::fcntl::{OFlag, open};
+use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl, open};
 use nix::libc;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl;
@@ -50,6 +50,13 @@ pub fn begin_in_network(command: &mut Command, namespace: OwnedFd) {
     let enter = move || Ok(setns(&namespace, CloneFlags::CLONE_NEWNET)?);
     // SAFETY: the closure only makes the system call setns, and allocates nothing.
     unsafe { command.pre_exec(enter) };
+}
+
+/// Lets a new process inherit a descriptor, and no other child of this process.
+pub(crate) fn pass_on(command: &mut Command, descriptor: OwnedFd) {
+    let keep = move || Ok(fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::empty())).map(drop)?);
+    // SAFETY: the closure only makes the system call fcntl, and allocates nothing.
+    unsafe { command.pre_exec(keep) };
 }
 
 /// Gives a new process and all its descendants this soft limit on the processor time that a real-time thread may use without a
@@ -180,6 +187,15 @@ pub fn reap(which: Pid, wait: Wait) -> Option<(Pid, ExitStatus)> {
             Err(Errno::EINTR) => {}
             Ok(_) | Err(_) => return None,
         }
+    }
+}
+
+/// The exit status of a process in the words of a history: `code 101` or `signal 9`.
+pub fn status_text(status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("code {code}"),
+        (None, Some(signal)) => format!("signal {signal}"),
+        (None, None) => format!("status {}", status.into_raw()),
     }
 }
 

@@ -4,6 +4,7 @@
 //! lasting faults are `ok` at their end if they affected something, otherwise `info`. A fault that is impossible (no leader,
 //! the node is down) is `fail` with the reason.
 
+mod actions;
 mod links;
 mod pauses;
 mod reboots;
@@ -14,9 +15,11 @@ use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::{Fault, Kind, LEADER, When};
 
 use super::conductor::Conductor;
+use super::order::Outcome;
 use super::recorder::Type;
 use super::schedule::ScheduleEntry;
 use crate::host::text::counted;
+use actions::Action;
 use links::Flap;
 use pauses::{Pause, Stutter};
 use reboots::Reboot;
@@ -40,6 +43,7 @@ enum What {
     Links(super::order::Places),
     Flap(Flap),
     Reboot(Reboot),
+    Action(Action),
 }
 
 /// The interval at which a fault checks for a restarting node, in ns.
@@ -59,6 +63,7 @@ impl Conductor<'_> {
             kind if kind.ends_lives() => self.reboot(id, kind, fault.for_us),
             Kind::Pause { node } => self.pause(id, node),
             Kind::Stutter { node, stopped_us, running_us } => self.stutter(id, node, *stopped_us, *running_us),
+            Kind::Action { .. } => self.act_on(fault),
             kind => self.disturb(id, kind),
         };
         match (begun, fault.for_us) {
@@ -68,6 +73,9 @@ impl Conductor<'_> {
                 let mut value = json!({ "id": id, "class": class_of(kind) });
                 if let Some(node) = kind.target().and_then(|name| self.named(name).ok()) {
                     value["node"] = json!(self.name(node));
+                }
+                if let Kind::Action { name, .. } = kind {
+                    value["name"] = json!(name);
                 }
                 self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
                 value["reason"] = json!(why);
@@ -108,7 +116,17 @@ impl Conductor<'_> {
             Some(What::Links(_)) => self.undisturb(id),
             Some(What::Flap(_)) => self.lift_flap(id),
             Some(What::Reboot(_)) => self.lift_reboot(id),
+            Some(What::Action(_)) => self.lift_action(id),
             None => {}
+        }
+    }
+
+    /// Handles the outcome of what an operator did.
+    pub(super) fn administered(&mut self, id: u32, outcome: Outcome) {
+        match self.faults.get(&id).map(|active| &active.what) {
+            Some(What::Action(_)) => self.acted(id, outcome),
+            Some(What::Reboot(_)) => self.terminated(id, outcome),
+            _ => {}
         }
     }
 

@@ -8,13 +8,13 @@ use std::collections::{BTreeSet, VecDeque};
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{class_of, name_of};
-use temblor_workloads::plan::Kind;
+use temblor_workloads::plan::{Kind, READY};
 use temblor_workloads::reboot::{RebootStep, steps};
 
 use super::{Active, What};
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
-use crate::run::order::{Order, Synced};
+use crate::run::order::{Admin, Order, Outcome, Synced};
 use crate::run::recorder::Type;
 use crate::run::schedule::{ScheduleEntry, position};
 
@@ -41,6 +41,8 @@ pub(super) struct Reboot {
     rests_until_ns: u64,
     /// The beginning of the wait for a write, in ns.
     awaits_since_ns: Option<u64>,
+    /// The node whose daemons got SIGTERM and are still running, and since when, in ns.
+    stopping: Option<(usize, u64)>,
     is_lifted: bool,
     /// Whether its op has ended.
     is_told: bool,
@@ -50,9 +52,14 @@ impl Conductor<'_> {
     /// Begins such a fault, with its length in us, if it has one.
     pub(super) fn reboot(&mut self, id: u32, kind: &Kind, for_us: Option<u64>) -> Result<(), String> {
         let (f, mut value) = (name_of(kind), json!({ "id": id, "class": class_of(kind) }));
-        let target = match kind.victim() {
+        let victim = kind.victim().map(|victim| self.target(victim)).transpose()?;
+        let stopping = victim.filter(|_| matches!(kind, Kind::Shutdown { .. }));
+        if let Some(node) = stopping.filter(|node| self.stopped_by(*node).is_some()) {
+            return Err(format!("{} is shutting down", self.name(node)));
+        }
+        let target = match victim {
             Some(victim) => {
-                let name = self.name(self.target(victim)?);
+                let name = self.name(victim);
                 value["node"] = json!(name);
                 name
             }
@@ -62,7 +69,9 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Invoke, f, &value);
         let comes_back = for_us.is_some() || self.task.header.crashes == Crashes::Recover;
         let returns = comes_back || !matches!(kind, Kind::Kill { .. });
-        let reboot = Reboot::new(kind, steps(kind, target, &self.task.plan.nodes), returns);
+        let mut reboot = Reboot::new(kind, steps(kind, target, &self.task.plan.nodes), returns);
+        reboot.stopping = stopping.map(|node| (node, self.now_ns));
+        self.orders.extend(stopping.map(|node| Order::Administer { fault: id, node, admin: Admin::Terminate }));
         self.faults.insert(id, Active { f, value, what: What::Reboot(reboot) });
         self.go_on(id);
         Ok(())
@@ -70,7 +79,34 @@ impl Conductor<'_> {
 
     /// Whether a fault is still killing and restarting nodes.
     pub(in crate::run) fn is_rebooting(&self) -> bool {
-        self.faults.values().any(|active| matches!(&active.what, What::Reboot(reboot) if !reboot.kind.leaves_down()))
+        self.faults.values().any(|active| matches!(&active.what, What::Reboot(reboot) if reboot.is_under_way()))
+    }
+
+    /// Handles the end of a shutdown's daemons. The kill that follows ends the adapter, and whatever has not ended in time.
+    pub(super) fn terminated(&mut self, id: u32, outcome: Outcome) {
+        let Some(Active { what: What::Reboot(reboot), value, .. }) = self.faults.get_mut(&id) else { return };
+        let Some((_, since_ns)) = reboot.stopping.take() else { return };
+        match outcome {
+            Outcome::Terminated { statuses, is_complete: true } => {
+                (value["statuses"], value["stopped_us"]) = (json!(statuses), json!((self.now_ns - since_ns) / 1_000));
+            }
+            Outcome::Refused(why) => value["reason"] = json!(why),
+            _ => value["reason"] = json!("the daemons did not end after SIGTERM, and were killed"),
+        }
+        self.go_on(id);
+    }
+
+    /// Ends the shutdown of a node that has exited meanwhile.
+    pub(in crate::run) fn end_shutdown_of(&mut self, node: usize) {
+        if let Some(id) = self.stopped_by(node) {
+            self.terminated(id, Outcome::Refused("the node exited before its daemons had ended".to_owned()));
+        }
+    }
+
+    /// The shutdown that waits for the daemons of a node.
+    fn stopped_by(&self, node: usize) -> Option<u32> {
+        let stops = |reboot: &Reboot| reboot.stopping.is_some_and(|(its, _)| its == node);
+        self.faults.iter().find_map(|(id, active)| matches!(&active.what, What::Reboot(of) if stops(of)).then_some(*id))
     }
 
     /// Continues after a pause, or after the longest wait for a write.
@@ -87,7 +123,9 @@ impl Conductor<'_> {
             // If the node has already written, this fault is killing it.
             return self.orders.push(Order::Forget(id));
         }
-        reboot.steps.clear();
+        if reboot.stopping.is_none() {
+            reboot.steps.clear();
+        }
         self.go_on(id);
     }
 
@@ -144,6 +182,8 @@ impl Conductor<'_> {
         let value =
             json!({ "of": id, "node": self.name(node), "incarnation": state.incarnation, "ready_us": ready_us });
         self.recorder.nemesis(Type::Ok, "restart", &value);
+        self.reached.restarts += 1;
+        self.happened(READY, node);
         self.go_on(id);
     }
 
@@ -229,7 +269,7 @@ impl Conductor<'_> {
 
     /// Whether there are more steps to wait for.
     fn take_steps(&mut self, id: u32, f: &str, reboot: &mut Reboot) -> bool {
-        if reboot.awaits_since_ns.is_some() || self.now_ns < reboot.rests_until_ns {
+        if reboot.awaits_since_ns.is_some() || reboot.stopping.is_some() || self.now_ns < reboot.rests_until_ns {
             return true;
         }
         // An operator waits for each node. Only a plan with scenes has the time for that.
@@ -313,9 +353,15 @@ impl Reboot {
             damage: Vec::new(),
             rests_until_ns: 0,
             awaits_since_ns: None,
+            stopping: None,
             is_lifted: false,
             is_told: false,
         }
+    }
+
+    /// Whether it is still going to kill or start a node, without being lifted.
+    fn is_under_way(&self) -> bool {
+        !self.kind.leaves_down() || self.stopping.is_some() || !self.dying.is_empty()
     }
 
     /// Its evidence, and whether it had an effect: it killed a node and, if it is a disk fault, damaged files.
@@ -331,6 +377,6 @@ impl Reboot {
         if damages {
             value["files"] = json!(self.damage);
         }
-        self.kills > 0 && (!damages || !self.damage.is_empty())
+        self.kills > 0 && (!damages || !self.damage.is_empty()) && value.get("reason").is_none()
     }
 }

@@ -63,9 +63,11 @@ impl Real {
         (!lines.is_empty()).then(|| lines.join("; "))
     }
 
-    /// The hashes of the adapter's files: those that its command names, and the parts that several share.
+    /// The hashes of the adapter's files: those that it and the actions name, and the parts that several share.
     fn adapter(&self) -> Value {
-        let named = self.description.adapter.command.iter().filter_map(|word| word.strip_prefix("{here}/"));
+        let of_actions = self.description.action.iter().flat_map(|action| &action.command);
+        let named =
+            self.description.adapter.command.iter().chain(of_actions).filter_map(|word| word.strip_prefix("{here}/"));
         let files =
             named.chain(["adapter.py", "clients.py"]).filter_map(|name| Some((name.to_owned(), self.hash_of(name)?)));
         files.collect::<serde_json::Map<String, Value>>().into()

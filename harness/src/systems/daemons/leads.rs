@@ -1,4 +1,4 @@
-//! Finds the leader in the daemons' logs. Requests for their status would be late, and some daemons return an older term.
+//! Finds the leader and named events in the daemons' logs. Requests for their status would be late, and some daemons return an older term.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -16,11 +16,13 @@ const GROUP_MAX: usize = 1_000;
 /// The size of a read, in bytes.
 const PIECE: u64 = 1 << 20;
 
-/// A daemon's log that shows when it leads.
+/// A daemon's log that shows when it leads, and its named events.
 #[derive(Debug)]
 pub struct Claims {
     path: PathBuf,
     patterns: Vec<Pattern>,
+    /// The name of each event, with its texts.
+    events: Vec<(String, Vec<String>)>,
     /// The position of the reading, in bytes.
     at: u64,
 }
@@ -37,6 +39,15 @@ pub(crate) struct Leadership {
     pub group: Option<String>,
 }
 
+/// What a line of a log shows.
+#[derive(Debug)]
+pub(crate) enum Sign {
+    /// A claim to lead.
+    Leads(Leadership),
+    /// The event with this name.
+    Event(String),
+}
+
 /// A `leader` text.
 #[derive(Debug)]
 struct Pattern {
@@ -49,16 +60,25 @@ impl Claims {
     /// Begins at the current end of the log.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
         let at = path.metadata().map_or(0, |facts| facts.len());
-        Self { path, patterns: patterns.iter().filter_map(|text| Pattern::new(text)).collect(), at }
+        Self { path, patterns: patterns.iter().filter_map(|text| Pattern::new(text)).collect(), events: Vec::new(), at }
+    }
+
+    /// Also looks for the texts of these events.
+    pub(super) fn with_events(self, events: Vec<(String, Vec<String>)>) -> Self {
+        Self { events, ..self }
     }
 
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
-        self.leaderships().into_iter().map(|claim| claim.term).collect()
+        let term = |sign| if let Sign::Leads(claim) = sign { Some(claim.term) } else { None };
+        self.signs().into_iter().filter_map(term).collect()
     }
 
-    /// The new claims since the last call. An incomplete line is read next time.
-    pub(crate) fn leaderships(&mut self) -> Vec<Leadership> {
+    /// What the new lines show. An incomplete line is read next time.
+    pub(crate) fn signs(&mut self) -> Vec<Sign> {
+        if self.patterns.is_empty() && self.events.is_empty() {
+            return Vec::new();
+        }
         let mut bytes = Vec::new();
         let Ok(mut file) = File::open(&self.path) else { return Vec::new() };
         if file.seek(SeekFrom::Start(self.at)).is_err() || file.take(PIECE).read_to_end(&mut bytes).is_err() {
@@ -69,7 +89,13 @@ impl Claims {
         let heard = if whole == 0 && bytes.len() as u64 == PIECE { bytes.len() } else { whole };
         self.at += heard as u64;
         let text = String::from_utf8_lossy(&bytes[..whole]);
-        text.lines().filter_map(|line| self.patterns.iter().find_map(|pattern| pattern.claim(line))).collect()
+        let mut signs = Vec::new();
+        for line in text.lines() {
+            signs.extend(self.patterns.iter().find_map(|pattern| pattern.claim(line)).map(Sign::Leads));
+            let shown = self.events.iter().filter(|(_, texts)| texts.iter().any(|text| line.contains(text)));
+            signs.extend(shown.map(|(name, _)| Sign::Event(name.clone())));
+        }
+        signs
     }
 }
 

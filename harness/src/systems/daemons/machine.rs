@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::{env, fs, io};
 
 use super::description::Process;
@@ -45,9 +45,7 @@ impl Real {
         }
         let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
         let program = |name: &str, command: &[String], base, own: &BTreeMap<String, String>| {
-            let mut environment = with_first(base, renamed.as_deref());
-            environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, &words))));
-            Program { name: name.to_owned(), command: self.command(command, &words), environment }
+            self.program(name, command, with_first(base, renamed.as_deref()), own, &words)
         };
         let preparations = description.prepare.iter().enumerate().filter(|_| is_new).filter_map(|(at, prepare)| {
             let command = if node == 0 { &prepare.first } else { &prepare.others };
@@ -65,6 +63,35 @@ impl Real {
             data,
             logs,
         })
+    }
+
+    /// The command of an action on a node with this data directory. It gets the adapter's environment.
+    pub(crate) fn action(&self, name: &str, cluster: Membership<'_>, peer: usize, data: &Path) -> io::Result<Program> {
+        let action = self.description.action.iter().find(|action| action.name.get_ref() == name);
+        let action = action.ok_or_else(|| io::Error::other(format!("the description has no action {name}")))?;
+        let data = absolute(data)?;
+        let logs = data.parent().unwrap_or(Path::new("/"));
+        let words = self
+            .words(cluster, &seen_inside(logs, &data), &seen_inside(logs, &self.unpack(logs)?))
+            .with("peer.name", &cluster.names[peer])
+            .with("peer.number", (peer + 1).to_string())
+            .with("peer.address", address(peer).to_string());
+        let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
+        let (base, own) =
+            (with_first(self.adapter_environment(), renamed.as_deref()), &self.description.adapter.environment);
+        Ok(self.program(&format!("action-{name}"), &action.command, base, own, &words))
+    }
+
+    fn program(
+        &self,
+        name: &str,
+        command: &[String],
+        mut environment: BTreeMap<String, String>,
+        own: &BTreeMap<String, String>,
+        words: &Words,
+    ) -> Program {
+        environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, words))));
+        Program { name: name.to_owned(), command: self.command(command, words), environment }
     }
 
     fn words(&self, Membership { names, node, .. }: Membership<'_>, data: &Path, here: &Path) -> Words {
@@ -123,11 +150,14 @@ impl Real {
         env::vars_os().map(|(name, _)| name).filter(|name| is_unset(&name.to_string_lossy())).collect()
     }
 
-    /// The logs of a node's daemons that show the leader, from now on.
+    /// The logs of a node's daemons, from now on.
     pub fn claims(&self, logs: &Path, node: &str) -> Vec<Claims> {
-        let speaking = self.description.process.iter().filter(|process| !process.leader.is_empty());
-        let log = |process: &Process| logs.join(format!("{node}.{}.log", process.name));
-        speaking.map(|process| Claims::new(log(process), process.leader.clone())).collect()
+        let claims = |process: &Process| {
+            let events = process.events.iter().map(|(name, texts)| (name.get_ref().clone(), texts.clone()));
+            let log = logs.join(format!("{node}.{}.log", process.name));
+            Claims::new(log, process.leader.clone()).with_events(events.collect())
+        };
+        self.description.process.iter().map(claims).collect()
     }
 }
 

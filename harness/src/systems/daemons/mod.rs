@@ -15,5 +15,5 @@ mod words;
 pub use catalogue::{Real, bundled};
 pub use description::{Description, Model};
 pub use leads::Claims;
-pub(crate) use leads::Leadership;
+pub(crate) use leads::{Leadership, Sign};
 pub use machine::Membership;

@@ -103,8 +103,10 @@ impl Real {
         let prepared = description.prepare.iter().flat_map(|prepare| [&prepare.first, &prepare.others]);
         let prepared = prepared.map(|command| (command, self.environment(), &none));
         let daemons = description.process.iter().map(|of| (&of.command, self.environment(), &of.environment));
-        let adapter = (&description.adapter.command, self.adapter_environment(), &description.adapter.environment);
-        prepared.chain(daemons).chain([adapter]).find_map(|(command, mut environment, own)| {
+        let actions = description.action.iter().map(|action| &action.command);
+        let clients = [&description.adapter.command].into_iter().chain(actions);
+        let clients = clients.map(|command| (command, self.adapter_environment(), &description.adapter.environment));
+        prepared.chain(daemons).chain(clients).find_map(|(command, mut environment, own)| {
             environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
             self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
         })

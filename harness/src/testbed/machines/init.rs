@@ -23,8 +23,10 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2};
 
 use super::blueprint::{Blueprint, Program};
+use super::control::{Channel, VARIABLE};
 use super::furnish::{furnish, part, seen_inside};
 use super::refusal::Refusal;
+use super::supervisor::Supervisor;
 use crate::host::containment::{ANY, Wait, fork, reap};
 use crate::host::terminal::note;
 use crate::store::logs::last_lines;
@@ -43,7 +45,11 @@ pub fn run(file: Option<&Path>) -> u8 {
         Ok(blueprint) => blueprint,
         Err(error) => return failed(&error),
     };
-    begin(&blueprint).unwrap_or_else(|refusal| failed(&refusal.to_string()))
+    let channel = match Channel::inherited() {
+        Ok(channel) => channel,
+        Err(error) => return failed(&format!("failed to open the control channel: {error}")),
+    };
+    begin(&blueprint, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
 }
 
 fn failed(why: &str) -> u8 {
@@ -52,13 +58,13 @@ fn failed(why: &str) -> u8 {
 }
 
 /// The main function of the process that the harness knows.
-fn begin(blueprint: &Blueprint) -> Result<u8, Refusal> {
+fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
     let failed = |error| Refusal::of("start the first process", error);
     let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
     let Some(first) = fork().map_err(failed)? else {
         drop(line);
-        exit(live(blueprint, &end).into());
+        exit(live(blueprint, &end, channel).into());
     };
     let _ = let_go();
     let status = reap(first, Wait::Block).map(|(_, status)| status);
@@ -67,7 +73,7 @@ fn begin(blueprint: &Blueprint) -> Result<u8, Refusal> {
 }
 
 /// The main function of the first process. `end` shows whether its parent is alive.
-fn live(blueprint: &Blueprint, end: &OwnedFd) -> u8 {
+fn live(blueprint: &Blueprint, end: &OwnedFd, channel: Option<Channel>) -> u8 {
     // A parent that died before this call sends no signal, but its end is closed.
     if prctl::set_pdeathsig(Signal::SIGKILL).is_err() || has_ended(end) {
         return UNFURNISHED;
@@ -76,11 +82,11 @@ fn live(blueprint: &Blueprint, end: &OwnedFd) -> u8 {
     if let Err(refusal) = furnish(blueprint) {
         return failed(&refusal.to_string());
     }
-    work(blueprint).unwrap_or_else(|why| failed(&why))
+    work(blueprint, channel).unwrap_or_else(|why| failed(&why))
 }
 
 /// Starts the programs and waits until one ends. Returns the machine's exit code.
-fn work(blueprint: &Blueprint) -> Result<u8, String> {
+fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
     for program in &blueprint.preparations {
         let status = await_end(start(blueprint, program)?);
         if !status.success() {
@@ -92,21 +98,23 @@ fn work(blueprint: &Blueprint) -> Result<u8, String> {
     let daemons = daemons?;
     let adapter = spawn(&blueprint.adapter, &mut command(&blueprint.adapter))?;
     let _ = let_go();
-    loop {
-        let (pid, status) = reap(ANY, Wait::Block).expect("the adapter is a child until it has ended");
-        if pid == adapter {
-            return Ok(code(status));
-        }
-        if let Some((_, daemon)) = daemons.iter().find(|(its, _)| *its == pid) {
+    let ended = Supervisor::new(blueprint, adapter, daemons, channel).run();
+    match ended.map_err(|error| format!("failed to supervise the machine: {error}"))? {
+        (status, None) => Ok(code(status)),
+        (status, Some(daemon)) => {
             note(&obituary(blueprint, daemon, status));
             // A daemon must not exit, whatever its exit code.
-            return Ok(code(status).max(1));
+            Ok(code(status).max(1))
         }
     }
 }
 
-/// Starts a program that writes to its own log.
 fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, String> {
+    spawn(program, &mut logged(blueprint, program)?)
+}
+
+/// The command of a program that writes to its own log.
+pub(super) fn logged(blueprint: &Blueprint, program: &Program) -> Result<Command, String> {
     let path = blueprint.log(program);
     let log = File::options().append(true).create(true).open(&path);
     let logs = log.and_then(|log| Ok((log.try_clone()?, log)));
@@ -114,17 +122,18 @@ fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, String> {
     let mut command = command(program);
     let data = seen_inside(&blueprint.logs, &blueprint.data);
     command.current_dir(&data).env("HOME", &data).envs(&program.environment);
-    spawn(program, command.stdin(Stdio::null()).stdout(out).stderr(err))
+    command.stdin(Stdio::null()).stdout(out).stderr(err);
+    Ok(command)
 }
 
 fn command(program: &Program) -> Command {
     let (name, arguments) = program.command.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let mut command = Command::new(name);
-    command.args(arguments).envs(&program.environment);
+    command.args(arguments).env_remove(VARIABLE).envs(&program.environment);
     command
 }
 
-fn spawn(program: &Program, command: &mut Command) -> Result<Pid, String> {
+pub(super) fn spawn(program: &Program, command: &mut Command) -> Result<Pid, String> {
     let child = command.spawn();
     let child =
         child.map_err(|error| format!("failed to start {}: {}: {error}", program.name, program.command.join(" ")))?;

@@ -15,6 +15,7 @@
 mod blueprint;
 mod cable;
 mod connections;
+pub(crate) mod control;
 mod furnish;
 mod init;
 mod journal;
@@ -25,6 +26,7 @@ mod network;
 mod packet;
 mod refusal;
 mod router;
+mod supervisor;
 mod switchboard;
 mod tap;
 mod trial;

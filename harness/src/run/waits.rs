@@ -1,0 +1,93 @@
+//! Entries of the plan that wait for the next event of some kind. Each wait ends at its bound at the latest.
+
+use std::collections::BTreeMap;
+
+use temblor_workloads::plan::{Anchor, Plan, Seen, When};
+
+use super::conductor::Conductor;
+use super::schedule::ScheduleEntry;
+
+/// The waits of a run.
+#[derive(Debug, Default)]
+pub(super) struct Waits<'a> {
+    /// By the entry that waits.
+    open: BTreeMap<ScheduleEntry, Wait<'a>>,
+    /// When all that ended waits have begun is over, in ns.
+    busy_until_ns: u64,
+}
+
+#[derive(Debug)]
+struct Wait<'a> {
+    event: &'a str,
+    /// The node at which it counts; `None` for any.
+    node: Option<usize>,
+    until_ns: u64,
+    delay_ns: u64,
+}
+
+impl Waits<'_> {
+    /// The earliest end of a wait, in ns.
+    pub fn next_ns(&self) -> Option<u64> {
+        self.open.values().map(|wait| wait.until_ns).min()
+    }
+
+    /// Whether no entry waits, and those that did are over.
+    pub fn are_over(&self, now_ns: u64) -> bool {
+        self.open.is_empty() && now_ns >= self.busy_until_ns
+    }
+}
+
+impl<'a> Conductor<'a> {
+    /// Lets an entry that has come due wait for its event, if it has to. Returns whether it waits.
+    pub(super) fn begin_wait(&mut self, entry: ScheduleEntry) -> bool {
+        let Some(When::After(Anchor { seen: Seen::Next { event, node, within_us, .. }, delay_us })) =
+            when(self.task.plan, entry)
+        else {
+            return false;
+        };
+        if !self.schedule.waited.insert(entry) {
+            return false;
+        }
+        let (node, until_ns) = (node.as_ref().map(|name| self.meant(name)), self.now_ns + within_us * 1_000);
+        self.waits.open.insert(entry, Wait { event, node, until_ns, delay_ns: delay_us * 1_000 });
+        true
+    }
+
+    /// Ends the waits for this event.
+    pub(super) fn happened(&mut self, event: &str, node: usize) {
+        self.end_waits(|wait| wait.event == event && wait.node.is_none_or(|its| its == node));
+    }
+
+    /// Ends the waits that have reached their bounds.
+    pub(super) fn end_overdue_waits(&mut self) {
+        let now_ns = self.now_ns;
+        self.end_waits(|wait| wait.until_ns <= now_ns);
+    }
+
+    /// Gives the waiting entries back to the schedule, which is about to drop and count them.
+    pub(super) fn drop_waits(&mut self) {
+        self.end_waits(|_| true);
+    }
+
+    fn end_waits(&mut self, is_over: impl Fn(&Wait<'a>) -> bool) {
+        let Self { waits: Waits { open, busy_until_ns }, schedule, task, now_ns, .. } = self;
+        open.retain(|entry, wait| {
+            if !is_over(wait) {
+                return true;
+            }
+            let due_ns = *now_ns + wait.delay_ns;
+            let for_us = if let ScheduleEntry::Fault(at) = entry { task.plan.faults[*at].for_us } else { None };
+            *busy_until_ns = (*busy_until_ns).max(due_ns + for_us.unwrap_or(0) * 1_000 + 1);
+            schedule.push(due_ns, *entry);
+            false
+        });
+    }
+}
+
+fn when(plan: &Plan, entry: ScheduleEntry) -> Option<&When> {
+    match entry {
+        ScheduleEntry::Operation(at) => Some(&plan.operations[at].when),
+        ScheduleEntry::Fault(at) => Some(&plan.faults[at].when),
+        _ => None,
+    }
+}

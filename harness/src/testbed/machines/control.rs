@@ -1,0 +1,79 @@
+//! The control channel between the harness and the first process of a machine: two pipes, with one line of JSON for each message.
+//!
+//! It carries what only that process can do: to run a command within the machine, and to stop the daemons but not the adapter.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::process::Command;
+
+use nix::fcntl::OFlag;
+use nix::unistd::{close, pipe2};
+use serde::{Deserialize, Serialize};
+
+use super::Program;
+use crate::host::containment::pass_on;
+
+/// The variable with the numbers of the machine's two descriptors.
+pub(super) const VARIABLE: &str = "TEMBLOR_CONTROL";
+
+/// A message to the machine.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Run the command of an action.
+    Run { fault: u32, program: Program },
+    /// Kill that command.
+    Cancel { fault: u32 },
+    /// Send SIGTERM to the daemons. The machine then waits to be killed.
+    Terminate { fault: u32 },
+}
+
+/// A message from the machine.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Response {
+    /// The command of an action has ended. Without a status it never started, and the output says why.
+    Ran { fault: u32, status: Option<String>, output: String },
+    /// The daemons have ended with these statuses, or have had their time.
+    Terminated { fault: u32, statuses: BTreeMap<String, String>, is_complete: bool },
+}
+
+/// One end of the channel.
+#[derive(Debug)]
+pub(crate) struct Channel {
+    /// What the other end writes.
+    pub input: OwnedFd,
+    /// What it reads.
+    pub output: OwnedFd,
+}
+
+impl Channel {
+    /// Opens a channel to the machine that this command starts.
+    pub fn open(command: &mut Command) -> io::Result<Self> {
+        let ((requests, output), (input, responses)) = (pipe2(OFlag::O_CLOEXEC)?, pipe2(OFlag::O_CLOEXEC)?);
+        command.env(VARIABLE, format!("{},{}", requests.as_raw_fd(), responses.as_raw_fd()));
+        pass_on(command, requests);
+        pass_on(command, responses);
+        Ok(Self { input, output })
+    }
+
+    /// The machine's end, if it has one. No program of the machine inherits it.
+    pub(super) fn inherited() -> io::Result<Option<Self>> {
+        let numbers = std::env::var(VARIABLE).unwrap_or_default();
+        let Some((input, output)) = numbers.split_once(',') else { return Ok(None) };
+        let adopt = |number: &str, writes: bool| -> io::Result<OwnedFd> {
+            let number: RawFd = number.parse().map_err(io::Error::other)?;
+            let pipe = File::options().read(!writes).write(writes).open(format!("/proc/self/fd/{number}"))?;
+            close(number)?;
+            Ok(pipe.into())
+        };
+        Ok(Some(Self { input: adopt(input, false)?, output: adopt(output, true)? }))
+    }
+}
+
+/// A message as a line.
+pub(crate) fn line(message: &impl Serialize) -> Vec<u8> {
+    let mut line = serde_json::to_vec(message).expect("messages are plain data");
+    line.push(b'\n');
+    line
+}

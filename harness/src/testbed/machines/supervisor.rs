@@ -1,0 +1,200 @@
+//! The loop of a machine's first process: it reaps the programs that end, and serves the control channel.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::Pid;
+
+use super::blueprint::{Blueprint, Program};
+use super::control::{Channel, Request, Response, line};
+use super::init::{logged, spawn};
+use crate::host::containment::{ANY, Wait, reap, status_text};
+
+/// How long daemons may take to end after SIGTERM.
+const GRACE: Duration = Duration::from_secs(10);
+/// How often the rest of them is looked for meanwhile, in ms.
+const LOOK_MS: u8 = 10;
+/// The end of an action's output that counts as its evidence, in bytes.
+const OUTPUT_MAX: u64 = 400;
+
+/// A running machine.
+pub(super) struct Supervisor<'a> {
+    blueprint: &'a Blueprint,
+    adapter: Pid,
+    daemons: Vec<(Pid, &'a Program)>,
+    actions: Vec<Action>,
+    shutdown: Option<Shutdown>,
+    /// The ends of the control channel, while the harness has the others.
+    channel: Option<(File, File)>,
+    unread: Vec<u8>,
+}
+
+/// The command of an action.
+struct Action {
+    fault: u32,
+    pid: Pid,
+    log: PathBuf,
+    /// The length of its log before it began.
+    offset: u64,
+}
+
+/// The time after SIGTERM.
+struct Shutdown {
+    /// The fault, until it has its response.
+    fault: Option<u32>,
+    begun: Instant,
+    statuses: BTreeMap<String, String>,
+}
+
+impl<'a> Supervisor<'a> {
+    pub fn new(
+        blueprint: &'a Blueprint,
+        adapter: Pid,
+        daemons: Vec<(Pid, &'a Program)>,
+        channel: Option<Channel>,
+    ) -> Self {
+        let channel = channel.map(|channel| (channel.input.into(), channel.output.into()));
+        Self { blueprint, adapter, daemons, actions: Vec::new(), shutdown: None, channel, unread: Vec::new() }
+    }
+
+    /// Runs until a program ends the machine. Returns its status, and the program unless it is the adapter.
+    pub fn run(mut self) -> io::Result<(ExitStatus, Option<&'a Program>)> {
+        children().thread_block()?;
+        let ends = SignalFd::with_flags(&children(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        loop {
+            while let Some((pid, status)) = reap(ANY, Wait::Poll) {
+                let daemon = self.daemons.iter().position(|(its, _)| *its == pid).map(|at| self.daemons.remove(at).1);
+                match (&mut self.shutdown, daemon) {
+                    (Some(shutdown), Some(daemon)) => {
+                        drop(shutdown.statuses.insert(daemon.name.clone(), status_text(status)))
+                    }
+                    // An adapter need not expect to outlive its daemon.
+                    (None, daemon) if daemon.is_some() || pid == self.adapter => return Ok((status, daemon)),
+                    _ => self.ended(pid, status),
+                }
+            }
+            self.look_at_shutdown();
+            let is_waiting = self.shutdown.as_ref().is_some_and(|shutdown| shutdown.fault.is_some());
+            let inputs = [Some(ends.as_fd()), self.channel.as_ref().map(|(requests, _)| requests.as_fd())];
+            let mut polled: Vec<PollFd<'_>> =
+                inputs.into_iter().flatten().map(|input| PollFd::new(input, PollFlags::POLLIN)).collect();
+            // A pause of the machine interrupts the call, which does no harm.
+            let _ = poll(&mut polled, if is_waiting { LOOK_MS.into() } else { PollTimeout::NONE });
+            let has_request = polled.get(1).and_then(PollFd::any) == Some(true);
+            while ends.read_signal()?.is_some() {}
+            if has_request {
+                self.serve()?;
+            }
+        }
+    }
+
+    fn serve(&mut self) -> io::Result<()> {
+        let mut piece = [0; 4096];
+        match self.channel.as_mut().map_or(Ok(0), |(requests, _)| requests.read(&mut piece))? {
+            0 => self.channel = None,
+            count => self.unread.extend(&piece[..count]),
+        }
+        while let Some(end) = memchr::memchr(b'\n', &self.unread) {
+            let request: Vec<u8> = self.unread.drain(..=end).collect();
+            match serde_json::from_slice(&request)? {
+                Request::Run { fault, program } => self.begin(fault, &program)?,
+                Request::Cancel { fault } => {
+                    // It may have ended in this moment.
+                    let running = self.actions.iter().filter(|action| action.fault == fault);
+                    running.for_each(|action| drop(killpg(action.pid, Signal::SIGKILL)));
+                }
+                Request::Terminate { fault } => {
+                    self.of_daemons().into_iter().for_each(|pid| drop(kill(pid, Signal::SIGTERM)));
+                    self.shutdown =
+                        Some(Shutdown { fault: Some(fault), begun: Instant::now(), statuses: BTreeMap::new() });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, fault: u32, program: &Program) -> io::Result<()> {
+        let log = self.blueprint.log(program);
+        let offset = log.metadata().map_or(0, |facts| facts.len());
+        // The command would inherit the blocked signal.
+        children().thread_unblock()?;
+        let started = logged(self.blueprint, program).and_then(|mut command| spawn(program, command.process_group(0)));
+        children().thread_block()?;
+        match started {
+            Ok(pid) => self.actions.push(Action { fault, pid, log, offset }),
+            Err(why) => self.respond(&Response::Ran { fault, status: None, output: why }),
+        }
+        Ok(())
+    }
+
+    /// Handles the end of a process that is no daemon.
+    fn ended(&mut self, pid: Pid, status: ExitStatus) {
+        let Some(at) = self.actions.iter().position(|action| action.pid == pid) else { return };
+        let action = self.actions.remove(at);
+        let output = action.output().unwrap_or_default();
+        self.respond(&Response::Ran { fault: action.fault, status: Some(status_text(status)), output });
+    }
+
+    fn look_at_shutdown(&mut self) {
+        let Some(Shutdown { fault: Some(fault), begun, statuses }) = &self.shutdown else { return };
+        let is_complete = self.of_daemons().is_empty();
+        if is_complete || begun.elapsed() > GRACE {
+            self.respond(&Response::Terminated { fault: *fault, statuses: statuses.clone(), is_complete });
+            self.shutdown.iter_mut().for_each(|shutdown| shutdown.fault = None);
+        }
+    }
+
+    /// The processes of the daemons, as an init system sees them: all that don't descend from the adapter.
+    fn of_daemons(&self) -> BTreeSet<Pid> {
+        let parents = parents();
+        let is_of_adapter = |pid: Pid| {
+            let ancestors = std::iter::successors(Some(pid), |pid| parents.get(pid).copied());
+            ancestors.take(parents.len() + 1).any(|pid| pid == self.adapter)
+        };
+        let others = parents.keys().copied().filter(|pid| *pid != Pid::this() && !is_of_adapter(*pid));
+        others.chain(self.daemons.iter().map(|(pid, _)| *pid)).collect()
+    }
+
+    fn respond(&mut self, response: &Response) {
+        if let Some((_, responses)) = &mut self.channel {
+            // Without the harness, the machine is about to end.
+            let _ = responses.write_all(&line(response));
+        }
+    }
+}
+
+impl Action {
+    fn output(&self) -> io::Result<String> {
+        let (mut log, mut bytes) = (File::open(&self.log)?, Vec::new());
+        log.seek(SeekFrom::Start(self.offset.max(log.metadata()?.len().saturating_sub(OUTPUT_MAX))))?;
+        log.take(OUTPUT_MAX).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+    }
+}
+
+fn children() -> SigSet {
+    SigSet::from(Signal::SIGCHLD)
+}
+
+/// The parent of each living process of the machine. Empty if /proc shows those of the host, whose numbers mean nothing here.
+fn parents() -> BTreeMap<Pid, Pid> {
+    let is_ours = fs::read_link("/proc/self").is_ok_and(|own| own.as_os_str() == "1");
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten().filter(|_| is_ours);
+    let parent = |entry: fs::DirEntry| {
+        let pid = entry.file_name().to_str()?.parse().ok()?;
+        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        let (state, parent) = (fields.next()?, fields.next()?.parse().ok()?);
+        (state != "Z").then(|| (Pid::from_raw(pid), Pid::from_raw(parent)))
+    };
+    entries.filter_map(parent).collect()
+}
