@@ -24,6 +24,13 @@ pub struct FaultEntry {
     pub within: fn(&Setting) -> bool,
 }
 
+impl FaultEntry {
+    /// Whether it ends the lives of nodes.
+    pub(crate) fn ends_lives(&self) -> bool {
+        matches!(self.class, "kill" | "disk") || self.name == "shutdown"
+    }
+}
+
 /// This fault is never drawn, only written into plans.
 pub const BITES: &str = "bites";
 /// The fault that runs one of a description's actions.

@@ -96,7 +96,7 @@ impl System {
 
     /// The default length of a run, in us: some faults of a real system must end within it.
     pub fn length_us(&self) -> u64 {
-        self.real().map_or(5_000_000, |real| (20 * real.description.model.patience).clamp(10_000_000, 60_000_000))
+        self.real().map_or(5_000_000, |real| (30 * real.description.model.patience).clamp(10_000_000, 60_000_000))
     }
 
     /// The default faults.

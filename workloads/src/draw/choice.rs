@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::{DrawError, Wishes};
-use crate::faults::{BITES, FAULTS, FaultEntry, matters};
+use crate::faults::{ACTION, ADMIN, BITES, FAULTS, FaultEntry, matters};
 use crate::plan::Ask;
-use crate::setting::{Crashes, Setting};
+use crate::setting::{Action, Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
 
 /// The faults to draw from, and which of them (as they were named) have to bite.
@@ -33,6 +33,14 @@ pub(super) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<&'static
     Ok((chosen, requested))
 }
 
+/// The actions to draw from: those that were named, or all if their fault or class was.
+pub(super) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
+    let is_named = |action: &&Action| {
+        wishes.nemesis.iter().any(|name| ["all", ADMIN, ACTION, &action.name].contains(&name.trim()))
+    };
+    setting.features.actions.iter().filter(is_named).cloned().collect()
+}
+
 /// The workload of this name, if it is one of this system's.
 pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
@@ -49,17 +57,22 @@ pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workloa
 fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static FaultEntry>, DrawError> {
     let possible = |fault: &FaultEntry| {
         let enough = setting.nodes.len() > 1 || works_alone(fault, setting);
-        enough && (fault.name == "kill" || !matches!(fault.class, "kill" | "disk") || comes_back(fault, setting))
+        enough && (fault.name == "kill" || !fault.ends_lives() || comes_back(fault, setting))
     };
-    let drawn = FAULTS.iter().filter(|fault| fault.name != BITES && fault.class != crate::faults::ADMIN);
+    let name = if setting.features.action(name).is_some() { ACTION } else { name };
+    let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
     let meant = drawn.filter(|fault| name == "all" || fault.name == name || fault.class == name);
     let meant: Vec<&'static FaultEntry> = meant.collect();
     if meant.is_empty() {
-        return Err(unknown("fault", name, &nameable()));
+        return Err(unknown("fault", name, &nameable(setting)));
     }
     let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
     if meant.is_empty() {
         let system = &setting.algorithm;
+        if [ADMIN, ACTION, "shutdown"].contains(&name) {
+            let why = if setting.is_real() { "its description names no [[action]]" } else { "it is not a real system" };
+            return Err(DrawError(format!("{name} is impossible for {system}: {why}")));
+        }
         let what = format!("{name} would have no effect: nodes of {system} send nothing to each other");
         return Err(DrawError(format!("{what}; use kill or pause")));
     }
@@ -71,7 +84,7 @@ fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static 
     let is_any_possible = meant.iter().copied().any(possible);
     let alone = setting.nodes.len() < 2 && needs_peers(name, setting);
     Err(match alone {
-        true if meant.iter().all(|fault| fault.class == "kill") => {
+        true if meant.iter().all(|fault| fault.ends_lives() && fault.class != "disk") => {
             DrawError(format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover"))
         }
         true => DrawError(format!("{name} needs at least two nodes")),
@@ -88,14 +101,14 @@ pub fn needs_peers(name: &str, setting: &Setting) -> bool {
 
 /// A single node has no links, and nothing is left to judge unless it comes back.
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
-    match fault.class {
-        "kill" | "disk" => setting.crashes == Crashes::Recover && setting.faulty_max > 0,
-        class => class == "pause",
+    match fault.ends_lives() {
+        true => setting.crashes == Crashes::Recover && setting.faulty_max > 0,
+        false => matches!(fault.class, "pause" | ADMIN),
     }
 }
 
 fn is_of_processes(fault: &FaultEntry) -> bool {
-    matches!(fault.class, "kill" | "pause")
+    matches!(fault.class, "kill" | "pause" | ADMIN)
 }
 
 /// Where nobody comes back there is nothing to restart, and where nothing is stored no disk to damage.
@@ -104,11 +117,12 @@ fn comes_back(fault: &FaultEntry, setting: &Setting) -> bool {
 }
 
 /// Everything that `--nemesis` takes, in alphabetical order.
-fn nameable() -> Vec<&'static str> {
+fn nameable(setting: &Setting) -> Vec<&str> {
     let names = FAULTS
         .iter()
-        .filter(|fault| fault.name != BITES)
+        .filter(|fault| fault.name != BITES && (fault.class != ADMIN || matters(fault, setting)))
         .flat_map(|fault| [fault.name, fault.class])
+        .chain(setting.features.actions.iter().map(|action| action.name.as_str()))
         .chain(["none", "all"]);
     names.collect::<BTreeSet<_>>().into_iter().collect()
 }

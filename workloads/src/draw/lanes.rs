@@ -6,6 +6,7 @@
 //! block links already, a third mostly waits.
 
 use super::{Draft, Latency, overlaps};
+use crate::faults::ACTION;
 use crate::plan::{Kind, When};
 
 /// A broken or healed state lasts at least this long, us, if the run is long enough.
@@ -169,14 +170,13 @@ impl Draft<'_> {
                 if name == "pause" { Kind::Pause { node } } else { self.stutter(node, lasts_us) }
             }
             "partition" => self.partition(),
+            ACTION => self.action(None, None),
             name => {
                 let links = self.some_links();
                 self.disturbance(name, links, lasts_us, None)
             }
         };
-        let instant = kind.is_instant() && !kind.ends_lives();
-        let for_us = if instant { None } else { self.down_us(&kind, lasts_us) };
-        self.add(When::AtUs(at_us), for_us, kind);
+        self.add_for(When::AtUs(at_us), lasts_us, kind);
     }
 }
 

@@ -4,11 +4,12 @@
 //! random, with some kinds of fault switched off and the others weighted at random (swarm testing, Groce et al. 2012).
 //! Whatever was asked for by name is in the plan, and finds live nodes and frames on their way. All arithmetic is in integers.
 //!
-//! A real system gets scenes instead (`scenes.rs`), if its run is long enough for them.
+//! A quarter of the plans consist of scenes instead (`scenes/`), and so does every plan of a real system that is long enough for them.
 //!
 //! Everybody who needs a plan draws it here: a run says how large and how long it is, a search varies that too ([`vary`]), and where time
 //! is virtual crashes move into the middle of steps ([`to_points`]).
 
+mod actions;
 mod aim;
 mod amnesia;
 mod choice;
@@ -48,7 +49,7 @@ use crate::chance::{mix, of_bytes};
 use crate::faults::FaultEntry;
 use crate::generator::Generator;
 use crate::plan::{self, Ask, FORMAT, Kind, Operation, Plan, Rule, TIME_MAX_US, When};
-use crate::setting::Setting;
+use crate::setting::{Action, Setting};
 use crate::workloads::Pattern;
 
 pub use crate::plan::Latency;
@@ -63,6 +64,8 @@ const CLIENTS: usize = 2;
 const OVERDUE_US: u64 = 250_000;
 /// Fewer requests than this are few.
 const REQUESTS_FEW: u64 = 20;
+/// Sets the choice of scenes apart from all other draws.
+const SCENES: u64 = 0x53_43_45_4E_45_53;
 /// The most broadcasts that are drawn for one plan.
 pub const OPERATIONS_MAX: u64 = 10_000_000;
 
@@ -132,6 +135,10 @@ struct Draft<'a> {
     plan: Plan,
     /// The faults to choose from.
     faults: Vec<&'static FaultEntry>,
+    /// The actions to choose from.
+    actions: Vec<Action>,
+    /// The unit of time in scenes, us.
+    pace_us: u64,
     /// Nodes that the plan kills, and when at the earliest, us.
     victims: Vec<(String, u64)>,
     /// How many broadcasts belong to the steady rate: the messages 1 to this one.
@@ -167,7 +174,9 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         ..Plan::default()
     };
     let (victims, steady, unit, broadcasts, links) = (Vec::new(), 0, 1, 0, 0);
-    let mut draft = Draft { setting, wishes, chance, plan, faults, victims, steady, unit, broadcasts, links };
+    let (actions, pace_us) = (choice::actions(setting, wishes), setting.patience_us.unwrap_or_default());
+    let mut draft =
+        Draft { setting, wishes, chance, plan, faults, actions, pace_us, victims, steady, unit, broadcasts, links };
     draft.draw_operations(workload.pattern);
     if draft.decides_once() {
         draft.draw_duel();
@@ -239,12 +248,18 @@ impl Draft<'_> {
         if self.decides_once() {
             self.disturb_duel();
         }
-        if !(self.maybe_add_stories() || self.decides_once() && self.one_in(2)) {
+        if !(self.maybe_add_scenes() || self.maybe_add_stories() || self.decides_once() && self.one_in(2)) {
             self.fill_lanes();
         }
         self.draw_weather();
         self.add_what_was_requested();
         self.draw_ending();
+    }
+
+    /// May add scenes. They need a system that keeps working, not one that decides once.
+    fn maybe_add_scenes(&mut self) -> bool {
+        let is_chosen = mix(self.plan.seed, &[SCENES]).is_multiple_of(4);
+        is_chosen && !self.setting.is_real() && !self.decides_once() && !self.is_like_maelstrom() && self.add_scenes()
     }
 
     /// May add stories: where leaders are elected, mostly how they follow each other.
@@ -301,6 +316,10 @@ impl Draft<'_> {
 
     fn has(&self, name: &str) -> bool {
         self.faults.iter().any(|fault| fault.name == name)
+    }
+
+    fn any_of<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.chance.random_range(0..choices.len())].clone()
     }
 
     fn any_node(&mut self) -> String {
@@ -366,6 +385,12 @@ impl Draft<'_> {
         self.broadcasts
     }
 
+    /// Adds a fault that lasts this long, unless it ends by itself or never.
+    fn add_for(&mut self, when: When, lasts_us: u64, fault: Kind) -> u32 {
+        let for_us = if fault.is_instant() && !fault.ends_lives() { None } else { self.down_us(&fault, lasts_us) };
+        self.add(when, for_us, fault)
+    }
+
     fn add(&mut self, when: When, for_us: Option<u64>, fault: Kind) -> u32 {
         let id = 1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0);
         self.links += fault.links().len();
@@ -391,18 +416,15 @@ fn log_uniform(chance: &mut Generator, low: u64, high: u64) -> u64 {
     }
 }
 
-/// A place in time for sorting: anchored entries come last.
+/// A place in time for sorting: entries that wait without a bound come last.
 fn due_us(when: &When) -> u64 {
-    match when {
-        When::AtUs(at_us) => *at_us,
-        When::After(_) => u64::MAX,
-    }
+    when.earliest_us().unwrap_or(u64::MAX)
 }
 
 /// Whether a timed fault is in force at some moment of this time, us.
 fn overlaps(fault: &plan::Fault, time: &Range<u64>) -> bool {
-    let begin = due_us(&fault.when);
-    begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(u64::MAX))
+    let (begin, open_us) = (due_us(&fault.when), if matches!(fault.fault, Kind::Action { .. }) { 1 } else { u64::MAX });
+    begin < time.end && time.start < begin.saturating_add(fault.for_us.unwrap_or(open_us))
 }
 
 #[cfg(test)]

@@ -22,6 +22,10 @@ const CUT_MAX: u64 = 6;
 /// one of the next, so that they stay where their story has them, now and then any. Of each that was asked for by name the last one
 /// that finds its node up stays, as does whatever else hits that node: a node may have no more inputs, and then it would never come.
 pub fn to_points(plan: &mut Plan) {
+    // Scenes move the plan's times, but inputs are counted from a time of the run.
+    if !plan.scenes.is_empty() {
+        return;
+    }
     let seed = plan.seed;
     let last = |name: &String| {
         let meant = |fault: &&Fault| [name_of(&fault.fault), class_of(&fault.fault)].contains(&name.as_str());

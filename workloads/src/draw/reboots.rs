@@ -7,13 +7,13 @@
 use std::ops::Range;
 
 use super::{Draft, due_us};
-use crate::faults::find;
+use crate::faults::{FaultEntry, find};
 use crate::plan::{Ask, Fault, Kind, LEADER, When};
 use crate::setting::Crashes;
 
 /// The shortest and the longest life that a crash loop lets a node have, us.
 const LIFE_US: (u64, u64) = (200, 400_000);
-/// A node's approximate start-up time, us.
+/// The approximate start-up time of temblor's own nodes, us.
 const START_US: u64 = 100_000;
 /// A fault that drops unsynced data waits at most this long for a write, us.
 const WRITE_US: u64 = 1_000_000;
@@ -30,15 +30,14 @@ impl Draft<'_> {
 
     /// Whether a fault of this name ends lives of nodes that come back.
     pub(super) fn reboots(&self, name: &str) -> bool {
-        self.recovers() && find(name).is_some_and(|fault| matches!(fault.class, "kill" | "disk"))
+        self.recovers() && find(name).is_some_and(FaultEntry::ends_lives)
     }
 
     /// A fault of this name; `None` if whom it could hit is down then.
     pub(super) fn reboot(&mut self, name: &str, time: Range<u64>) -> Option<Kind> {
         let lasts_us = time.end - time.start;
         let lasts = lasts_us.max(4);
-        let (down_us, up_us) =
-            (self.log_uniform(1_000, (lasts / 2).max(1_000)), self.log_uniform(LIFE_US.0, LIFE_US.1));
+        let (down_us, up_us) = (self.log_uniform(1_000, (lasts / 2).max(1_000)), self.life_us());
         match name {
             "kill-all" => return Some(Kind::KillAll {}),
             "rolling-restart" => {
@@ -61,8 +60,7 @@ impl Draft<'_> {
         }
         self.comes_back(&node);
         let lasts_us = time.end - time.start;
-        let (down_us, up_us) =
-            (self.log_uniform(1_000, (lasts_us / 2).max(1_000)), self.log_uniform(LIFE_US.0, LIFE_US.1));
+        let (down_us, up_us) = (self.log_uniform(1_000, (lasts_us / 2).max(1_000)), self.life_us());
         Some(self.crash(name, node, down_us, up_us, lasts_us))
     }
 
@@ -80,6 +78,7 @@ impl Draft<'_> {
             "truncate-tail" => Kind::TruncateTail { node, bytes: self.log_uniform(1, BYTES_MAX) },
             "bitflip" => Kind::Bitflip { node, at_ppm: self.chance.random_range(0..1_000_000) },
             "wipe" => Kind::Wipe { node },
+            "shutdown" => Kind::Shutdown { node },
             _ => Kind::Kill { node },
         }
     }
@@ -138,22 +137,34 @@ impl Draft<'_> {
 
     /// Whether a fault that hits this node has it down at some moment of this time.
     pub(super) fn has_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
-        let outage = |lasts: u64| (0, lasts.saturating_add(START_US));
+        let outage = |lasts: u64| (0, lasts.saturating_add(self.start_us()));
         let (after, lasts) = fault.for_us.map_or_else(|| self.outage(&fault.fault, node), outage);
         let begin = due_us(&fault.when).saturating_add(after);
         begin < time.end && time.start < begin.saturating_add(lasts)
     }
 
+    /// How long a node takes to start, us. A real system also has to find its peers.
+    fn start_us(&self) -> u64 {
+        self.setting.patience_us.map_or(START_US, |patience_us| START_US.max(patience_us))
+    }
+
+    /// How long a crash loop lets a node live, us.
+    fn life_us(&mut self) -> u64 {
+        self.log_uniform(LIFE_US.0, self.setting.patience_us.unwrap_or(LIFE_US.1))
+    }
+
     /// When a fault that starts its nodes again by itself has this one down: how long after it began, and for how long, us.
     fn outage(&self, kind: &Kind, node: &str) -> (u64, u64) {
         match kind {
-            Kind::Restart { .. } => (0, START_US),
+            Kind::Restart { .. } => (0, self.start_us()),
             Kind::RollingRestart { down_us, up_us } => {
                 let place = self.plan.nodes.iter().position(|other| other == node).unwrap_or(0);
-                (place as u64 * (down_us + up_us), down_us + START_US)
+                (place as u64 * (down_us + up_us), down_us + self.start_us())
             }
-            Kind::CrashLoop { kills, down_us, up_us, .. } => (0, u64::from(*kills) * (down_us + up_us) + START_US),
-            Kind::CrashDuringRecovery { down_us, up_us, .. } => (0, 2 * down_us + up_us + START_US),
+            Kind::CrashLoop { kills, down_us, up_us, .. } => {
+                (0, u64::from(*kills) * (down_us + up_us) + self.start_us())
+            }
+            Kind::CrashDuringRecovery { down_us, up_us, .. } => (0, 2 * down_us + up_us + self.start_us()),
             _ => (0, u64::MAX),
         }
     }

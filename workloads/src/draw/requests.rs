@@ -7,7 +7,7 @@ use rand::seq::SliceRandom;
 use super::kinds::{SURE_DELAY_US, Sure};
 use super::lanes::is_blocking;
 use super::{Draft, due_us, overlaps};
-use crate::faults::{FAULTS, FaultEntry, class_of, name_of};
+use crate::faults::{ACTION, FAULTS, FaultEntry, class_of, name_of};
 use crate::plan::{self, Kind, LEADER, Link, When};
 
 /// A pause of a node that is killed later needs this long to show, us.
@@ -64,10 +64,14 @@ impl Draft<'_> {
             if is_there {
                 continue;
             }
-            let meant = self.faults.iter().filter(|fault| fault.name == wanted || fault.class == wanted);
-            let meant: Vec<&'static str> = meant.map(|fault| fault.name).collect();
-            let name = meant[self.chance.random_range(0..meant.len())];
-            self.add_surely(name);
+            match self.any_of(&self.meant_by(&wanted)).name {
+                ACTION => {
+                    // Before any other fault is in its way.
+                    let kind = self.action(Some(&wanted), None);
+                    self.add(When::AtUs(0), None, kind);
+                }
+                name => self.add_surely(name),
+            }
         }
     }
 
@@ -255,10 +259,10 @@ impl Draft<'_> {
 
 /// Whether a name or a class means a fault that ends lives: others look for nodes that are up.
 fn is_crash(fault: &FaultEntry, name: &str) -> bool {
-    matches!(fault.class, "kill" | "disk") && (fault.name == name || fault.class == name)
+    fault.ends_lives() && (fault.name == name || fault.class == name)
 }
 
 /// Whether a fault is what a name or a class means.
 pub(super) fn is(wanted: &str, kind: &Kind) -> bool {
-    wanted == name_of(kind) || wanted == class_of(kind)
+    wanted == name_of(kind) || wanted == class_of(kind) || matches!(kind, Kind::Action { name, .. } if name == wanted)
 }

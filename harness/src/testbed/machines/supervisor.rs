@@ -109,11 +109,13 @@ impl<'a> Supervisor<'a> {
                 Request::Run { fault, program } => self.begin(fault, &program)?,
                 Request::Cancel { fault } => {
                     // It may have ended in this moment.
-                    let running = self.actions.iter().filter(|action| action.fault == fault);
-                    running.for_each(|action| drop(killpg(action.pid, Signal::SIGKILL)));
+                    let running = self.actions.iter().find(|action| action.fault == fault);
+                    let _ = running.map(|action| killpg(action.pid, Signal::SIGKILL));
                 }
                 Request::Terminate { fault } => {
-                    self.of_daemons().into_iter().for_each(|pid| drop(kill(pid, Signal::SIGTERM)));
+                    for pid in self.of_daemons() {
+                        let _ = kill(pid, Signal::SIGTERM);
+                    }
                     self.shutdown =
                         Some(Shutdown { fault: Some(fault), begun: Instant::now(), statuses: BTreeMap::new() });
                 }

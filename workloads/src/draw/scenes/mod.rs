@@ -1,0 +1,184 @@
+//! Scenes: a few overlapping faults around one node, at the pace of the system.
+//!
+//! ```text
+//! scene = who [prelude] [frame] main [meanwhile] [aftermath] requests
+//! who        the leader, the former leader, or a follower; the main fault may take a majority or all nodes with it
+//! prelude    the link to or from one peer is slow or unreliable, so that requests are repeated; or an action begins
+//! frame      its links are cut, mostly in one direction, from before the main fault until after it; old packets arrive late
+//! main       any fault, mostly for so long that the others react; due by the clock, or at an event
+//! meanwhile  the others get a burst of writes, restart, or run an action
+//! aftermath  while it catches up, it or the leader is hit again, its links are unreliable, or it is given the chance to lead
+//! ```
+//!
+//! Each run draws how often each optional part occurs (swarm testing), so rare combinations are dense in some runs. All times are
+//! percentages of the run's pace: the patience of the system's model.
+
+mod aftermath;
+mod cast;
+mod faults;
+mod requests;
+mod swarm;
+
+use std::ops::{Range, RangeInclusive};
+
+use rand::seq::SliceRandom;
+
+use super::Draft;
+use crate::faults::{ACTION, FaultEntry};
+use crate::plan::{Anchor, Direction, Link, Seen, When};
+use cast::Cast;
+use swarm::Swarm;
+
+/// The calm time before the faults of a scene, and after them.
+const BEFORE: u64 = 20;
+const AFTER: u64 = 60;
+const PRELUDE: u64 = 120;
+/// A fault that the others don't react to, one that ends while they do, and one that outlasts their reaction.
+const SHORT: RangeInclusive<u64> = 30..=95;
+const CLOSE: RangeInclusive<u64> = 100..=220;
+const LONG: RangeInclusive<u64> = 300..=400;
+/// One that also outlasts the time-outs of connections and sessions.
+const VERY_LONG: RangeInclusive<u64> = 500..=800;
+/// The longest scene with a long fault and no aftermath, and the longest one with a short fault and no prelude.
+const SCENE_MAX: u64 = BEFORE + PRELUDE + *LONG.end() + AFTER;
+const SCENE_MIN: u64 = BEFORE + *SHORT.end() + AFTER;
+/// The most scenes of a plan; with a very short patience they are spread over the run.
+const SCENES_MAX: u64 = 2_000;
+
+/// A scene in the making.
+struct Sketch<'a> {
+    swarm: &'a Swarm,
+    cast: Cast,
+    /// The main fault, and when it is in force.
+    fault: &'static FaultEntry,
+    time: Range<u64>,
+    /// Whether the user asked for that fault, so that it has to bite.
+    is_requested: bool,
+    /// The scene has to end by then, us.
+    deadline_us: u64,
+}
+
+impl Draft<'_> {
+    /// Whether this is a real system, and each requested fault can have a scene.
+    pub(super) fn has_room_for_scenes(&self) -> bool {
+        let needed_us = self.percent(SCENE_MAX).saturating_mul(self.plan.requested.len().max(1) as u64);
+        let crashes = self.faults.iter().any(|fault| fault.ends_lives());
+        let may_crash = self.recovers() && self.setting.faulty_max > 0;
+        self.setting.is_real() && !self.faults.is_empty() && needed_us <= self.plan.length_us && (may_crash || !crashes)
+    }
+
+    /// Fills the run of a real system with scenes, one for each requested fault among them.
+    pub(super) fn draw_scenes(&mut self) {
+        let mut requested = self.plan.requested.clone();
+        requested.shuffle(&mut self.chance);
+        if self.limits_crashes() {
+            // After a crash, names keep their meaning, and no scene can aim at the leader.
+            requested.sort_by_key(|name| !self.meant_by(name).into_iter().any(FaultEntry::ends_lives));
+        }
+        self.fill_scenes(requested);
+        if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.one_in(4) {
+            self.plan.faulty = vec![self.any_node()];
+        }
+    }
+
+    /// Fills the run of any other system with scenes, if it has time for one. Its time-outs are only known roughly, so the pace
+    /// varies from run to run.
+    pub(super) fn add_scenes(&mut self) -> bool {
+        let (patience_us, slowest_us) = (self.patience_us(), self.plan.length_us / SCENE_MAX * 100);
+        let most_us = if self.setting.foreign { slowest_us } else { slowest_us.min(patience_us) };
+        if self.faults.is_empty() || self.plan.nodes.len() < 2 || most_us < patience_us / 8 {
+            return false;
+        }
+        self.pace_us = self.log_uniform((patience_us / if self.elects() { 2 } else { 8 }).min(most_us), most_us);
+        self.fill_scenes(Vec::new());
+        true
+    }
+
+    /// The last of the requested faults comes first.
+    fn fill_scenes(&mut self, mut requested: Vec<String>) {
+        self.sort();
+        let (swarm, mut at_us) = (self.draw_swarm(), 0);
+        while at_us + self.percent(SCENE_MIN) <= self.plan.length_us {
+            let wanted = requested.pop();
+            let deadline_us = self.plan.length_us.saturating_sub(self.percent(SCENE_MAX) * requested.len() as u64);
+            let end_us = self.draw_scene(&swarm, at_us..deadline_us, wanted.as_deref());
+            at_us = end_us.max(at_us + self.plan.length_us / SCENES_MAX);
+        }
+        self.add_maintenance(&swarm.maintenance);
+    }
+
+    /// Draws a scene within this time, and returns its end.
+    fn draw_scene(&mut self, swarm: &Swarm, room: Range<u64>, requested: Option<&str>) -> u64 {
+        let (at_us, is_requested) = (room.start, requested.is_some());
+        let Some((fault, cast)) = self.draw_cast(swarm, at_us, requested) else {
+            return at_us + self.percent(SCENE_MIN);
+        };
+        let has_room = at_us + self.percent(SCENE_MAX) <= room.end;
+        // A fault of links would find nothing to disturb within a frame.
+        let stops = fault.ends_lives() || fault.class == "pause";
+        let has_frame =
+            has_room && stops && !cast.peers.is_empty() && self.has("partition") && self.in_four(swarm.frame);
+        let has_prelude = has_room && self.in_four(swarm.prelude);
+        let has_trigger = has_room && !has_frame && !is_requested && self.in_four(swarm.trigger);
+        let begin_us = at_us + self.percent(BEFORE + if has_frame || has_prelude || has_trigger { PRELUDE } else { 0 });
+        let lengths = match self.chance.random_range(0..12) {
+            _ if !has_room || fault.name == ACTION => SHORT,
+            _ if is_requested => LONG,
+            0 => SHORT,
+            1 => CLOSE,
+            2 if begin_us + self.percent(*VERY_LONG.end() + AFTER) <= room.end => VERY_LONG,
+            _ => LONG,
+        };
+        let time = begin_us..begin_us + self.between(lengths);
+        let scene = Sketch { swarm, cast, fault, time, is_requested, deadline_us: room.end };
+        let lead = at_us + self.percent(BEFORE)..begin_us;
+        if has_prelude {
+            self.add_prelude(&scene.cast, lead.clone());
+        }
+        let away_us = if has_frame { self.add_frame(&scene) } else { begin_us };
+        let when = if has_trigger { self.trigger(&scene, lead) } else { When::AtUs(begin_us) };
+        let id = self.add_main(&scene, when, requested);
+        // A node that is only cut off has to get requests, or nobody sees what it does alone.
+        if stops && self.in_four(swarm.avoided) {
+            self.avoid(&scene, away_us);
+        }
+        self.add_requests(&scene, at_us, (has_trigger || fault.ends_lives()).then_some(id));
+        if has_room && !is_requested {
+            self.add_meanwhile(&scene, has_frame);
+        }
+        self.add_aftermath(&scene) + self.percent(AFTER)
+    }
+
+    /// Mostly the usual direction.
+    fn direction(&mut self, usual: Direction) -> Direction {
+        let any = self.any_of(&[Direction::In, Direction::Out, Direction::Both]);
+        if self.one_in(4) { any } else { usual }
+    }
+
+    fn in_four(&mut self, times: u32) -> bool {
+        self.chance.random_range(0..4) < times
+    }
+
+    pub(super) fn percent(&self, percent: u64) -> u64 {
+        (self.pace_us / 100).max(10).saturating_mul(percent)
+    }
+
+    fn between(&mut self, percent: RangeInclusive<u64>) -> u64 {
+        let range = self.percent(*percent.start())..=self.percent(*percent.end());
+        self.chance.random_range(range)
+    }
+}
+
+/// The next such event within this time, or else its end.
+fn next(event: &str, node: Option<&str>, time: Range<u64>) -> When {
+    let (event, node) = (event.to_owned(), node.map(str::to_owned));
+    let seen = Seen::Next { event, node, from_us: time.start, within_us: time.end - time.start };
+    When::After(Anchor { seen, delay_us: 0 })
+}
+
+/// The links between a node and some peers.
+fn links(node: &str, peers: &[String], direction: Direction) -> Vec<Link> {
+    let out = peers.iter().filter(|_| direction != Direction::In).map(|peer| (node.to_owned(), peer.clone()));
+    out.chain(peers.iter().filter(|_| direction != Direction::Out).map(|peer| (peer.clone(), node.to_owned())))
+        .collect()
+}

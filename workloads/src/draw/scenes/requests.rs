@@ -1,0 +1,93 @@
+//! The requests of a scene: just before its faults, within them, and as soon as its node is back. They are all for one object.
+
+use std::ops::Range;
+
+use super::faults::LATE;
+use super::{BEFORE, Sketch};
+use crate::draw::{Draft, due_us};
+use crate::plan::{Anchor, Ask, Operation, Seen, When};
+
+/// A burst has at least the first number of writes, and up to the second or a multiple of the steady requests in its time.
+const BURST: (u64, u64) = (8, 160);
+const BURST_TIMES: u64 = 2;
+
+impl Draft<'_> {
+    /// Sends the requests for the focus to its peers, from just before this time until it is back.
+    pub(super) fn avoid(&mut self, Sketch { cast, time, swarm, .. }: &Sketch<'_>, away_us: u64) {
+        let margin_us = self.percent(*LATE.start());
+        let within =
+            self.first_from(away_us - margin_us, swarm.steady)..self.first_from(time.end + margin_us, swarm.steady);
+        let is_avoided = |operation: &&mut Operation| operation.node == cast.focus && !cast.peers.is_empty();
+        for operation in self.plan.operations[within].iter_mut().filter(is_avoided) {
+            operation.node.clone_from(&cast.peers[self.chance.random_range(0..cast.peers.len())]);
+        }
+    }
+
+    /// A write before the faults, more at the peers during them, and a read as soon as the focus is back: by the clock, and at the
+    /// end of the fault with this id if that is uncertain.
+    pub(super) fn add_requests(&mut self, scene: &Sketch<'_>, at_us: u64, uncertain: Option<u32>) {
+        let (Sketch { cast, time, .. }, write, read) = (scene, self.setting.asks, self.read());
+        // Nodes that were restarted have just got ready.
+        for node in cast.peers.iter().chain([&cast.focus]) {
+            self.request(scene, When::AtUs(at_us), node, read);
+        }
+        self.request(scene, When::AtUs(at_us + self.percent(BEFORE / 2)), &cast.focus, write);
+        for (nth, peer) in (1..=3).zip(cast.peers.iter().cycle()) {
+            self.request(scene, When::AtUs(time.end - (time.end - time.start) * nth / 10), peer, write);
+        }
+        self.request(scene, When::AtUs(time.end + 1), &cast.focus, read);
+        if let Some(id) = uncertain.filter(|_| self.dies_us(&cast.focus) == u64::MAX) {
+            self.request(scene, When::After(Anchor { seen: Seen::Fault { id }, delay_us: 0 }), &cast.focus, read);
+        }
+    }
+
+    /// Reads and writes at the focus in this time, in which it may lead.
+    pub(super) fn add_checks(&mut self, scene: &Sketch<'_>, time: Range<u64>) {
+        for (nth, ask) in (0..).zip([self.read(), self.setting.asks, self.read(), self.setting.asks]) {
+            self.request(scene, When::AtUs(time.start + (time.end - time.start) * nth / 4), &scene.cast.focus, ask);
+        }
+    }
+
+    /// So many writes at the peers in this time that they compact their logs.
+    pub(super) fn add_burst(&mut self, scene: &Sketch<'_>, time: Range<u64>) {
+        let steady = scene.swarm.steady;
+        let usual = (self.first_from(time.end, steady) - self.first_from(time.start, steady)) as u64;
+        let count = self.log_uniform(BURST.0.max(usual / 2), BURST.1.max(BURST_TIMES * usual));
+        for (nth, peer) in (0..count).zip(scene.cast.peers.iter().cycle()) {
+            let at_us = time.start + (u128::from(time.end - time.start) * u128::from(nth) / u128::from(count)) as u64;
+            // The keys of the moment, so that no register gets more requests than the judge can order.
+            self.request_for(self.key_at(at_us, steady), When::AtUs(at_us), peer, self.setting.asks);
+        }
+    }
+
+    fn request(&mut self, scene: &Sketch<'_>, when: When, node: &str, ask: Ask) {
+        self.request_for(self.key_at(scene.time.start, scene.swarm.steady), when, node, ask);
+    }
+
+    /// Without a key, the user wants no requests.
+    fn request_for(&mut self, key: Option<u64>, when: When, node: &str, ask: Ask) {
+        let Some(key) = key else { return };
+        let serves = self.setting.asks == Ask::Charge && node == self.plan.nodes[0];
+        let node = if serves { self.any_client() } else { node.to_owned() };
+        self.broadcasts += 1;
+        let key = if ask.is_keyed() { key } else { 0 };
+        self.plan.operations.push(Operation { when, node, ask, number: self.broadcasts, key });
+    }
+
+    /// The request that shows what a node has; a write if there is none.
+    fn read(&self) -> Ask {
+        let write = self.setting.asks;
+        let looks = self.setting.reads || write != Ask::Broadcast;
+        [Ask::Read, Ask::Poll, Ask::Look].into_iter().find(|ask| looks && ask.belongs_to(write)).unwrap_or(write)
+    }
+
+    /// The key of the first steady operation from this time on.
+    fn key_at(&self, at_us: u64, steady: usize) -> Option<u64> {
+        Some(self.plan.operations[self.first_from(at_us, steady).min(steady.checked_sub(1)?)].key)
+    }
+
+    /// The position of the first steady operation from this time on.
+    fn first_from(&self, at_us: u64, steady: usize) -> usize {
+        self.plan.operations[..steady].partition_point(|operation| due_us(&operation.when) < at_us)
+    }
+}
