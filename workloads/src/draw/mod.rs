@@ -60,6 +60,9 @@ pub use variety::vary;
 
 /// The number of clients per node where they contend for something.
 const CLIENTS: usize = 2;
+/// A real system gets one client for so many requests a second, up to so many.
+const RATE_OF_CLIENT: u32 = 25;
+const CLIENTS_MAX: u32 = 60;
 /// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for seconds.
 const OVERDUE_US: u64 = 250_000;
 /// Fewer requests than this are few.
@@ -163,7 +166,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         over: setting.over.clone(),
         fanout: setting.fanout,
         http: setting.http,
-        clients_max: clients_max(workload.pattern, setting.nodes.len()),
+        clients_max: clients_max(workload.pattern, setting, wishes),
         overdue_us: (workload.pattern == Pattern::Contended).then_some(OVERDUE_US),
         workload: wishes.workload.clone(),
         seed,
@@ -213,9 +216,12 @@ fn steady(wishes: &Wishes) -> u64 {
     count.max(u64::from(wishes.rate > 0 && wishes.length_us > 0))
 }
 
-/// If an object is judged by concurrent requests, there are only as many clients as a person could follow.
-fn clients_max(pattern: Pattern, nodes: usize) -> Option<u32> {
-    (pattern == Pattern::Contended).then(|| u32::try_from(CLIENTS * nodes).unwrap_or(u32::MAX))
+/// If an object is judged by concurrent requests, there are only as many clients as a person could follow, unless a real
+/// system needs more to reach its rate.
+fn clients_max(pattern: Pattern, setting: &Setting, wishes: &Wishes) -> Option<u32> {
+    let few = u32::try_from(CLIENTS * setting.nodes.len()).unwrap_or(u32::MAX);
+    let for_rate = if setting.is_real() { (wishes.rate / RATE_OF_CLIENT).min(CLIENTS_MAX) } else { 0 };
+    (pattern == Pattern::Contended).then_some(few.max(for_rate))
 }
 
 fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {

@@ -69,16 +69,17 @@ impl Draft<'_> {
         let Some(key) = key else { return };
         let serves = self.setting.asks == Ask::Charge && node == self.plan.nodes[0];
         let node = if serves { self.any_client() } else { node.to_owned() };
-        self.broadcasts += 1;
-        let key = if ask.is_keyed() { key } else { 0 };
-        self.plan.operations.push(Operation { when, node, ask, number: self.broadcasts, key });
+        self.add_request(when, node, ask, key);
     }
 
     /// The request that shows what a node has; a write if there is none.
     fn read(&self) -> Ask {
         let write = self.setting.asks;
         let looks = self.setting.reads || write != Ask::Broadcast;
-        [Ask::Read, Ask::Poll, Ask::Look].into_iter().find(|ask| looks && ask.belongs_to(write)).unwrap_or(write)
+        [Ask::Read, Ask::Poll, Ask::List, Ask::Look]
+            .into_iter()
+            .find(|ask| looks && ask.belongs_to(write))
+            .unwrap_or(write)
     }
 
     /// The key of the first steady operation from this time on.
