@@ -285,9 +285,11 @@ def served_by(node: str) -> None:
 
 
 def write(source, dest, body):
-    line = json.dumps({"src": source, "dest": dest, "body": body}) + "\n"
+    line = json.dumps({"src": source, "dest": dest, "body": body}).encode() + b"\n"
     with writing:
-        sys.stdout.write(line)
+        # With PYTHONUNBUFFERED, a pause of the machine cuts a long write short, and `print` would lose the rest.
+        while line:
+            line = line[sys.stdout.buffer.write(line):]
         sys.stdout.flush()
 
 

@@ -2,12 +2,14 @@
 """NATS JetStream: one stream holds the messages of all keys, and their committed offsets."""
 
 import sys
+import time
 
 from adapter import Pool, is_restart, partly_done, serve
 from clients import Nats
 
 ADDRESS, STREAM = sys.argv[1], "S"
 POLL_MAX = 32  # messages of a key in one answer
+POLL_TIME = 0.5  # seconds after which a poll returns the messages that it has, if any
 REPLICAS_MAX = 5  # JetStream's limit
 pool = Pool(lambda: Nats(ADDRESS))
 
@@ -22,11 +24,13 @@ def publish(subject, content):
 
 def read(key, offset):
     """Asks the leader of the stream for one message after the other: consumers read any replica, which may be far behind."""
-    messages = []
+    messages, deadline = [], time.monotonic() + POLL_TIME
     with pool.connection() as client:
         while len(messages) < POLL_MAX and (found := client.get(STREAM, seq=max(1, offset), next_by_subj=f"log.{key}")):
             messages.append(found)
             offset = found[0] + 1
+            if time.monotonic() > deadline:
+                break
     return messages
 
 

@@ -173,6 +173,13 @@ class Serving(Case):
             until(lambda: workers.idle)
         self.assertIs(threads.get(), threads.get())
 
+    def test_a_write_that_was_cut_short_is_continued(self):
+        written = []
+        with patch("sys.stdout") as stdout:
+            stdout.buffer.write = lambda data: written.append(data[:7]) or len(data[:7])
+            adapter.write("n1", "c1", {"value": "17:abc"})
+        self.assertEqual(json.loads(b"".join(written))["body"], {"value": "17:abc"})
+
     def test_served_by_belongs_to_one_reply(self):
         self.assertEqual(ask(self.adapter, type="forward")["served_by"], "n2")
         for _ in range(5):
