@@ -1,18 +1,30 @@
 //! Shrinking on real processes, where each run takes seconds and a failure need not come back.
 //!
-//! Few runs have to do. So each violation says what to try next: nothing after it can matter, and other objects hardly do. The rest
-//! is removed in halves, with one run for each candidate. If a failure stays away by chance, the plan only stays a little larger.
+//! Few runs have to do. So each step offers several candidates, which the oracle may run side by side, and the violation says what
+//! to try first. If a failure stays away by chance, the plan only stays a little larger.
+//!
+//! 1. The faults that the explanation blames, alone and in a short run; then their scene alone; then all until the violation.
+//! 2. Fewer scenes, then fewer faults.
+//! 3. Only the requests that the violation mentions, no large values, and times instead of waits.
+//! 4. If several faults are left, 1 and 2 again with more runs for each candidate.
+//! 5. Fewer requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use super::removal::{consistent, ending_at, remove_faults, remove_operations};
-use super::{Oracle, Shrinker};
-use crate::plan::{Operation, Plan, When};
+use super::Oracle;
+use super::candidates::{Candidate, fewer_faults, fewer_operations, fewer_scenes, retaining, sparser};
+use super::moments::without_waits;
+use super::time::ending_at;
+use crate::chance::of_bytes;
+use crate::plan::{Ask, Operation, Plan};
+use crate::validity;
 
-/// How many more runs a candidate gets that a violation suggests.
-const MORE_RUNS: u64 = 2;
-/// The most scenes that are tried alone.
-const SCENES_MAX: usize = 3;
+/// How often a candidate with fewer faults or scenes may run at first, and in the second pass.
+const RUNS: u64 = 2;
+const RUNS_AT_LAST: u64 = 4;
+/// The most parts into which a list is split. Finer ones cost more runs than they save the reader.
+const PARTS_MAX: usize = 8;
 
 /// The subjects of a violation.
 #[derive(Clone, Debug, Default)]
@@ -36,55 +48,123 @@ impl Mentioned {
 
 /// Makes a failing plan smaller in few runs.
 pub fn shrink_costly(plan: Plan, oracle: &mut dyn Oracle) -> Plan {
-    let mut shrinker = Shrinker { best: plan, other_seeds: MORE_RUNS, oracle };
-    keep_one_scene(&mut shrinker);
-    // Many failures need no fault at all, only some luck.
-    let calm = |plan: &Plan| Plan { faults: Vec::new(), scenes: Vec::new(), ..plan.clone() };
-    shrinker.attempt(calm(&shrinker.best));
-    let mut before = usize::MAX;
-    // Another round has to be worth its runs.
-    while shrinker.best.operations.len() < before / 10 * 9 {
-        before = shrinker.best.operations.len();
-        follow(&mut shrinker);
+    let mut search = Search { best: plan, oracle, held: BTreeMap::new() };
+    search.remove_faults(RUNS);
+    search.simplify();
+    if search.best.faults.len() > 1 {
+        search.remove_faults(RUNS_AT_LAST);
+        search.simplify();
     }
-    shrinker.other_seeds = 0;
-    if !shrinker.attempt(calm(&shrinker.best)) {
-        remove_faults(&mut shrinker);
+    search.remove_operations();
+    search.best
+}
+
+/// A plan while it is being shrunk.
+struct Search<'a> {
+    best: Plan,
+    oracle: &'a mut dyn Oracle,
+    /// How often a plan has run without failing, by its hash.
+    held: BTreeMap<u64, u64>,
+}
+
+impl Search<'_> {
+    fn remove_faults(&mut self, runs: u64) {
+        self.attempt(self.suggested(), runs);
+        self.thin_out(|plan| plan.scenes.len(), fewer_scenes, runs);
+        self.thin_out(|plan| plan.faults.len(), fewer_faults, runs);
+        // The violation of a smaller plan points to less.
+        self.attempt(self.suggested(), runs);
     }
-    remove_operations(&mut shrinker);
-    shrinker.best
-}
 
-/// Tries the scenes that the violation speaks of, each alone and the latest first. Such a run is short, and has few faults.
-fn keep_one_scene(shrinker: &mut Shrinker<'_>) {
-    let Some(mentioned) = shrinker.oracle.mentioned().filter(|_| shrinker.best.scenes.len() > 1) else { return };
-    let begun = (0..shrinker.best.scenes_until(mentioned.end_us)).rev().map(|at| scene_alone(&shrinker.best, at));
-    let is_mentioned = |plan: &Plan| plan.operations.iter().any(|operation| mentioned.has(operation));
-    let (likely, others): (Vec<Plan>, Vec<Plan>) = begun.partition(is_mentioned);
-    let candidates = if likely.is_empty() { others } else { likely };
-    candidates.into_iter().take(SCENES_MAX).any(|plan| shrinker.attempt(plan));
-}
+    fn suggested(&self) -> Vec<Candidate> {
+        let until = |mentioned: Mentioned| {
+            Candidate::new("only until the violation", ending_at(&self.best, mentioned.end_us.min(self.best.length_us)))
+        };
+        match self.oracle.suspects() {
+            Some(suspects) => suspects.candidates(&self.best),
+            None => self.oracle.mentioned().map(until).into_iter().collect(),
+        }
+    }
 
-fn scene_alone(plan: &Plan, at: usize) -> Plan {
-    let end_us = plan.scenes.get(at + 1).map_or(plan.length_us, |next| next.at_us.min(plan.length_us));
-    let (mut alone, mut scene) = (ending_at(plan, end_us), plan.scenes[at].clone());
-    let begin_us = std::mem::take(&mut scene.at_us);
-    let moved = |when: &mut When| match when {
-        When::AtUs(at_us) => at_us.checked_sub(begin_us).map(|earlier| *at_us = earlier).is_some(),
-        When::After(_) => true,
-    };
-    alone.operations.retain_mut(|operation| moved(&mut operation.when));
-    alone.faults.retain_mut(|fault| moved(&mut fault.when));
-    consistent(Plan { length_us: end_us.saturating_sub(begin_us), scenes: vec![scene], ..alone })
-}
+    fn simplify(&mut self) {
+        let mentioned = self.oracle.mentioned().unwrap_or_default();
+        // The events of a watch are in one order for all keys, so a violation there is not about the keys that it mentions.
+        let is_watched = self.best.operations.iter().any(|operation| operation.ask.principal() == Ask::Put);
+        let alone = retaining(&self.best, |_, operation| mentioned.has(operation));
+        if !is_watched && !alone.operations.is_empty() {
+            self.attempt(vec![Candidate::new("only the requests of the violation", alone)], RUNS);
+        }
+        while self.attempt(self.simpler(), 1) {}
+    }
 
-/// Tries what the latest violation speaks of, and else all until then.
-fn follow(shrinker: &mut Shrinker<'_>) {
-    let Some(mentioned) = shrinker.oracle.mentioned() else { return };
-    let until = ending_at(&shrinker.best, mentioned.end_us.min(shrinker.best.length_us));
-    let mut alone = until.clone();
-    alone.operations.retain(|operation| mentioned.has(operation));
-    if alone.operations.is_empty() || !shrinker.attempt(consistent(alone)) {
-        shrinker.attempt(until);
+    fn simpler(&self) -> Vec<Candidate> {
+        let (plan, moments) = (&self.best, self.oracle.suspects().unwrap_or_default().moments);
+        vec![
+            Candidate::new("no large values", Plan { sizes: BTreeMap::new(), ..plan.clone() }),
+            Candidate::new("times instead of waits", without_waits(plan, &moments)),
+            Candidate::new("all nodes are healed", Plan { faulty: Vec::new(), unprobed: Vec::new(), ..plan.clone() }),
+        ]
+    }
+
+    fn remove_operations(&mut self) {
+        while self.attempt(sparser(&self.best), 1) {}
+        self.thin_out(|plan| plan.operations.len(), fewer_operations, 1);
+    }
+
+    /// Delta debugging on a list: `candidates` gets its parts, which become finer as long as none of the candidates fails.
+    fn thin_out(
+        &mut self,
+        length: fn(&Plan) -> usize,
+        candidates: fn(&Plan, &[Range<usize>]) -> Vec<Candidate>,
+        runs: u64,
+    ) {
+        let mut count = 2;
+        while let length @ 1.. = length(&self.best) {
+            let size = length.div_ceil(count);
+            let parts: Vec<_> = (0..length).step_by(size).map(|begin| begin..length.min(begin + size)).collect();
+            if self.attempt(candidates(&self.best, &parts), runs) {
+                count = (count - 1).max(2);
+            } else if size > 1 && count < PARTS_MAX && self.oracle.goes_on() {
+                count = PARTS_MAX.min(2 * count);
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// Continues with one of these candidates that fails in one of so many runs. Returns whether there is one.
+    fn attempt(&mut self, candidates: Vec<Candidate>, runs: u64) -> bool {
+        if !self.oracle.goes_on() {
+            return false;
+        }
+        let (hashes, mut all): (Vec<u64>, Vec<Candidate>) = self.in_turns(candidates, runs).into_iter().unzip();
+        let found = self.oracle.first_failing(&all);
+        // Preferred runs that began earlier have held.
+        let has_held = |at: &usize| found.is_none_or(|found| *at < found && all[*at].rank < all[found].rank);
+        (0..all.len()).filter(has_held).for_each(|at| *self.held.entry(hashes[at]).or_default() += 1);
+        let Some(at) = found else { return false };
+        self.best = all.swap_remove(at).plan;
+        self.oracle.best(&self.best);
+        true
+    }
+
+    /// The runs that these candidates still get, with their hashes: the first of each, then the second of each, and so on.
+    fn in_turns(&self, mut candidates: Vec<Candidate>, runs: u64) -> Vec<(u64, Candidate)> {
+        candidates.retain(|candidate| candidate.plan != self.best && validity::check(&candidate.plan).is_ok());
+        let (mut hashes, mut all, count) = (BTreeSet::new(), Vec::new(), candidates.len());
+        for (at, mut candidate) in candidates.into_iter().enumerate() {
+            // A run that lacks a requested fault would be inconclusive.
+            candidate.plan.requested.clear();
+            candidate.rank = candidate.plan.faults.len() * count + at;
+            let seed = std::mem::take(&mut candidate.plan.seed);
+            let hash = of_bytes(candidate.plan.to_json().as_bytes());
+            let first = if hashes.insert(hash) { self.held.get(&hash).copied().unwrap_or(0) } else { runs };
+            for nth in first..runs {
+                candidate.plan.seed = seed.wrapping_add(nth) & validity::MESSAGE_MAX;
+                all.push((nth, (hash, candidate.clone())));
+            }
+        }
+        all.sort_by_key(|(nth, _)| *nth);
+        all.into_iter().map(|(_, run)| run).collect()
     }
 }

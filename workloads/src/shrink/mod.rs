@@ -5,13 +5,14 @@
 //!
 //! 1. Leap: try much smaller random plans.
 //! 2. Cut the end of the run. This takes few tries and makes all later ones cheaper.
-//! 3. Remove operations, rules, faults, nodes and links: in halves, quarters, and one by one. Re-aim crashes within a step.
-//!    Remove pairs that can only go together.
+//! 3. Remove scenes, operations, rules, faults, nodes and links: in halves, quarters, and one by one. Re-aim crashes within a
+//!    step. Remove pairs that can only go together.
 //! 4. Simplify the rest.
 //! 5. Repeat from 2 until no single step keeps the plan failing.
 //! 6. Try other forms of the plan: with times instead of events, and frame by frame. If many entries are left, leap again.
 
 mod aim;
+mod candidates;
 mod costly;
 mod leaps;
 mod list;
@@ -19,12 +20,16 @@ mod moments;
 mod pairs;
 mod removal;
 mod simplify;
+mod suspects;
+mod time;
 
 use crate::plan::{Kind, Plan};
 use crate::validity;
 
+pub use candidates::Candidate;
 pub use costly::{Mentioned, shrink_costly};
 pub use moments::Moments;
+pub use suspects::Suspects;
 
 /// How many other seeds to try before rejecting a candidate, because a failure may depend on how long frames take.
 const OTHER_SEEDS: u64 = 3;
@@ -61,6 +66,17 @@ pub trait Oracle {
     /// The subjects of the latest failing plan's violation, if known.
     fn mentioned(&self) -> Option<Mentioned> {
         None
+    }
+
+    /// What the latest failing plan's violation points to, if known.
+    fn suspects(&self) -> Option<Suspects> {
+        None
+    }
+
+    /// The position of a candidate that fails in the same way, if there is one. They begin in this order, and several may run at
+    /// once. If several have failed, the lowest rank counts.
+    fn first_failing(&mut self, candidates: &[Candidate]) -> Option<usize> {
+        candidates.iter().position(|candidate| self.goes_on() && self.fails(&candidate.plan))
     }
 
     /// Whether to continue. Called before each run.
@@ -130,6 +146,7 @@ impl Shrinker<'_> {
         loop {
             let before = self.best.clone();
             self.cut_the_end();
+            time::remove_scenes(self);
             removal::remove(self);
             aim::aim(self);
             pairs::remove_pairs(self);
@@ -158,6 +175,11 @@ impl Shrinker<'_> {
     /// smaller.
     fn try_fixed_times(&mut self) {
         let Some(moments) = self.oracle.moments(&self.best) else { return };
+        // A wait that can go only hides when its entry is due.
+        if self.attempt(moments::without_waits(&self.best, &moments)) {
+            self.take_away();
+            return self.try_fixed_times();
+        }
         for timed in moments::timed(&self.best, &moments) {
             if self.prefer(timed) {
                 return;
@@ -197,7 +219,7 @@ impl Shrinker<'_> {
         let mut passes = 0_u64;
         while self.best.length_us - passes > 1_000 {
             let middle = passes + (self.best.length_us - passes) / 2;
-            if !self.attempt(removal::ending_at(&self.best, middle)) {
+            if !self.attempt(time::ending_at(&self.best, middle)) {
                 passes = middle;
             }
         }

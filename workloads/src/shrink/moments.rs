@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::plan::{Operation, Plan, When};
+use crate::plan::{Anchor, Operation, Plan, Seen, When};
 
-/// When the entries of a plan happened in a run, us since the main phase began.
+/// When the entries of a plan happened in a run, us by the plan's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moments {
     /// Requests, by the message's number.
@@ -41,4 +41,38 @@ pub fn timed(plan: &Plan, moments: &Moments) -> Vec<Plan> {
         plan
     };
     vec![with_faults(|_| true), with_faults(|when| !when.needs_virtual_time()), careful]
+}
+
+/// The plan with times in place of its waits for the next event of some kind. If the end of a wait is unknown, it ends at once.
+pub fn without_waits(plan: &Plan, moments: &Moments) -> Plan {
+    let faults = plan.faults.iter().map(|fault| (&fault.when, moments.faults.get(&fault.id)));
+    let requests = plan.operations.iter().map(|operation| (&operation.when, moments.requests.get(&operation.number)));
+    // All entries with the same wait saw the same event, so one of them shows when that was.
+    let mut ends_us = BTreeMap::new();
+    for (when, at_us) in faults.chain(requests) {
+        if let Some(((wait, delay_us), at_us)) = wait_of(when).zip(at_us) {
+            ends_us.entry(wait).or_insert(at_us.saturating_sub(delay_us));
+        }
+    }
+    let fixed = |when: &When| match wait_of(when) {
+        Some((wait @ (.., from_us, _), delay_us)) => {
+            When::AtUs(ends_us.get(&wait).map_or(from_us, |end_us| from_us.max(*end_us)).saturating_add(delay_us))
+        }
+        None => when.clone(),
+    };
+    let mut timed = plan.clone();
+    timed.faults.iter_mut().zip(&plan.faults).for_each(|(fault, old)| fault.when = fixed(&old.when));
+    timed.operations.iter_mut().zip(&plan.operations).for_each(|(operation, old)| operation.when = fixed(&old.when));
+    timed
+}
+
+/// The event, the node, the beginning and the length of a wait.
+type Wait<'a> = (&'a str, Option<&'a str>, u64, u64);
+
+/// The wait of a moment, and the delay after it in us.
+fn wait_of(when: &When) -> Option<(Wait<'_>, u64)> {
+    let When::After(Anchor { seen: Seen::Next { event, node, from_us, within_us }, delay_us }) = when else {
+        return None;
+    };
+    Some(((event, node.as_deref(), *from_us, *within_us), *delay_us))
 }

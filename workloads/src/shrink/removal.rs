@@ -28,7 +28,7 @@ pub fn remove(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Removes operations that are not needed.
-pub fn remove_operations(shrinker: &mut Shrinker<'_>) {
+fn remove_operations(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.operations.len(), |range| {
         let mut plan = shrinker.best.clone();
         plan.operations.drain(range);
@@ -38,7 +38,7 @@ pub fn remove_operations(shrinker: &mut Shrinker<'_>) {
 }
 
 /// Removes faults that are not needed.
-pub fn remove_faults(shrinker: &mut Shrinker<'_>) {
+fn remove_faults(shrinker: &mut Shrinker<'_>) {
     thin_out(shrinker.best.faults.len(), |range| {
         let mut plan = shrinker.best.clone();
         plan.faults.drain(range);
@@ -47,13 +47,17 @@ pub fn remove_faults(shrinker: &mut Shrinker<'_>) {
     });
 }
 
-/// The plan with an earlier end, without later entries.
-pub fn ending_at(plan: &Plan, length_us: u64) -> Plan {
-    let mut plan = Plan { length_us, ..plan.clone() };
-    let in_time = |when: &When| !matches!(when, When::AtUs(at_us) if *at_us >= length_us);
-    plan.operations.retain(|operation| in_time(&operation.when));
-    plan.scenes.retain(|scene| scene.at_us < length_us);
-    plan.faults.retain(|fault| in_time(&fault.when));
+/// The plan with only these faults, and those that they wait for.
+pub fn only(plan: &Plan, faults: &BTreeSet<u32>) -> Plan {
+    let (mut kept, mut open): (BTreeSet<u32>, Vec<u32>) = (BTreeSet::new(), faults.iter().copied().collect());
+    while let Some(id) = open.pop() {
+        let when = plan.faults.iter().find(|fault| fault.id == id).map(|fault| &fault.when);
+        if let (true, Some(When::After(Anchor { seen: Seen::Fault { id }, .. }))) = (kept.insert(id), when) {
+            open.push(*id);
+        }
+    }
+    let mut plan = plan.clone();
+    plan.faults.retain(|fault| kept.contains(&fault.id));
     consistent(plan)
 }
 
@@ -93,6 +97,9 @@ fn without_nodes(plan: &Plan, range: std::ops::Range<usize>) -> Plan {
     plan.operations.retain(|operation| !gone.contains(&operation.node));
     plan.rules.retain(|rule| !gone.contains(&rule.node));
     plan.faults.retain_mut(|fault| keep_off(fault, &gone));
+    for scene in &mut plan.scenes {
+        scene.leader.take_if(|node| gone.contains(node));
+    }
     plan.faulty.retain(|node| !gone.contains(node));
     plan.unprobed.retain(|node| !gone.contains(node));
     consistent(plan)
@@ -111,12 +118,15 @@ fn keep_off(fault: &mut Fault, gone: &BTreeSet<String>) -> bool {
             silent.retain(|node| !gone.contains(node));
             !frames.is_empty() || !silent.is_empty()
         }
-        Kind::Pause { node } | Kind::Stutter { node, .. } => node == LEADER || !gone.contains(node),
-        kind => kind.victim().is_none_or(|node| node == LEADER || !gone.contains(node)),
+        Kind::Action { node, peer, .. } => {
+            peer.take_if(|peer| gone.contains(peer));
+            !gone.contains(node)
+        }
+        kind => kind.target().is_none_or(|node| !gone.contains(node)),
     }
 }
 
-/// Removes entries that wait for missing ones, until none is left.
+/// Removes entries that wait for missing ones, until none is left, and the sizes of missing requests.
 pub fn consistent(mut plan: Plan) -> Plan {
     loop {
         let entries = (plan.operations.len(), plan.rules.len(), plan.faults.len());
@@ -125,6 +135,7 @@ pub fn consistent(mut plan: Plan) -> Plan {
         plan.rules.retain(|rule| world.messages.contains(&rule.on_deliver));
         plan.faults.retain(|fault| world.can_come(&fault.when));
         if entries == (plan.operations.len(), plan.rules.len(), plan.faults.len()) {
+            plan.sizes.retain(|number, _| world.messages.contains(number));
             return plan;
         }
     }

@@ -1,6 +1,7 @@
 //! Simplifies entries: fewer and rounder numbers.
 
 use super::Shrinker;
+use super::list::thin_out;
 use crate::plan::{Kind, When, round};
 
 /// Round times, us, the roundest first.
@@ -18,6 +19,19 @@ pub fn simplify(shrinker: &mut Shrinker<'_>) {
     plan.requested.clear();
     shrinker.attempt(plan);
     plain_end(shrinker);
+    plain_values(shrinker);
+}
+
+/// Makes large values small again.
+fn plain_values(shrinker: &mut Shrinker<'_>) {
+    thin_out(shrinker.best.sizes.len(), |range| {
+        let mut plan = shrinker.best.clone();
+        for number in shrinker.best.sizes.keys().take(range.end).skip(range.start) {
+            plan.sizes.remove(number);
+        }
+        shrinker.attempt(plan);
+        shrinker.best.sizes.len()
+    });
 }
 
 /// Lets the heal reach all nodes, and lets all nodes get requests after it.
@@ -35,6 +49,10 @@ fn shorten(shrinker: &mut Shrinker<'_>, at: usize) {
     let mut endless = shrinker.best.clone();
     if endless.faults[at].for_us.take().is_some() {
         shrinker.attempt(endless);
+    }
+    // An action ends by itself; its length is only a time-out.
+    if matches!(shrinker.best.faults[at].fault, Kind::Action { .. }) {
+        return;
     }
     while let Some(for_us @ 2_000..) = shrinker.best.faults[at].for_us {
         let mut plan = shrinker.best.clone();

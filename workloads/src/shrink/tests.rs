@@ -1,8 +1,8 @@
 use expect_test::expect;
 
-use super::moments::timed;
-use super::{Mentioned, Moments, Oracle, shrink, shrink_costly};
-use crate::plan::{Anchor, Ask, Fault, Kind, Operation, Plan, Rule, Seen, When};
+use super::moments::{timed, without_waits};
+use super::{Moments, Oracle, shrink, time};
+use crate::plan::{Anchor, Fault, Kind, Operation, Plan, Rule, Scene, Seen, When};
 
 /// Fails as long as the plan has certain entries.
 struct Needs {
@@ -19,10 +19,6 @@ impl Oracle for Needs {
 
     fn best(&mut self, plan: &Plan) {
         self.best = Some(plan.clone());
-    }
-
-    fn mentioned(&self) -> Option<Mentioned> {
-        Some(Mentioned { keys: [7].into(), numbers: [].into(), end_us: 600_000 })
     }
 
     fn goes_on(&self) -> bool {
@@ -195,35 +191,53 @@ fn reactions_and_what_waits_are_said_with_times_from_bold_to_careful() {
     assert_eq!(forms.iter().map(still).collect::<Vec<_>>(), [0, 1, 2]);
 }
 
+/// A wait for the next leader.
+fn next(from_us: u64, delay_us: u64) -> When {
+    When::After(Anchor {
+        seen: Seen::Next { event: "leader".to_owned(), node: None, from_us, within_us: 90_000 },
+        delay_us,
+    })
+}
+
+fn scenes(times_us: &[u64]) -> Vec<Scene> {
+    times_us.iter().map(|at_us| Scene { at_us: *at_us, wait_us: 1, leader: Some("n5".to_owned()) }).collect()
+}
+
 #[test]
-fn where_a_run_is_dear_the_violation_says_what_to_try_first() {
-    // The failure needs two requests to one of twenty objects, and the second of nine faults.
+fn a_wait_moves_with_its_scene_and_is_cut_with_it() {
+    let mut whole = Plan { scenes: scenes(&[0, 400_000, 600_000]), ..plan() };
+    (whole.faults[1].when, whole.faults[2].when) = (next(450_000, 7), next(650_000, 7));
+    whole.sizes = [(1, 900), (30, 900), (40, 900)].into();
+    let cut = time::without(&whole, time::of_scenes(&whole, 1..2));
+    assert_eq!((cut.length_us, &cut.scenes), (4_800_000, &scenes(&[0, 400_000])));
+    assert_eq!((cut.faults[1].id, &cut.faults[1].when), (3, &next(450_000, 7)));
+    assert_eq!(cut.sizes, [(1, 900), (40, 900)].into());
+    let alone = time::within(&whole, time::of_scenes(&whole, 1..2));
+    assert_eq!((alone.faults.len(), &alone.faults[0].when, alone.scenes), (1, &next(50_000, 7), scenes(&[0])));
+}
+
+#[test]
+fn entries_with_the_same_wait_get_times_after_the_same_event() {
+    let mut whole = plan();
+    (whole.faults[0].when, whole.operations[0].when) = (next(100, 7), next(100, 20));
+    whole.operations[1].when = next(300, 1);
+    let timed = without_waits(&whole, &Moments { faults: [(1, 157)].into(), ..Moments::default() });
+    let times = [&timed.faults[0].when, &timed.operations[0].when, &timed.operations[1].when];
+    assert_eq!(times, [157, 170, 301].map(When::AtUs).each_ref());
+}
+
+#[test]
+fn scenes_sizes_and_the_nodes_of_actions_go_unless_they_are_needed() {
+    let mut whole = Plan { scenes: scenes(&[0, 400_000, 600_000, 2_000_000]), rules: vec![], ..plan() };
+    whole.faults[3].fault =
+        Kind::Action { name: "compact".to_owned(), node: "n1".to_owned(), peer: Some("n4".to_owned()) };
+    whole.sizes = (1..=200).map(|number| (number, 900)).collect();
     let holds = |plan: &Plan| {
-        let asks = |number: u64| plan.operations.iter().any(|operation| operation.number == number);
-        asks(7) && asks(27) && plan.faults.iter().any(|fault| fault.id == 2)
+        let asks = plan.operations.iter().any(|operation| operation.number == 45);
+        asks && plan.sizes.contains_key(&40) && plan.faults.iter().any(|fault| fault.id == 4)
     };
-    let of_twenty = |operation: Operation| Operation { ask: Ask::Write, key: operation.number % 20, ..operation };
-    let whole = plan();
-    let operations = whole.operations.into_iter().map(of_twenty).collect();
-    let mut oracle = Needs { holds, asked: 0, best: None };
-    let smallest = shrink_costly(Plan { operations, rules: vec![], ..whole }, &mut oracle);
-    assert!(holds(&smallest));
-    assert_eq!((smallest.operations.len(), smallest.faults.len(), smallest.length_us), (2, 1, 600_000));
-    assert!(oracle.asked < 13, "{}", oracle.asked);
+    let small = shrink(whole, &mut Needs { holds, asked: 0, best: None });
+    assert_eq!((small.scenes.len(), small.nodes, small.sizes), (0, vec!["n1".to_owned()], [(40, 900)].into()));
 }
 
-#[test]
-fn where_a_run_is_dear_no_fault_is_kept_that_only_luck_replaces() {
-    let whole = Plan { seed: 7, rules: vec![], ..plan() };
-    let mut oracle = Needs { holds: |plan| !plan.faults.is_empty() || plan.seed == 9, asked: 0, best: None };
-    assert!(shrink_costly(whole, &mut oracle).faults.is_empty());
-}
-
-#[test]
-fn a_costly_plan_is_cut_down_to_the_scene_that_fails() {
-    let scenes = [0, 400_000, 600_001].map(|at_us| crate::plan::Scene { at_us, wait_us: 1, leader: None }).to_vec();
-    let mut oracle = Needs { holds: |plan| plan.faults.iter().any(|fault| fault.id == 2), asked: 0, best: None };
-    let small = shrink_costly(Plan { scenes, ..plan() }, &mut oracle);
-    assert_eq!((small.length_us, small.scenes.len(), small.faults.len()), (200_001, 1, 1));
-    assert_eq!(small.faults[0].when, When::AtUs(46_912));
-}
+mod costly;

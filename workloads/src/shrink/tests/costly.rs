@@ -1,0 +1,111 @@
+use super::super::{Candidate, Mentioned, Oracle, Suspects, shrink_costly};
+use super::{plan, scenes};
+use crate::plan::{Ask, Operation, Plan, When};
+
+/// Fails as long as the plan has certain entries. Its first violation blames two faults, and has a step soon after the first.
+struct Blames {
+    holds: fn(&Plan) -> bool,
+    tried: Vec<Candidate>,
+    is_shrunk: bool,
+}
+
+impl Oracle for Blames {
+    fn fails(&mut self, plan: &Plan) -> bool {
+        (self.holds)(plan)
+    }
+
+    fn first_failing(&mut self, candidates: &[Candidate]) -> Option<usize> {
+        candidates.iter().position(|candidate| {
+            self.tried.push(candidate.clone());
+            self.fails(&candidate.plan)
+        })
+    }
+
+    fn best(&mut self, _: &Plan) {
+        self.is_shrunk = true;
+    }
+
+    fn mentioned(&self) -> Option<Mentioned> {
+        Some(Mentioned { keys: [7].into(), numbers: [].into(), end_us: u64::MAX })
+    }
+
+    fn suspects(&self) -> Option<Suspects> {
+        let suspects = Suspects { faults: [4, 8].into(), steps_us: vec![950_000, u64::MAX], ..Suspects::default() };
+        Some(suspects).filter(|_| !self.is_shrunk)
+    }
+
+    fn goes_on(&self) -> bool {
+        true
+    }
+}
+
+/// Requests for twenty registers.
+fn registers() -> Plan {
+    let of_twenty = |operation: Operation| Operation { ask: Ask::Write, key: operation.number % 20, ..operation };
+    Plan { operations: plan().operations.into_iter().map(of_twenty).collect(), rules: vec![], ..plan() }
+}
+
+fn shrunk(plan: Plan, holds: fn(&Plan) -> bool) -> (Plan, Vec<Candidate>) {
+    let mut oracle = Blames { holds, tried: Vec::new(), is_shrunk: false };
+    (shrink_costly(plan, &mut oracle), oracle.tried)
+}
+
+fn has(plan: &Plan, id: u32) -> bool {
+    plan.faults.iter().any(|fault| fault.id == id)
+}
+
+fn asks(plan: &Plan, number: u64) -> bool {
+    plan.operations.iter().any(|operation| operation.number == number)
+}
+
+#[test]
+fn the_blamed_fault_next_to_a_step_comes_first_alone_and_in_a_short_run() {
+    let mut whole = registers();
+    whole.faults[7].when = When::AtUs(4_000_000);
+    let (small, tried) = shrunk(whole, |plan| has(plan, 4) && asks(plan, 47));
+    assert_eq!((tried[0].what.as_str(), tried[0].plan.length_us), ("only loss #4", 1_432_100));
+    assert_eq!((small.operations.len(), small.faults.len()), (1, 1));
+    assert!(tried.len() < 12, "{}", tried.len());
+}
+
+#[test]
+fn if_the_blamed_fault_is_not_enough_its_scene_comes_next() {
+    let whole = Plan { scenes: scenes(&[0, 800_000, 1_400_000]), ..registers() };
+    let (small, tried) = shrunk(whole, |plan| has(plan, 5));
+    assert_eq!([&tried[0].what, &tried[1].what], ["only loss #4", "only scene 2"]);
+    assert_eq!((small.length_us, small.scenes.len(), small.faults.len()), (600_000, 1, 1));
+    assert_eq!(small.faults[0].when, When::AtUs(317_280));
+}
+
+#[test]
+fn faults_that_nothing_blames_are_found_too() {
+    let whole = Plan { scenes: scenes(&[0, 800_000, 1_400_000, 1_900_000, 3_000_000]), ..registers() };
+    let (small, _) = shrunk(whole, |plan| has(plan, 1) && has(plan, 9));
+    assert_eq!((small.faults.len(), small.scenes.len()), (2, 2));
+}
+
+#[test]
+fn no_fault_is_kept_that_only_luck_replaces() {
+    let (small, _) = shrunk(registers(), |plan| !plan.faults.is_empty() || plan.seed == 8);
+    assert!(small.faults.is_empty());
+}
+
+#[test]
+fn a_watch_keeps_requests_for_keys_that_its_violation_does_not_mention() {
+    let mut whole = registers();
+    whole.operations.iter_mut().for_each(|operation| operation.ask = Ask::Put);
+    let (small, tried) = shrunk(whole, |plan| asks(plan, 48));
+    assert!(tried.iter().all(|candidate| candidate.what != "only the requests of the violation"));
+    assert_eq!(small.operations.len(), 1);
+}
+
+#[test]
+fn thirty_thousand_requests_and_their_sizes_go_in_a_few_dozen_runs() {
+    let write =
+        |number| Operation { ask: Ask::Write, ..Operation::broadcast(When::AtUs(900_000 + number), "n1", number) };
+    let sizes = (1..=300).map(|number| (number, 900)).collect();
+    let whole = Plan { operations: (1..=30_000).map(write).collect(), sizes, ..registers() };
+    let (small, tried) = shrunk(whole, |plan| has(plan, 4) && asks(plan, 47));
+    assert_eq!((small.operations.len(), small.sizes.len()), (1, 0));
+    assert!(tried.len() < 60, "{}", tried.len());
+}
