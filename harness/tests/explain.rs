@@ -117,6 +117,31 @@ fn frame(line: &str) -> String {
 }
 
 #[test]
+fn a_stale_read_shows_actions_shutdowns_events_and_the_node_that_served() {
+    let history = r#"
+        1000000 n2 event {"name":"long-ago"}
+        9000000 c1 invoke write {"node":"n1","key":4,"value":17}
+        9002000 c1 returns write {"node":"n1","key":4,"value":17}
+        9100000 c1 invoke write {"node":"n1","key":4,"value":18}
+        9102000 c1 returns write {"node":"n1","key":4,"value":18},"served_by":"n1"
+        9200000 ! shutdown {"id":1,"class":"admin","node":"n2"}
+        9319000 ! kill {"of":1,"class":"admin","node":"n2"}
+        9320000 n2 exit {"status":"signal 9"}
+        9320100 ! end kill {"of":1,"class":"admin","node":"n2","status":"signal 9"}
+        9400000 ! action {"id":2,"class":"admin","node":"n1","name":"compact"}
+        9412000 ! end action {"id":2,"class":"admin","node":"n1","name":"compact","status":"code 0","output":"compacted revision 9\n","took_us":12000}
+        9420000 n1 event {"name":"compaction"}
+        9600000 n2 start {"incarnation":2}
+        9610000 ! end shutdown {"id":1,"class":"admin","node":"n2","stopped_us":120000}
+        9620000 n2 event {"name":"snapshot"}
+        9650000 n2 event {"name":"snapshot"}
+        9700000 c2 invoke read {"node":"n2","key":4}
+        9702000 c2 returns read {"node":"n2","key":4,"value":17},"served_by":"n3"
+    "#;
+    Story { nodes: 3, property: "linearizable", history: history.to_owned(), trace: "" }.is_explained("maintenance");
+}
+
+#[test]
 fn agreement_shows_who_has_it_and_who_has_not_up_to_the_end() {
     let rest = (4..=50).filter(|n| *n != 9).map(|n| format!("{} n{n} deliver 1\n", 40_000 + n));
     let (begin, end) = (

@@ -3,23 +3,18 @@
 //! Each system has its own format. So temblor only looks for a time of day in each line. `run.json` says when the run began.
 //! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early.
 
-use std::collections::BTreeMap;
+mod selection;
+
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use serde_json::Value;
 use temblor_checkers::verdict::Witness;
 
+use self::selection::{Selection, Weight};
 use crate::host::files::{open_within, read_within};
-use crate::report::diagram::values_of;
 use crate::store::logs;
 
-/// Lines from this long before the first step are shown, in ms.
-const BEFORE_MS: i64 = 5_000;
-/// The most lines of each node; the last ones are shown.
-const LINES: usize = 3;
-/// A kind of line is unusual if the most common kind appears this many times as often.
-const RARE: usize = 10;
 /// Only the beginning of a longer log is read, in bytes.
 const LOG_MAX: u64 = 256 << 20;
 /// A time of day is looked for at the beginning of a line, in bytes.
@@ -39,68 +34,32 @@ pub struct Logged {
     pub text: String,
 }
 
-/// The last lines that each of these nodes logged before each of the last two steps of a witness, and those that mention its values
-/// or are errors or unusual, oldest first. Empty if the run has no wall-clock time.
+/// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let record: Value =
         read_within(run, "run.json").ok().and_then(|t| serde_json::from_str(&t).ok()).unwrap_or_default();
-    let (Some(began), Some(first), Some(last)) = (
-        record["run"]["began_unix_ms"].as_i64(),
-        witness.steps.iter().map(|step| step.time).min(),
-        witness.steps.iter().map(|step| step.time).max(),
-    ) else {
-        return Vec::new();
-    };
-    let window = (first as i64 / 1_000_000 - BEFORE_MS)..=(last as i64 / 1_000_000);
-    let earlier = witness.steps.iter().filter(|step| step.process != "nemesis" && step.time < last);
-    let moment = earlier.map(|step| step.time).max().unwrap_or(first) as i64 / 1_000_000;
-    // Single digits are everywhere.
-    let values = values_of(witness).split_off(&10);
-    let mentions = |line: &Logged| {
-        let mut words = line.text.split(|c: char| !c.is_alphanumeric() && c != '.');
-        words.any(|word| word.parse().is_ok_and(|number| values.contains(&number)))
-    };
+    let Some(began) = record["run"]["began_unix_ms"].as_i64() else { return Vec::new() };
+    let started_ms = record["run"]["main_phase_ns"].as_i64().unwrap_or(0) / 1_000_000;
     let folder = run.join("nodes");
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
-        let (mut errors, mut lines): (Vec<Logged>, Vec<Logged>) = (Vec::new(), Vec::new());
-        for name in names.iter().filter(|name| name.starts_with(&format!("{node}."))) {
-            read(&folder, name, began, |time_ms, text, is_error| {
-                if window.contains(&time_ms) {
-                    let kept = if is_error { &mut errors } else { &mut lines };
-                    kept.push(Logged { time_ms, node: node.clone(), text });
-                }
+        let Some(mut selection) = Selection::new(witness, started_ms) else { break };
+        for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
+            let notable = record["system"]["notable"][rest.trim_end_matches(".log")].as_array().into_iter().flatten();
+            let notable: Vec<&str> = notable.filter_map(Value::as_str).collect();
+            read(&folder, name, began, |time_ms, text, line| {
+                let weight = match logs::is_error(line) {
+                    true => Weight::Error,
+                    false if notable.iter().any(|text| line.contains(text)) => Weight::Notable,
+                    false => Weight::Plain,
+                };
+                selection.take(Logged { time_ms, node: node.clone(), text }, weight);
             });
         }
-        errors.sort_by_key(|line| line.time_ms);
-        lines.sort_by_key(|line| line.time_ms);
-        let (about, lines): (Vec<Logged>, Vec<Logged>) = lines.into_iter().partition(mentions);
-        let (rare, lines) = split_off_rare(lines);
-        // Every line of a start is unusual, so errors go first.
-        let rare = if errors.is_empty() { rare } else { errors };
-        // A final read may come long after the moment that matters.
-        let (early, late) = lines.split_at(lines.partition_point(|line| line.time_ms <= moment));
-        let count = if about.is_empty() && rare.is_empty() {
-            LINES - usize::from(!early.is_empty() && !late.is_empty())
-        } else {
-            1
-        };
-        let parts = [(about.as_slice(), LINES), (rare.as_slice(), LINES), (early, count), (late, count)];
-        all.extend(parts.iter().flat_map(|(part, count)| &part[part.len().saturating_sub(*count)..]).cloned());
+        all.extend(selection.into_lines());
     }
     all.sort_by_key(|line| line.time_ms);
     all
-}
-
-/// The unusual lines of a busy log, and the others. Lines count as alike if they begin with the same two words, numbers aside.
-fn split_off_rare(lines: Vec<Logged>) -> (Vec<Logged>, Vec<Logged>) {
-    let kind = |line: &Logged| -> String {
-        line.text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).take(2).collect()
-    };
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    lines.iter().for_each(|line| *counts.entry(kind(line)).or_default() += 1);
-    let most = counts.values().max().copied().unwrap_or(0);
-    lines.into_iter().partition(|line| counts[&kind(line)] * RARE <= most)
 }
 
 /// When a log grew: the time of the run in ms, and its length in bytes.
@@ -113,8 +72,8 @@ fn growth(folder: &Path, name: &str) -> Vec<(i64, usize)> {
     BufReader::new(file.take(LOG_MAX)).lines().map_while(Result::ok).filter_map(parsed).collect()
 }
 
-/// Takes the lines of a log with their times, in ms since the run began, and whether they report an error.
-fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String, bool)) {
+/// Takes the lines of a log: the time in ms since the run began, the text without it, and the whole line.
+fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String, &str)) {
     let Ok(file) = open_within(folder, name) else { return };
     let (growth, mut length, mut zone) = (growth(folder, name), 0, None);
     for line in BufReader::new(file.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
@@ -130,9 +89,9 @@ fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String,
             let own_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
             // Many loggers only write whole seconds.
             let finer_ms = seen_ms.filter(|_| time % 1_000 == 0).map(|ms| ms.clamp(own_ms, own_ms + 999));
-            take(finer_ms.unwrap_or(own_ms), text, logs::is_error(&line));
+            take(finer_ms.unwrap_or(own_ms), text, &line);
         } else if let (Some(seen_ms), None, false) = (seen_ms, zone, line.trim().is_empty()) {
-            take(seen_ms, message(&line).unwrap_or_else(|| line.to_string()), logs::is_error(&line));
+            take(seen_ms, message(&line).unwrap_or_else(|| line.to_string()), &line);
         }
     }
 }
@@ -167,6 +126,7 @@ fn message(line: &str) -> Option<String> {
 mod tests {
     use serde_json::json;
 
+    use super::selection::split_off_rare;
     use super::*;
 
     #[test]
@@ -175,6 +135,24 @@ mod tests {
         let (rare, others) =
             split_off_rare(texts.map(|text| Logged { time_ms: 0, node: String::new(), text }).collect());
         assert_eq!((rare[0].text.as_str(), others.len()), ("skipping torn record", 29));
+    }
+
+    #[test]
+    fn errors_and_notable_lines_come_before_the_noise_of_a_restart() {
+        let run = tempfile::tempdir().unwrap();
+        std::fs::create_dir(run.path().join("nodes")).unwrap();
+        let record = json!({ "run": { "began_unix_ms": 0, "main_phase_ns": 1_000_000_000 },
+            "system": { "notable": { "store": ["lost leader"], "other": ["listening"] } } });
+        std::fs::write(run.path().join("run.json"), record.to_string()).unwrap();
+        let start = |second: u32| format!("00:00:0{second}.100 version 3.4\n00:00:0{second}.200 listening on 2379\n");
+        let errors: String = (1..6).map(|nth| format!("00:00:07.{nth}00 ERROR peer {nth} is away\n")).collect();
+        let log = format!("{}00:00:06.500 lost leader at term 2\n{errors}{}", start(0), start(8));
+        std::fs::write(run.path().join("nodes/n1.store.log"), log).unwrap();
+        let step = json!({ "index": 1, "time": 9_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });
+        let witness = serde_json::from_value(json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" }));
+        let found = around(run.path(), &["n1".to_owned()], &witness.unwrap());
+        let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
+        assert_eq!(found, ["lost leader at term 2", "ERROR peer 5 is away"]);
     }
 
     #[test]

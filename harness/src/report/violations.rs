@@ -1,6 +1,8 @@
 //! The violations of a run: causes before their consequences, and what each looks like.
 
+use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::BufReader;
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -15,7 +17,7 @@ use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
-use crate::report::diagram::{Diagram, compose, messages_of};
+use crate::report::diagram::{self, Diagram, compose, messages_of, served};
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
 use crate::store::history::{FromStart, History, is_packed, unpacked};
@@ -83,11 +85,24 @@ fn logged(run: &Path, nodes: &[String], witness: &Witness, style: Style) -> Stri
 /// # Errors
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
+    let (evidence, frames, traffic) = sources(history, (property, witness))?;
+    let mut diagram = compose(&property.property, witness, &evidence, &frames, traffic.as_ref());
+    served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
+    Ok(diagram)
+}
+
+/// The ids of the faults that the diagram of a witness shows.
+pub(crate) fn blamed(history: &History, (property, witness): Violation<'_>) -> Result<BTreeSet<u64>> {
+    let (evidence, frames, traffic) = sources(history, (property, witness))?;
+    Ok(diagram::blamed(&property.property, witness, &evidence, &frames, traffic.as_ref()))
+}
+
+fn sources(history: &History, (property, witness): Violation<'_>) -> Result<(Evidence, Frames, Option<Traffic>)> {
     let evidence = evidence::read(history.bytes()?, witness).with_context(|| history.failed())?;
     let frames = frames(history, witness, &evidence)?;
     let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
     let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
-    Ok(compose(&property.property, witness, &evidence, &frames, traffic.as_ref()))
+    Ok((evidence, frames, traffic))
 }
 
 /// The traffic between the steps of a witness, if there is a trace.

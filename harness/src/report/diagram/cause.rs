@@ -32,6 +32,7 @@ impl Diagram {
             sentences = self.in_force();
         }
         sentences.extend(self.pauses());
+        sentences.extend(self.actions());
         (!sentences.is_empty()).then(|| format!("{}.", sentences.join(". ")))
     }
 
@@ -57,7 +58,13 @@ impl Diagram {
     fn restarts(&self) -> Vec<String> {
         // The latest kill first, each with its victims.
         let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
-        for (at, row) in self.rows.iter().enumerate().rev().filter(|(_, row)| row.note.starts_with("killed")) {
+        for (at, row) in self
+            .rows
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, row)| row.note.starts_with("killed") || row.note.starts_with("stopped by "))
+        {
             let marks = || self.rows[at..].iter().flat_map(|row| &row.marks);
             let returns = |lane: &usize| marks().any(|mark| mark.lane == *lane && mark.sort == Sort::Start);
             for lane in row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane).filter(returns) {
@@ -90,6 +97,12 @@ impl Diagram {
         });
         let paused: BTreeSet<usize> = paused.collect();
         (!paused.is_empty()).then(|| format!("{} paused meanwhile", self.were(&paused)))
+    }
+
+    /// The actions in the drawing, without their evidence.
+    fn actions(&self) -> impl Iterator<Item = String> {
+        let notes = self.rows.iter().map(|row| row.note.as_str()).filter(|note| note.starts_with("action "));
+        notes.map(|note| format!("{} meanwhile", capitalised(note.split_once(" (").map_or(note, |(what, _)| what))))
     }
 
     /// What did not happen after a fault, though it would have helped.

@@ -15,6 +15,7 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_checkers::verdict::Witness;
 
 use super::elections::Elections;
+use super::events::Events;
 use super::faults::{FaultSpan, Faults, Kill};
 use super::logs::Logs;
 use super::orders::Track;
@@ -103,6 +104,8 @@ pub fn read(input: impl Read, witness: &Witness) -> Result<Evidence, HistoryErro
     ];
     let tables = tables.into_iter().flatten().collect();
     let suspicion = reading.silence.cause();
+    reading.seen.extend(reading.events.into_ops());
+    reading.seen.sort_by_key(|seen| seen.index);
     let (faults, kills) = reading.faults.into_all();
     Ok(Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion })
 }
@@ -170,6 +173,7 @@ struct Reading {
     /// The number of ops kept for each node.
     kept: Vec<usize>,
     faults: Faults,
+    events: Events,
     elections: Elections,
     logs: Logs,
     payments: Payments,
@@ -197,6 +201,7 @@ impl Reading {
             seen: Vec::new(),
             kept: Vec::new(),
             faults: Faults::default(),
+            events: Events::of(witness),
             elections: Elections::default(),
             logs: Logs::default(),
             payments: Payments::default(),
@@ -227,6 +232,9 @@ impl Reading {
                 self.track(*node, OrderOf::Deliveries, *message, names);
             }
             _ if past => {}
+            (Process::Node(node), Event::Other(other)) if other.f == "event" && !self.steps.contains(&op.index) => {
+                self.events.take(op, *node, other);
+            }
             (Process::Node(node), event) => {
                 self.note(*node, event);
                 self.node_did(op, *node, event, names);

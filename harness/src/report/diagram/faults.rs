@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use temblor_checkers::op::{Kind, Names, Op, Other};
 
-use crate::host::text::{counted, listed};
+use crate::host::text::{clipped, counted, harmless, listed};
 
 /// The most links to name one by one.
 const LINKS_SHOWN: usize = 3;
+/// The greatest width of an action's name, and of its output, in columns.
+const TEXT_MAX: usize = 48;
 /// The most faults to keep; those that ended first are dropped.
 const KEPT: usize = 4096;
 
@@ -33,6 +35,10 @@ pub struct FaultSpan {
     pub struck: u64,
     /// What it did to files, in words; empty if it is not a disk fault.
     pub damage: String,
+    /// The name of an action; empty for other faults.
+    pub action: String,
+    /// The evidence of an action or a shutdown, in words.
+    pub result: String,
 }
 
 /// The faults that have been read so far.
@@ -69,6 +75,9 @@ impl Faults {
             (_, _, Some(id)) => {
                 self.end(op, id, struck(&other.value));
                 self.damage(id, &other.value);
+                if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
+                    fault.result = result(op.kind, other);
+                }
             }
             _ => {}
         }
@@ -115,6 +124,8 @@ impl Faults {
             mode,
             struck: 0,
             damage: String::new(),
+            action: text("name").filter(|_| other.f == "action").map_or_else(String::new, shortened),
+            result: String::new(),
         });
     }
 
@@ -144,9 +155,18 @@ impl Faults {
 }
 
 impl FaultSpan {
-    /// `partition #3`, as the notes of a diagram call it.
+    /// `partition #3`, as the notes of a diagram call it; `action compact #4`.
     pub fn name(&self) -> String {
-        format!("{} #{}", self.f, self.id)
+        if self.is_action() {
+            format!("action {} #{}", self.action, self.id)
+        } else {
+            format!("{} #{}", self.f, self.id)
+        }
+    }
+
+    /// Whether it is an operator's command.
+    pub fn is_action(&self) -> bool {
+        self.f == "action"
     }
 
     /// Its effect on frames, in a word.
@@ -205,6 +225,24 @@ impl FaultSpan {
     fn end(&mut self, op: &Op) {
         self.ended = self.ended.or(Some((op.index, op.time)));
     }
+}
+
+/// What the completion of an action or a shutdown says.
+fn result(kind: Kind, Other { f, value }: &Other) -> String {
+    let took = |key: &str| value[key].as_u64().map_or_else(String::new, |us| format!("in {} ms", us.div_ceil(1_000)));
+    let said = ["output", "reason", "status"].iter().filter_map(|key| value[key].as_str());
+    let said = said.filter_map(|text| text.lines().rfind(|line| !line.trim().is_empty())).next();
+    let said = said.map_or_else(String::new, |line| format!(": {}", shortened(line.trim())));
+    match (f.as_str(), kind) {
+        ("shutdown", _) => took("stopped_us"),
+        ("action", Kind::Ok) => format!("done {}", took("took_us")).trim_end().to_owned() + &said,
+        ("action", _) => format!("failed{said}"),
+        _ => String::new(),
+    }
+}
+
+fn shortened(text: &str) -> String {
+    clipped(&harmless(text), TEXT_MAX)
 }
 
 /// The frames that a completion counts: the third part of each triple in `blocked` or `bites`.

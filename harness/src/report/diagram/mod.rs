@@ -17,6 +17,7 @@ mod body;
 mod cause;
 mod compose;
 mod elections;
+mod events;
 pub mod evidence;
 mod faults;
 pub mod figure;
@@ -27,6 +28,7 @@ mod orders;
 mod passage;
 mod payments;
 mod probes;
+pub(crate) mod served;
 mod silence;
 pub mod story;
 pub mod text;
@@ -36,6 +38,7 @@ use std::collections::BTreeSet;
 
 use temblor_checkers::verdict::Witness;
 
+pub(crate) use compose::blamed;
 pub use compose::compose;
 
 /// The diagram shows a gap between two rows if it is longer than this part of the whole time ...

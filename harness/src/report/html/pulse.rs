@@ -69,7 +69,9 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
             (Process::Nemesis, Event::Other(other)) => {
                 let Some(id) = other.value.get("id").and_then(serde_json::Value::as_u64) else { continue };
                 if op.kind == Kind::Invoke {
-                    open.entry(id).or_insert_with(|| (other.f.clone(), op.time));
+                    let action = other.value["name"].as_str().filter(|_| other.f == "action");
+                    let name = action.map_or_else(|| other.f.clone(), |name| format!("action {name}"));
+                    open.entry(id).or_insert((name, op.time));
                 } else if other.f != "pause" || op.kind == Kind::Fail {
                     let over = open.remove(&id);
                     pulse.faults.extend(over.map(|(name, from)| (format!("{name} #{id}"), from, op.time)));

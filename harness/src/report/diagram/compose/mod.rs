@@ -6,6 +6,8 @@ mod ops;
 mod troubles;
 mod ways;
 
+use std::collections::BTreeSet;
+
 use temblor_checkers::verdict::Witness;
 
 use super::evidence::{Evidence, OpMeaning, RelevantOp};
@@ -69,6 +71,38 @@ pub fn compose(
     frames: &Frames,
     traffic: Option<&Traffic>,
 ) -> Diagram {
+    let mut diagram = arrange(property, witness, evidence, frames, traffic).into_diagram();
+    if let Some(traffic) = traffic {
+        diagram.tables.extend(traffic.table(&evidence.nodes));
+        (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
+    }
+    diagram
+}
+
+/// The ids of the faults that this diagram shows.
+pub(crate) fn blamed(
+    property: &str,
+    witness: &Witness,
+    evidence: &Evidence,
+    frames: &Frames,
+    traffic: Option<&Traffic>,
+) -> BTreeSet<u64> {
+    let scene = arrange(property, witness, evidence, frames, traffic);
+    let of_row = |entry: &Entry| match entry.origin {
+        Origin::Begin(at) | Origin::End(at) => Some(evidence.faults[at].id),
+        Origin::Op(at) => scene.ended_by(&evidence.seen[at]).map(|fault| fault.id),
+        Origin::Leaves(at) | Origin::Arrives(at) => scene.passages[at].fault,
+    };
+    scene.entries.iter().filter_map(of_row).collect()
+}
+
+fn arrange<'a>(
+    property: &'a str,
+    witness: &'a Witness,
+    evidence: &'a Evidence,
+    frames: &'a Frames,
+    traffic: Option<&Traffic>,
+) -> Scene<'a> {
     let concerned = lanes::concerned(witness, evidence);
     let of_traffic = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
     let lanes = lanes::choose(witness, evidence, frames, &of_traffic);
@@ -76,6 +110,7 @@ pub fn compose(
     let mut scene =
         Scene { property, witness, evidence, frames, lanes, entries: Vec::new(), passages, ways: Vec::new() };
     scene.add_ops();
+    scene.add_events();
     scene.sort();
     scene.choose_passages();
     scene.passages.extend(of_traffic);
@@ -85,12 +120,7 @@ pub fn compose(
     scene.sort();
     scene.merge_kills();
     scene.shorten();
-    let mut diagram = scene.into_diagram();
-    if let Some(traffic) = traffic {
-        diagram.tables.extend(traffic.table(&evidence.nodes));
-        (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
-    }
-    diagram
+    scene
 }
 
 impl Scene<'_> {

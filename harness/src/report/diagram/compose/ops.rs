@@ -1,6 +1,7 @@
 //! The rows of what nodes and clients did.
 
-use super::super::evidence::{OpMeaning, RelevantOp};
+use super::super::evidence::{Evidence, OpMeaning, RelevantOp};
+use super::super::faults::FaultSpan;
 use super::super::passage::Passage;
 use super::super::{Mark, Row, Sort, lanes, passage};
 use super::{Entry, Origin, Scene};
@@ -8,6 +9,8 @@ use crate::host::text::{clipped, harmless};
 
 /// The width of the name of an action without a mark, in columns.
 const WORD_MAX: usize = 12;
+/// The most named events to show.
+const EVENTS_MAX: usize = 5;
 
 impl Scene<'_> {
     /// Adds a row for each op that is a step, has the same messages, or starts or ends a node in the drawing.
@@ -26,6 +29,23 @@ impl Scene<'_> {
             row.marks = self.marks(seen, lane);
             row.note = self.note(seen, step);
             row.wrong = step.is_some() && self.is_wrong(seen);
+            self.entries.push(Entry { origin: Origin::Op(at), row });
+        }
+    }
+
+    /// Adds rows for the named events of the nodes in the drawing that are nearest to a step.
+    pub(super) fn add_events(&mut self) {
+        let named = self.evidence.seen.iter().enumerate().filter_map(|(at, seen)| match &seen.what {
+            OpMeaning::Other(name) if self.step(seen.index).is_none() => {
+                Some((at, seen.time, self.lane(seen.node?)?, name))
+            }
+            _ => None,
+        });
+        let mut named: Vec<_> = named.collect();
+        named.sort_by_key(|(_, time, ..)| self.distance_ns(*time));
+        for (at, time, lane, name) in named.into_iter().take(EVENTS_MAX) {
+            let marks = vec![Mark { lane, sort: Sort::Other, label: String::new() }];
+            let row = Row { time, marks, note: format!("event: {name}"), ..Row::default() };
             self.entries.push(Entry { origin: Origin::Op(at), row });
         }
     }
@@ -77,18 +97,7 @@ impl Scene<'_> {
 
     fn note(&self, seen: &RelevantOp, step: Option<usize>) -> String {
         if let OpMeaning::Exits(status) = &seen.what {
-            let killed = self
-                .evidence
-                .faults
-                .iter()
-                .rev()
-                .find(|f| f.f == "kill" && f.node == seen.node && f.began.0 < seen.index);
-            let of_many =
-                self.evidence.kills.iter().rev().find(|kill| Some(kill.node) == seen.node && kill.index < seen.index);
-            let alone = killed.map(|fault| (fault.began.0, fault.name()));
-            let latest = alone.into_iter().chain(of_many.map(|kill| (kill.index, kill.of.clone()))).max();
-            let by_fault = latest.filter(|_| status.is_empty() || status == "signal 9");
-            return by_fault.map_or_else(|| format!("exits by itself: {status}"), |(_, by)| self.ended(&by));
+            return self.ended_by(seen).map_or_else(|| format!("exits by itself: {status}"), ended);
         }
         match (&seen.what, step) {
             (OpMeaning::Starts(_), None) => "starts again".to_owned(),
@@ -104,11 +113,17 @@ impl Scene<'_> {
         }
     }
 
-    /// How a fault killed a node, and what it did to the node's files if it is a disk fault.
-    fn ended(&self, by: &str) -> String {
-        let fault = self.evidence.faults.iter().find(|fault| fault.name() == by && !fault.damage.is_empty());
-        let killed = if by.starts_with("kill #") { "killed".to_owned() } else { format!("killed by {by}") };
-        fault.map_or_else(|| killed.clone(), |fault| format!("{killed}, which {}", fault.damage))
+    /// The fault that ended a node's life, if this op is such an end.
+    pub(super) fn ended_by(&self, seen: &RelevantOp) -> Option<&FaultSpan> {
+        let OpMeaning::Exits(status) = &seen.what else { return None };
+        let Evidence { faults, kills, .. } = self.evidence;
+        let own = faults.iter().filter(|fault| fault.f == "kill" && fault.node == seen.node);
+        let of_many = kills.iter().rev().find(|kill| Some(kill.node) == seen.node && kill.index < seen.index);
+        let of_many = of_many.and_then(|kill| Some((kill.index, faults.iter().find(|fault| fault.name() == kill.of)?)));
+        let all = own.map(|fault| (fault.began.0, fault)).chain(of_many).filter(|(index, _)| *index < seen.index);
+        all.max_by_key(|(index, _)| *index)
+            .map(|(_, fault)| fault)
+            .filter(|_| status.is_empty() || status == "signal 9")
     }
 
     /// What is wrong at a step: what the node did to break the property, or failed to do.
@@ -127,4 +142,14 @@ impl Scene<'_> {
             _ => guilty,
         }
     }
+}
+
+/// How a fault ended a node's life, with its evidence.
+fn ended(fault: &FaultSpan) -> String {
+    let how = match fault.f.as_str() {
+        "kill" => "killed".to_owned(),
+        "shutdown" => format!("stopped by {} {}", fault.name(), fault.result).trim_end().to_owned(),
+        _ => format!("killed by {}", fault.name()),
+    };
+    if fault.damage.is_empty() { how } else { format!("{how}, which {}", fault.damage) }
 }

@@ -2,7 +2,7 @@
 
 use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
-use super::super::{Lasts, Row, Span, passage};
+use super::super::{Lasts, Mark, Row, Sort, Span, passage};
 use super::{Entry, Origin, Scene};
 
 /// The drawing also shows a fault that ended at most this long before the first event, in ns, because its effects may last.
@@ -11,6 +11,8 @@ const RECENT_NS: u64 = 500_000_000;
 const SHORT_NS: u64 = 10_000_000;
 /// The most link faults to show if their effects are unknown.
 const GUESSED: usize = 2;
+/// The most actions to show.
+const ACTIONS_MAX: usize = 3;
 
 impl Scene<'_> {
     /// Faults that affected the nodes and links in the drawing.
@@ -19,16 +21,21 @@ impl Scene<'_> {
         let end = self.last_step();
         let shown = |(at, fault): &(usize, &FaultSpan)| {
             let recent = fault.ended.is_none_or(|(_, time)| time + RECENT_NS >= first);
-            recent && fault.began.0 <= end && self.concerns(fault) && !self.is_idle(*at)
+            // An action on any node may change what all of them store.
+            recent && fault.began.0 <= end && (fault.is_action() || self.concerns(fault) && !self.is_idle(*at))
         };
         let faults = self.evidence.faults.iter().enumerate();
-        let shown: Vec<usize> = faults.clone().filter(shown).map(|(at, _)| at).collect();
+        let (mut actions, others): (Vec<_>, Vec<_>) = faults.clone().filter(shown).partition(|(_, f)| f.is_action());
+        actions.sort_by_key(|(_, action)| self.distance_ns(action.began.1));
+        let shown: Vec<usize> = actions.into_iter().take(ACTIONS_MAX).chain(others).map(|(at, _)| at).collect();
         for (at, fault) in faults {
             let step = self.step(fault.began.0);
             if step.is_none() && !shown.contains(&at) {
                 continue;
             }
-            let row = Row { time: fault.began.1, step, note: self.begins(fault), ..Row::default() };
+            let mut row = Row { time: fault.began.1, step, note: self.begins(fault), ..Row::default() };
+            let lane = fault.node.and_then(|node| self.lane(node)).filter(|_| fault.is_action());
+            row.marks.extend(lane.map(|lane| Mark { lane, sort: Sort::Other, label: String::new() }));
             self.entries.push(Entry { origin: Origin::Begin(at), row });
             // A fault that kills a node ends at that moment.
             let lasts = fault.node.is_none() || fault.pauses();
@@ -73,6 +80,11 @@ impl Scene<'_> {
         recent.max_by_key(|fault| fault.struck).map(|fault| fault.id)
     }
 
+    /// The time to the nearest step of a node or client.
+    pub(super) fn distance_ns(&self, time: u64) -> Option<u64> {
+        self.witness.steps.iter().filter(|step| step.process != "nemesis").map(|step| step.time.abs_diff(time)).min()
+    }
+
     /// The line of the last step, counted from 0.
     fn last_step(&self) -> u64 {
         self.witness.steps.iter().map(|step| step.index).max().unwrap_or(0)
@@ -84,6 +96,10 @@ impl Scene<'_> {
     }
 
     fn begins(&self, fault: &FaultSpan) -> String {
+        if let Some(node) = fault.node.filter(|_| fault.is_action()) {
+            let result = if fault.result.is_empty() { String::new() } else { format!(" ({})", fault.result) };
+            return format!("{} ran on {}{result}", fault.name(), self.evidence.nodes[node]);
+        }
         if let Some(node) = fault.node {
             let number = if fault.f == "kill" { String::new() } else { format!(" #{}", fault.id) };
             return format!("{}{number} {}", fault.f, self.evidence.nodes[node]);

@@ -97,7 +97,8 @@ class Trace {
     const open = this.faults.findLast((fault) => fault.id === value.id && fault.to === Infinity);
     if (open === undefined && op.type === "invoke") {
       const links = value.links ?? value.cut ?? [];
-      const fault = { id: value.id, f: op.f, node: this.lane.get(value.node) ?? -1, links, from: op.time, to: Infinity, event: at };
+      const f = op.f === "action" ? `action ${value.name}` : op.f;
+      const fault = { id: value.id, f, node: this.lane.get(value.node) ?? -1, links, from: op.time, to: Infinity, event: at };
       this.faults.push(fault);
     } else if (open && op.type !== "invoke" && (op.f !== "pause" || op.type === "fail")) {
       open.to = op.time;

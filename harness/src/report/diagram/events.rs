@@ -1,0 +1,55 @@
+//! The named events near a witness, such as snapshots and compactions: of each node and name, the nearest one to each step.
+
+use std::collections::BTreeMap;
+
+use temblor_checkers::op::{Node, Op, Other};
+use temblor_checkers::verdict::Witness;
+
+use super::evidence::{OpMeaning, RelevantOp};
+use crate::host::text::{clipped, harmless};
+
+/// Events further from a step are left out, ns.
+const NEAR_NS: u64 = 3_000_000_000;
+/// The most events to keep.
+const KEPT: usize = 1_024;
+/// The greatest width of a name, in columns.
+const NAME_MAX: usize = 32;
+
+/// The events that have been read so far.
+#[derive(Debug)]
+pub(super) struct Events {
+    /// The times of the steps of nodes and clients, ns.
+    steps: Vec<u64>,
+    /// The line and time of an event, by node, name and the time of the step.
+    nearest: BTreeMap<(usize, String, u64), (u64, u64)>,
+}
+
+impl Events {
+    pub(super) fn of(witness: &Witness) -> Self {
+        let steps = witness.steps.iter().filter(|step| step.process != "nemesis");
+        Self { steps: steps.map(|step| step.time).collect(), nearest: BTreeMap::new() }
+    }
+
+    /// Takes an op `event`.
+    pub(super) fn take(&mut self, op: &Op, node: Node, event: &Other) {
+        let step = self.steps.iter().copied().min_by_key(|step| step.abs_diff(op.time));
+        let step = step.filter(|step| step.abs_diff(op.time) <= NEAR_NS && self.nearest.len() < KEPT);
+        let Some((step, name)) = step.zip(event.value["name"].as_str()) else { return };
+        let known =
+            self.nearest.entry((node.at(), clipped(&harmless(name), NAME_MAX), step)).or_insert((op.index, op.time));
+        if op.time.abs_diff(step) < known.1.abs_diff(step) {
+            *known = (op.index, op.time);
+        }
+    }
+
+    /// The events, each with its name as its meaning.
+    pub(super) fn into_ops(self) -> impl Iterator<Item = RelevantOp> {
+        let op = |((node, name, _), (index, time))| RelevantOp {
+            index,
+            time,
+            node: Some(node),
+            what: OpMeaning::Other(name),
+        };
+        self.nearest.into_iter().map(op)
+    }
+}
