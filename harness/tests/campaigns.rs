@@ -107,6 +107,27 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     temblor.nothing_is_left();
 }
 
+#[test]
+fn the_bound_on_disk_and_the_counts_hold_after_a_resume_and_a_merge() {
+    let temblor = Temblor::new();
+    temblor.write("small.toml", &format!("disk = '1kB'\ncanary = false\n{MIXED}"));
+    for shard in [1, 2] {
+        temblor.run(&format!("campaign small.toml --shard {shard}/2 --out s{shard} --regressions r{shard}")).expect(1);
+    }
+    temblor.run("campaign --resume s1/latest").expect(1);
+    let merged = temblor.run("merge s1/latest s2/latest").expect(1);
+    assert!(merged.out.contains("dropped for the limit of 1 kB"), "{}", merged.out);
+    assert!(merged.out.contains("\n  raft under kill: "), "{}", merged.out);
+    let summary = parsed(&temblor.read("results/latest/campaign.json"));
+    assert!(temblor.run_folders("results/latest/runs").len() < 6);
+    for failure in summary["failures"].as_array().expect("a list") {
+        temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(0);
+    }
+    let cells = summary["matrix"].as_array().expect("a list");
+    let cell = cells.iter().find(|cell| cell["system"] == "raft" && cell["under"] == "kill").expect("a cell");
+    assert!(cell["reached"]["restarts"].as_u64() > Some(0), "{cell}");
+}
+
 /// Two bugs in one build: one forgets every third message, the other delivers some twice.
 const TWO_BUGS: &str = r#"
 runs = 24

@@ -131,7 +131,10 @@ fn made_smaller() {
     let shrunk = temblor.run("shrink results/latest --budget 8s").out;
     // On a busy machine the budget may end before a smaller plan has failed.
     assert!(shrunk.contains("shrunk: "), "{shrunk}");
-    assert_eq!(shrunk.contains("it failed again in "), !shrunk.contains("not shrunk: "), "{shrunk}");
+    assert_eq!(shrunk.contains("\nit failed "), !shrunk.contains("not shrunk: "), "{shrunk}");
+    // No run fits into this budget, so none begins.
+    let hurried = temblor.run("shrink results/latest --budget 100ms").expect(1);
+    assert!(hurried.out.contains("after 0 runs") && !hurried.err.contains("begins"), "{}", hurried.said());
     temblor.nothing_is_left();
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::identity::{Identity, Symptom, Trouble};
 use super::migration::UNRECORDED;
 use super::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
-use super::summary::FailureSummary;
+use super::summary::{FailureSummary, dropped};
 
 /// So many runs of a failure are named.
 const NAMED: usize = 10;
@@ -16,6 +16,8 @@ struct Case<'a> {
     run: &'a RunLine,
     failure: &'a FailureLine,
     triage: Option<&'a TriageLine>,
+    /// Whether its folder was removed.
+    is_dropped: bool,
 }
 
 /// Where a failure was seen.
@@ -39,9 +41,15 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
         _ => None,
     });
     let triages: BTreeMap<u64, &TriageLine> = triages.collect();
+    let dropped: BTreeSet<u64> = dropped(lines).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
     let case = |run: &&'_ &RunLine| run.failure.is_some();
     let cases = runs.iter().filter(case).filter_map(|run| {
-        Some(Sight::Run(Case { run, failure: run.failure.as_ref()?, triage: triages.get(&run.k).copied() }))
+        Some(Sight::Run(Case {
+            run,
+            failure: run.failure.as_ref()?,
+            triage: triages.get(&run.k).copied(),
+            is_dropped: dropped.contains(&run.k),
+        }))
     });
     let fails = |line: &&RegressionLine| matches!(line.today, Today::Fails | Today::FailsOtherwise);
     // If the journal lacks the shape of an earlier failure, a run that led to the same file has it.
@@ -70,9 +78,9 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
             Sight::Regression(line) => groups[at].regressions.push(line),
         }
     }
-    // The plan that fails most often is the best to keep.
+    // The plan that fails most often is the best to keep, if its run is still there.
     for group in &mut groups {
-        group.cases.sort_by_key(|case| Reverse(case.triage.map_or(0, |triage| triage.percent)));
+        group.cases.sort_by_key(|case| (case.is_dropped, Reverse(case.triage.map_or(0, |triage| triage.percent))));
     }
     let mut all: Vec<FailureSummary> = groups.iter().map(|group| group.summary(regressions)).collect();
     all.sort_by_key(|failure| {
@@ -107,7 +115,7 @@ impl Sight<'_> {
 
 impl Case<'_> {
     fn identity(&self) -> Identity {
-        let Case { run, failure, triage } = self;
+        let Case { run, failure, triage, .. } = self;
         let shows = triage.map(|triage| &triage.symptoms).filter(|symptoms| !symptoms.is_empty());
         Identity {
             system: run.system.clone(),
@@ -123,7 +131,7 @@ impl Case<'_> {
 impl Group<'_> {
     fn summary(&self, regressions: &[RegressionLine]) -> FailureSummary {
         let known = self.known(regressions);
-        let Some(Case { run, failure, triage }) = self.cases.first() else {
+        let Some(Case { run, failure, triage, is_dropped }) = self.cases.first() else {
             return of_regression(self.regressions[0], known.is_none());
         };
         let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
@@ -153,7 +161,10 @@ impl Group<'_> {
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),
             unshrunk: triage.map_or_else(String::new, |triage| triage.unshrunk.clone()),
             size: triage.map(|triage| triage.size),
-            folder: triage.and_then(|triage| triage.folder.clone()).or_else(|| run.folder.clone()),
+            folder: triage
+                .and_then(|triage| triage.folder.clone())
+                .or_else(|| run.folder.clone())
+                .filter(|_| !is_dropped),
             regression: own.filter(|_| back.is_some()).or(known.map(|line| &line.name)).or(own).cloned(),
         }
     }

@@ -172,7 +172,9 @@ impl Cell {
         let named = self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all"));
         let class = |name: &String| {
             let of_class = || faults::FAULTS.iter().find(|fault| fault.class == name.as_str());
-            faults::find(name).or_else(of_class).map(|fault| fault.class)
+            let is_action = || self.system.setting(Vec::new()).features.actions.iter().any(|of| of.name == *name);
+            let of_action = || faults::find("action").filter(|_| is_action());
+            faults::find(name).or_else(of_class).or_else(of_action).map(|fault| fault.class)
         };
         named.filter_map(class).collect()
     }

@@ -17,7 +17,8 @@ use super::cells::Cell;
 use super::definition::{Budget, Definition};
 use super::folder::CampaignFolder;
 use super::journal::Journal;
-use super::pace::Pace;
+use super::quota::Quota;
+use super::reached::Reached;
 use super::record::{Line, RunLine, TriageLine};
 use super::retrial::TRIES_MAX;
 use super::schedule;
@@ -26,9 +27,11 @@ use super::triage::{Earlier, triage};
 use crate::campaign::status::RunMark;
 use crate::config::options::{Executor, Keep};
 use crate::executor::processes::Interrupts;
+use crate::executor::virtual_time::RunIo;
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::execution::{Execution, RunSpec, block_on, execute, open_as};
+use crate::runner::pace::{Pace, was_late};
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
 use crate::store::history::History;
@@ -100,6 +103,7 @@ pub struct Crew<'a> {
 /// The state that all threads share.
 struct Board {
     journal: Journal,
+    quota: Option<Quota>,
     done: BTreeSet<u64>,
     next: u64,
     finished: u64,
@@ -110,6 +114,16 @@ struct Board {
     longest: Duration,
     /// How many new failures have to be tried again on real processes.
     to_retry: u32,
+}
+
+impl Board {
+    /// Appends a line to the journal. If the campaign now keeps too much, files are removed.
+    fn append(&mut self, line: &Line) -> Result<()> {
+        self.journal.append(line)?;
+        let Some(quota) = &mut self.quota else { return Ok(()) };
+        quota.take(line);
+        quota.enforce(&mut self.journal).map(drop)
+    }
 }
 
 /// The end of a crew's work.
@@ -137,6 +151,7 @@ impl<'a> Crew<'a> {
         let earlier = earlier.collect();
         let board = Board {
             journal,
+            quota: None,
             done: done(lines),
             next: 0,
             finished: 0,
@@ -148,6 +163,12 @@ impl<'a> Crew<'a> {
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
         Self { ground, pace: Pace::new(width), begun, time, earlier, over, board }
+    }
+
+    /// The same, with a bound on the files that it keeps.
+    pub(crate) fn within(self, quota: Quota) -> Self {
+        self.board().quota = Some(quota);
+        self
     }
 
     /// Makes the runs.
@@ -258,7 +279,7 @@ impl<'a> Crew<'a> {
         let mut board = self.board();
         triaged.line.is_new = triaged.regression.keep(&self.ground.definition.regressions)?;
         board.to_retry += u32::from(triaged.line.is_new && triaged.regression.is_real());
-        board.journal.append(&Line::Triage(triaged.line.clone()))?;
+        board.append(&Line::Triage(triaged.line.clone()))?;
         drop(board);
         if triaged.line.is_new || is_followed() {
             let TriageLine { shape, sentence, size: (operations, faults), .. } = &triaged.line;
@@ -309,29 +330,29 @@ impl<'a> Crew<'a> {
         let keep_all = self.ground.definition.keep == Keep::All;
         if cell.executor == Executor::Sim && !keep_all {
             let scratch = self.ground.folder.path();
-            let trial = Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
-                .run(plan)?;
+            let (trial, facts) =
+                Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
+                    .run_into(plan, RunIo::default())?;
             let line = RunLine::judged(k, cell, plan, &trial.verdict, trial.facts.history.as_slice());
             if !is_kept(line.mark) {
-                return Ok((line, false));
+                return Ok((RunLine { reached: Reached::of_run(&facts), ..line }, false));
             }
         }
         let execution = self.execute(k, cell, plan)?;
         let history = History::open(execution.folder.path())?;
         let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
+        line.reached = Reached::of_run(&execution.ended.facts);
         if let Some(failure) = execution.failures.first()
             && line.mark != RunMark::Violation
         {
             return Err(anyhow!("{failure:#}"));
         }
-        let late_ms = execution.ended.facts["drain_worst_lateness_us"].as_u64().unwrap_or(0) / 1_000;
         if keep_all || is_kept(line.mark) {
             line.folder = Some(CampaignFolder::run(k));
         } else {
             self.ground.folder.remove(&CampaignFolder::run(k))?;
         }
-        // If the harness was late by a tenth of the bound, liveness can't be judged.
-        Ok((line, late_ms * 10 >= cell.system.bound_ms(plan)))
+        Ok((line, was_late(&execution.ended, cell.system.bound_ms(plan))))
     }
 
     /// Makes a run with all its files.
@@ -355,7 +376,7 @@ impl<'a> Crew<'a> {
     /// Records and reports the result of a run.
     fn book(&self, line: RunLine) -> Result<()> {
         let mut board = self.board();
-        board.journal.append(&Line::Run(Box::new(line.clone())))?;
+        board.append(&Line::Run(Box::new(line.clone())))?;
         board.finished += 1;
         board.longest = board.longest.max(Duration::from_millis(line.took_ms));
         board.violations += u64::from(line.mark == RunMark::Violation);

@@ -171,7 +171,9 @@ impl Builder<'_> {
         let systems = self.systems()?;
         let executors: Result<Vec<Executor>, Mistake> = scenario.executors.iter().map(executor).collect();
         let executors = executors?;
-        scenario.faults.iter().try_for_each(check_faults)?;
+        let actions = systems.iter().flat_map(|system| system.setting(Vec::new()).features.actions);
+        let actions: Vec<String> = actions.map(|action| action.name).collect();
+        scenario.faults.iter().try_for_each(|names| check_faults(names, &actions))?;
         scenario.workloads.iter().try_for_each(check_workload)?;
         if let Some(nodes) = scenario.nodes.iter().find(|nodes| !(1..=128).contains(nodes.get_ref())) {
             return Err(Mistake::at(nodes, "a cluster must have 1 to 128 nodes"));
@@ -304,7 +306,7 @@ impl Builder<'_> {
             workloads: if scenario.workloads.is_empty() { own } else { fitting },
             wishes: Wishes {
                 length_us: scenario.time_limit.unwrap_or(system.real().map_or(length_us, |_| system.length_us())),
-                rate: scenario.rate.unwrap_or(rate),
+                rate: scenario.rate.or(system.rate()).unwrap_or(rate),
                 chain_depth: scenario.chain_depth.unwrap_or(4),
                 burst_size: scenario.burst_size.unwrap_or(20),
                 beyond_model: scenario.beyond_model,
@@ -381,14 +383,14 @@ fn read_as<T>(parse: impl Fn(&str) -> Result<T, String>) -> impl Fn(&Spanned<Str
     }
 }
 
-fn check_faults(names: &Spanned<String>) -> Result<(), Mistake> {
-    let known = |name: &str| {
-        matches!(name, "none" | "all") || FAULTS.iter().any(|fault| fault.name == name || fault.class == name)
-    };
+/// `actions` are those of the scenario's systems.
+fn check_faults(names: &Spanned<String>, actions: &[String]) -> Result<(), Mistake> {
+    let of_table = FAULTS.iter().flat_map(|fault| [fault.name, fault.class]).chain(["none", "all"]);
+    let known: Vec<&str> = of_table.chain(actions.iter().map(String::as_str)).collect();
     let list: Vec<&str> = names.get_ref().split(',').map(str::trim).collect();
-    if let Some(stranger) = list.iter().find(|name| !known(name)) {
-        let known = FAULTS.iter().flat_map(|fault| [fault.name, fault.class]).chain(["none", "all"]);
-        let hint = nearest(stranger, known).map_or(String::new(), |known| format!("; did you mean {known}?"));
+    if let Some(stranger) = list.iter().find(|name| !known.contains(name)) {
+        let hint =
+            nearest(stranger, known.into_iter()).map_or(String::new(), |known| format!("; did you mean {known}?"));
         return Err(Mistake::at(names, format!("unknown fault {stranger:?}{hint} (see temblor list faults)")));
     }
     if list.len() > 1 && list.contains(&"none") {

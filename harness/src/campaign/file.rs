@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
+use super::quota::{DISK, parse_size};
 pub use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
 use crate::config::node_command::NodeCommand;
@@ -46,6 +47,9 @@ pub struct CampaignFile {
     /// Which run folders to keep.
     #[serde(default)]
     pub keep: Keep,
+    /// The most that the kept run folders may take, in bytes.
+    #[serde(default = "default_disk", deserialize_with = "size")]
+    pub disk: u64,
     /// What is run.
     pub scenario: Vec<Spanned<Scenario>>,
 }
@@ -67,7 +71,7 @@ pub struct Scenario {
     /// Several such programs; each one is tested.
     #[serde(default)]
     pub programs: Vec<Spanned<NodeCommand>>,
-    /// The faults: names and classes separated by commas, `none`, or `all` that the model allows.
+    /// The faults: names, classes and actions separated by commas, `none`, or `all` that the model allows.
     #[serde(default = "default_faults")]
     pub faults: Vec<Spanned<String>>,
     /// Cluster sizes; by default from 3 to 7, in turns.
@@ -137,6 +141,10 @@ fn default_tries() -> u64 {
     400
 }
 
+fn default_disk() -> u64 {
+    DISK
+}
+
 fn default_faults() -> Vec<Spanned<String>> {
     vec![Spanned::new(0..0, "all".to_owned())]
 }
@@ -163,6 +171,12 @@ fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D
             .ok_or_else(|| serde::de::Error::custom(format!("{seconds} seconds are too long")))?,
     };
     Ok(Some(us))
+}
+
+/// `"500MB"`, in bytes.
+fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let size = String::deserialize(deserializer).ok().as_deref().and_then(parse_size);
+    size.ok_or_else(|| serde::de::Error::custom("write a size with its unit, such as \"500MB\" or \"1.5GB\""))
 }
 
 /// Reads a campaign file.
@@ -213,6 +227,7 @@ mod tests {
     fn a_mistake_is_shown_where_it_stands() {
         for (text, line, words) in [
             ("runs = 3\nseeed = 4\n[[scenario]]\nalgorithms = ['fifo']\n", 2, "seeed"),
+            ("runs = 3\ndisk = 500\n[[scenario]]\nalgorithms = ['fifo']\n", 2, "with its unit"),
             ("[[scenario]]\nalgorithms = 'fifo'\n", 2, "expected a sequence"),
             ("time = 'soon'\n[[scenario]]\nalgorithms = ['fifo']\n", 1, "write 30s"),
             ("[[scenario]]\nalgorithms = ['fifo'\n", 2, "unclosed array"),

@@ -8,6 +8,8 @@
 //! journal, record  runs.jsonl: a line for each finished run, synced before the next begins
 //! migration        the folders of earlier releases
 //! crew, pace       how many runs go on at once, and what each came to
+//! quota            the bound on the run folders that stay
+//! reached          elections, restarts, actions and events, by cell
 //! canary           a planted bug that must be found, or the green means nothing
 //! answered         whether a run tested anything
 //! triage, shape    a failure: tried in virtual time, shrunk, kept, tried again
@@ -37,9 +39,10 @@ mod late_faults;
 pub mod matrix;
 mod migration;
 pub mod outline;
-pub mod pace;
 pub mod page;
 pub mod presets;
+pub mod quota;
+pub mod reached;
 pub mod record;
 pub mod regressions;
 pub mod relapse;
@@ -54,6 +57,8 @@ pub mod summary;
 #[cfg(test)]
 mod tests;
 pub mod triage;
+
+pub use crate::runner::pace;
 
 /// The JSON Schema (2020-12) of a campaign file, as JSON.
 pub const SCHEMA: &str = include_str!("../../campaign.schema.json");

@@ -10,7 +10,9 @@ use super::folder::{before, name};
 use super::matrix::Matrix;
 use super::report::{closing, commands, details, headline, kept_as};
 use super::summary::{CellSummary, Summary};
+use super::{quota, reached};
 use crate::campaign::status::RunMark;
+use crate::host::text::capitalised;
 use crate::report::html::{self, document, safe_text, word};
 
 /// The most distinct failures to show.
@@ -46,6 +48,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             (failures(summary, folder))
             (earlier_failures(summary))
             section { h2 { "Runs by fault" } (matrix(&summary.matrix)) (asides(summary)) }
+            (coverage(summary))
             @if !earlier.is_empty() { (trends(&earlier)) }
             (here(summary))
         }
@@ -127,6 +130,37 @@ fn cell(cell: &CellSummary) -> Markup {
     );
     html! {
         td class=(class) title=(title) { (cell.result()) }
+    }
+}
+
+/// What each cell reached, and what none did.
+fn coverage(summary: &Summary) -> Markup {
+    let cells = summary.matrix.iter().filter_map(|cell| Some((cell, cell.reached.as_ref()?)));
+    html! {
+        @if cells.clone().any(|(_, counts)| counts.is_notable()) {
+            section {
+                h2 { "What the runs reached" }
+                @for line in reached::never(summary) { p class="cause" { (safe_text(&capitalised(&line))) "." } }
+                div class="scroll" tabindex="0" role="region" aria-label="What the runs reached" {
+                    table {
+                        thead { tr { @for head in ["System", "Faults", "Elections", "Restarts", "Actions", "Events", "Skipped faults"] { th scope="col" { (head) } } } }
+                        tbody {
+                            @for (cell, counts) in cells {
+                                tr {
+                                    th scope="row" { (safe_text(&cell.system)) }
+                                    td { (safe_text(&cell.under)) }
+                                    td class="n" { @if let Some(count) = counts.elections { (count) } }
+                                    td class="n" { (counts.restarts) }
+                                    td { (safe_text(&reached::listed(&counts.actions))) }
+                                    td { (safe_text(&reached::listed(&counts.events))) }
+                                    td class="n" { (counts.skipped_faults) }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -219,6 +253,7 @@ fn here(summary: &Summary) -> Markup {
                 div { dt { "temblor" } dd { (safe_text(&here.temblor)) } }
                 @for session in &here.sessions { div { dt { "Session" } dd { (safe_text(&session.date)) ", shard " (safe_text(&session.shard)) ", " (safe_text(&crate::host::info::in_words(&session.machine))) } } }
                 @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
+                @if let Some(dropped) = quota::in_words(&here.dropped) { div { dt { "Files" } dd { (dropped) } } }
                 @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
             }
         }

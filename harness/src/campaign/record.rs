@@ -10,6 +10,8 @@ use temblor_workloads::plan::Plan;
 use super::cells::Cell;
 use super::identity::{Identity, Symptom, Trouble};
 use super::late_faults::came_too_late;
+use super::quota::DroppedLine;
+use super::reached::Reached;
 use crate::campaign::status::{RunMark, of_run};
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
@@ -29,6 +31,8 @@ pub enum Line {
     Run(Box<RunLine>),
     /// The examination of a run's failure.
     Triage(TriageLine),
+    /// The removal of a run's files, because the campaign keeps too much.
+    Dropped(DroppedLine),
     /// The end of a session, by itself or by a person.
     Ended(Ended),
 }
@@ -142,6 +146,9 @@ pub struct RunLine {
     /// The longest recovery time of the service after a fault, in us, by fault.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub recovery_us: BTreeMap<String, u64>,
+    /// What it reached, if that was recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<Reached>,
     /// How often it was repeated because of the machine or the harness.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub again: u32,
@@ -260,6 +267,7 @@ impl RunLine {
             exercised: BTreeMap::new(),
             bites: BTreeMap::new(),
             recovery_us: BTreeMap::new(),
+            reached: None,
             again: 0,
             folder: None,
             took_ms: 0,

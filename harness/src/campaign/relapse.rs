@@ -17,8 +17,8 @@ use crate::host::text::{quoted, seconds};
 use crate::runner::generator::drawn;
 use crate::runner::hunt::violates;
 use crate::store::ranking::violations;
-use crate::systems::Subject;
 use crate::systems::launch::Launch;
+use crate::systems::{Subject, System};
 
 /// The number of new plans on real processes, and in virtual time.
 const PLANS_REAL: u64 = 6;
@@ -45,6 +45,11 @@ pub enum NewPlans {
     Kept(BTreeSet<String>),
 }
 
+/// The rate of `temblor run` without `--rate`.
+fn usual_rate(system: &System) -> u32 {
+    system.rate().unwrap_or(RATE_MIN)
+}
+
 impl Regression {
     /// The default number of new plans.
     pub fn new_plans(&self) -> u64 {
@@ -60,7 +65,7 @@ impl Regression {
         let trials = self.trials(Subject { system: &system, launch }, scratch)?;
         let mut others = BTreeSet::new();
         for (seed, faults) in (1..=plans).zip(self.faults().iter().cycle()) {
-            let wishes = self.wishes(faults, system.length_us());
+            let wishes = self.wishes(faults, &system);
             if self.is_real() {
                 progress(&format!("  new plan {seed} of {plans}, under {faults}"));
             }
@@ -71,7 +76,7 @@ impl Regression {
                 let sentence = judged.flat_map(|judged| judged.witnesses.first()).map(|first| first.sentence.as_str());
                 return Ok(NewPlans::Relapse(Relapse {
                     sentence: sentence.collect(),
-                    command: self.command(launch, &wishes, seed),
+                    command: self.command(Subject { system: &system, launch }, &wishes, seed),
                 }));
             }
             others.extend(violations(&verdict).into_iter().map(|(broken, _)| broken.property.clone()));
@@ -87,9 +92,9 @@ impl Regression {
     }
 
     /// The options of `run` that draw plans like its own.
-    fn wishes(&self, faults: &str, length_us: u64) -> WishArgs {
+    fn wishes(&self, faults: &str, system: &System) -> WishArgs {
         let plan = &self.plan;
-        let length_us = if self.is_real() { plan.length_us.max(1) } else { length_us };
+        let length_us = if self.is_real() { plan.length_us.max(1) } else { system.length_us() };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
         let usual = temblor_workloads::draw::Wishes::default();
         WishArgs {
@@ -97,7 +102,7 @@ impl Regression {
             beyond_model: plan.beyond_model,
             nodes: Some(plan.nodes.len().clamp(NODES_MIN, 128) as u16),
             time_limit: Some(length_us.next_multiple_of(100_000)),
-            rate: (rate / RATE_MIN).max(1) * RATE_MIN,
+            rate: (rate / RATE_MIN * RATE_MIN).max(usual_rate(system)),
             // In a plan that a person wrote, this is a description.
             workload: Some(plan.workload.clone()).filter(|name| workloads::find(name).is_some()),
             chain_depth: usual.chain_depth,
@@ -107,7 +112,7 @@ impl Regression {
         }
     }
 
-    fn command(&self, launch: &Launch, wishes: &WishArgs, seed: u64) -> String {
+    fn command(&self, Subject { system, launch }: Subject<'_>, wishes: &WishArgs, seed: u64) -> String {
         let plan = &self.plan;
         let program = seen_from(Path::new("."), &launch.program).unwrap_or_else(|_| launch.program.clone());
         let options = [
@@ -125,7 +130,7 @@ impl Regression {
             ("--nemesis", Some(wishes.nemesis.join(","))),
             ("--nodes", wishes.nodes.map(|nodes| nodes.to_string())),
             ("--time-limit", wishes.time_limit.map(seconds)),
-            ("--rate", (wishes.rate != RATE_MIN).then(|| wishes.rate.to_string())),
+            ("--rate", (wishes.rate != usual_rate(system)).then(|| wishes.rate.to_string())),
             ("--topology", (!plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
             ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
             ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::earlier;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
+use super::{earlier, quota, reached};
 use crate::host::text::{clipped, columns, counted, harmless, quoted, wrap};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
@@ -25,6 +25,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let those = counted(summary.left_out.len(), "combination", "combinations");
         let _ = writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside a model (see campaign.json)"), 0));
     }
+    text.push_str(&coverage(summary));
     for failure in &summary.failures {
         text.push_str(&in_brief(failure));
         text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
@@ -39,8 +40,17 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     for line in earlier {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
+    text.extend(quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     let _ = writeln!(text, "\n{}", wrap(&closing(summary), 0));
     text
+}
+
+/// What the cells reached, and what none did.
+fn coverage(summary: &Summary) -> String {
+    let cells = reached::of_cells(&summary.matrix).into_iter().map(|line| format!("  {}\n", wrap(&harmless(&line), 4)));
+    let never = reached::never(summary).into_iter().map(|line| format!("{}\n", wrap(&harmless(&line), 2)));
+    let lines: String = cells.chain(never).collect();
+    if lines.is_empty() { lines } else { format!("\nreached:\n{lines}") }
 }
 
 /// A failure in two sentences, below an empty line.

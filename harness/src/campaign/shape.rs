@@ -28,7 +28,8 @@ pub fn shape(failure: &Failure, plan: &Plan) -> String {
 
 /// The kinds of trouble in a plan.
 pub fn needs(plan: &Plan) -> BTreeSet<Trouble> {
-    plan.faults.iter().map(|fault| trouble(class_of(&fault.fault))).collect()
+    let of = |kind: &Kind| if kind.ends_lives() { Trouble::Crashes } else { trouble(class_of(kind)) };
+    plan.faults.iter().map(|fault| of(&fault.fault)).collect()
 }
 
 /// The kind of trouble that a class of faults makes.

@@ -11,6 +11,8 @@ use super::causes::failures;
 use super::definition::Definition;
 use super::earlier::others;
 use super::outline::Outline;
+use super::quota::DroppedLine;
+use super::reached::{Reached, Unreached, unreached};
 use super::record::{CanaryLine, Ended, Line, RegressionLine, RunLine, Today};
 use super::schedule;
 use super::shard::Shard;
@@ -62,6 +64,9 @@ pub struct Summary {
     /// Combinations without a run, if all shards are known.
     #[serde(default)]
     pub without_run: Vec<String>,
+    /// The actions and named events that no run reached.
+    #[serde(default)]
+    pub unreached: Vec<Unreached>,
     /// Where and when.
     pub here: Here,
 }
@@ -84,6 +89,9 @@ pub struct CellSummary {
     pub bites: BTreeMap<String, u64>,
     /// How often each promised property could have failed.
     pub exercised: BTreeMap<String, u64>,
+    /// What its runs reached, if they recorded that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<Reached>,
 }
 
 /// Failures with one cause.
@@ -157,6 +165,9 @@ pub struct Here {
     pub took_ms: u64,
     /// The longest recovery time of the service after a fault, in us, by fault.
     pub recovery_us: BTreeMap<String, u64>,
+    /// The files that were removed, because the campaign kept too much.
+    #[serde(default)]
+    pub dropped: Vec<DroppedLine>,
 }
 
 impl CellSummary {
@@ -208,6 +219,7 @@ impl Summary {
             regressions,
             left_out: outline.left_out.clone(),
             without_run: without_run(outline, &runs, shards),
+            unreached: unreached(&runs),
             here: here(&runs, lines, shards),
         };
         let exit = summary.decide();
@@ -391,13 +403,14 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         let proves = matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation);
         let why = here.iter().find(|run| run.mark == mark && !proves).map_or(String::new(), |run| run.why.clone());
         let (system, under) = (place.0.to_owned(), place.1.to_owned());
-        matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised });
+        let reached = Reached::sum(here.iter().map(|run| &run.reached));
+        matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised, reached });
     }
     matrix
 }
 
 fn here(runs: &[&RunLine], lines: &[Line], shards: &[Shard]) -> Here {
-    let mut here = Here { temblor: env!("CARGO_PKG_VERSION").to_owned(), ..Here::default() };
+    let mut here = Here { temblor: env!("CARGO_PKG_VERSION").to_owned(), dropped: dropped(lines), ..Here::default() };
     for line in lines {
         match line {
             Line::Began(began) => here.sessions.push(began.clone()),
@@ -415,6 +428,15 @@ fn here(runs: &[&RunLine], lines: &[Line], shards: &[Shard]) -> Here {
         *longest = (*longest).max(*us);
     }
     here
+}
+
+/// The removals of files.
+pub(super) fn dropped(lines: &[Line]) -> Vec<DroppedLine> {
+    let of = |line: &Line| match line {
+        Line::Dropped(dropped) => Some(dropped.clone()),
+        _ => None,
+    };
+    lines.iter().filter_map(of).collect()
 }
 
 /// The cell of a run, so that a later session can examine its failure again.

@@ -72,6 +72,40 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
 }
 
 #[test]
+fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
+    let Ok(definition) = Definition::new("trial", FILE, Path::new(".")) else { panic!("the file is sound") };
+    let run = |(k, under, snapshots): (u64, &str, Option<u64>)| {
+        let reached = snapshots.map(|count| {
+            json!({ "elections": 2, "restarts": 1, "skipped_faults": count, "actions": { "<compact>": 0 }, "events": { "snapshot": count } })
+        });
+        let line = json!({ "line": "run", "k": k, "scenario": "shop", "system": "fifo", "under": under, "nodes": 5, "executor": "sim",
+            "workload": "", "seed": k, "plan": "", "mark": "held", "why": "", "ops": 9, "exercised": {}, "bites": {},
+            "reached": reached, "took_ms": 4, "at_ms": 5 });
+        serde_json::from_value(line).expect("a line")
+    };
+    // The first run is from a release that recorded none of this.
+    let lines: [Line; 4] =
+        [(0, "none", None), (1, "kill", Some(3)), (2, "none", Some(0)), (3, "kill", Some(1))].map(run);
+    let summary =
+        Summary::new(&Outline { runs: Some(4), ..Outline::of(&definition) }, 7, &lines, &[Shard { number: 1, of: 1 }]);
+    expect![[r#"
+                    none    kill
+        shop: fifo  ok 2/2  ok 2/2
+
+        reached:
+          shop: fifo under none: 2 elections, 1 restart; actions: <compact> 0; events:
+            snapshot 0
+          shop: fifo under kill: 4 elections, 2 restarts; actions: <compact> 0;
+            events: snapshot 4; 4 planned faults skipped
+        never reached by fifo: action <compact>
+
+        OK: 4 of 4 runs: 4 held. Seed 7.
+    "#]]
+    .assert_eq(&report::text(&summary, Path::new("c")));
+    assert!(page(&summary, Path::new("c")).contains("Never reached by fifo: action &lt;compact&gt;."));
+}
+
+#[test]
 fn github_is_told_in_its_commands() {
     expect![[r#"
         ::error title=fifo broke fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo: fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001

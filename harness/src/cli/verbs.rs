@@ -200,7 +200,7 @@ pub struct ShrinkArgs {
     /// others, processes for real systems]
     #[arg(long, short = 'x', value_name = "NAME", value_enum)]
     pub executor: Option<Executor>,
-    /// How long to search [default: 60s; 10m on real processes]
+    /// How long the command may take [default: 60s; 10m on real processes]
     #[arg(long, value_name = "TIME", value_parser = parse_some_us)]
     pub budget: Option<u64>,
     /// Allow the run's program to start, even if you have never run it from here

@@ -1,9 +1,13 @@
 //! From a plan to a verdict: single runs, replays and searches.
 
+mod batch;
 mod bin_watch;
+pub(crate) mod costly;
 pub mod execution;
 pub mod generator;
 pub mod hunt;
+pub mod pace;
+mod plan_clock;
 pub mod replay;
 pub mod trace_plan;
 pub mod trial;

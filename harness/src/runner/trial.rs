@@ -17,10 +17,11 @@ use temblor_workloads::validity::check_against;
 
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
-use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run};
+use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run_with_facts};
 use crate::host::exit::usage;
 use crate::host::info;
 use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
+use crate::runner::plan_clock::PlanClock;
 use crate::runner::trace_plan::{bitten, came_about};
 use crate::store::ranking::violations;
 use crate::systems::launch::Launch;
@@ -124,7 +125,7 @@ impl<'a> Trials<'a> {
     pub fn run(&self, plan: &Plan) -> Result<Trial> {
         match &self.ground {
             Ground::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
-            Ground::Simulated | Ground::Lockstep { .. } => self.run_into(plan, RunIo::default()),
+            Ground::Simulated | Ground::Lockstep { .. } => Ok(self.run_into(plan, RunIo::default())?.0),
         }
     }
 
@@ -166,25 +167,26 @@ impl<'a> Trials<'a> {
         bitten(plan, trace, LATENCY_MAX_NS).context("failed to read the trace")
     }
 
-    fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<Trial> {
+    /// Runs a plan in virtual time. Also returns what it reached, as in `run.json`.
+    pub(crate) fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<(Trial, Value)> {
         let header = self.system.header(plan)?.judged_by(&self.options);
         let bound_ms = self.system.bound_ms(plan);
         let facts = match &self.ground {
             Ground::Processes { .. } => {
                 return Err(usage("single messages are only possible in virtual time".to_owned()));
             }
-            Ground::Simulated => run(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files),
+            Ground::Simulated => run_with_facts(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files),
             Ground::Lockstep { launch, folder } => {
                 // A node's directory is empty at its first start.
                 let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the nodes")?;
                 let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned())
                     .with_init_timeout(std::time::Duration::from_micros(self.init_timeout_us));
-                run(plan, &header, bound_ms, cluster, files)
+                run_with_facts(plan, &header, bound_ms, cluster, files)
             }
         };
-        let facts = facts?;
+        let (facts, reached) = facts?;
         let verdict = check(|| Ok(facts.history.as_slice()), &self.options)?;
-        Ok(Trial { facts, verdict, main_phase_ns: 0 })
+        Ok((Trial { facts, verdict, main_phase_ns: 0 }, reached))
     }
 }
 
@@ -288,7 +290,11 @@ impl Oracle for SameFailure<'_> {
 
     fn moments(&mut self, plan: &Plan) -> Option<Moments> {
         let trial = self.trials.run(plan).ok()?;
-        came_about(trial.facts.history.as_slice()).ok()
+        let history = trial.facts.history.as_slice();
+        match plan.scenes.is_empty() {
+            true => came_about(history).ok(),
+            false => Some(PlanClock::read(plan, history, trial.main_phase_ns).ok()?.moments()),
+        }
     }
 
     fn mentioned(&self) -> Option<Mentioned> {

@@ -36,6 +36,21 @@ fn a_description_is_found_from_the_folder_of_the_campaign() {
 }
 
 #[test]
+fn a_description_gives_its_rate_and_the_names_of_its_actions() {
+    let folder = tempfile::tempdir().unwrap();
+    let toy = "format = 1\nabout = 'a toy'\nrate = 120\nadapter = { command = ['true'], asks = ['lin-kv'] }\n\
+               promises = { lin-kv = ['linearizable'] }\naction = [{ name = 'compact', command = ['true'] }]\n";
+    std::fs::write(folder.path().join("toy.toml"), toy).unwrap();
+    let define = |more: &str| {
+        Definition::new("test", &format!("[[scenario]]\nalgorithms = ['toy.toml']\n{more}"), folder.path())
+    };
+    let cells = define("faults = ['compact', 'admin']").unwrap().cells;
+    assert_eq!((cells.len(), cells[0].wishes.rate, cells[0].classes()), (2, 120, vec!["admin"]));
+    assert_eq!(define("faults = ['none']\nrate = 7").unwrap().cells[0].wishes.rate, 7);
+    assert!(define("faults = ['compakt']").unwrap_err().message.contains("did you mean compact?"));
+}
+
+#[test]
 fn each_workload_of_a_service_is_run_and_named() {
     let rows = |more: &str| {
         let text = format!("[[scenario]]\nalgorithms = ['toy']\nfaults = ['none', 'kill']\n{more}");

@@ -14,6 +14,7 @@ use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::{self, CampaignFolder, FORMAT, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
+use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line, RegressionLine, Today};
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::retrial::TimeLeft;
@@ -32,7 +33,7 @@ use crate::host::paths::seen_from;
 use crate::host::terminal::{control, progress};
 use crate::host::text::{counted, harmless, quoted, quoted_path, seconds, wrap};
 use crate::runner::execution::die_of_panics;
-use crate::runner::generator;
+use crate::runner::{generator, pace};
 use crate::store::folder::{point_latest, stamp};
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_folder};
@@ -208,11 +209,10 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
-/// The most simultaneous runs. Runs on real processes mostly wait; those in virtual time compute.
+/// The most simultaneous runs.
 fn width(definition: &Definition, args: &CampaignArgs) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
-    let own = if real { cores * 2 } else { cores };
+    let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
     args.jobs.map(|jobs| jobs as usize).or(definition.jobs).unwrap_or(own).max(1)
 }
 
@@ -265,7 +265,7 @@ fn session(ground: &Ground<'_>, mut journal: Journal, lines: &[Line], width: usi
     let lines = journal::read(&ground.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let crew = Crew::new(ground, journal, &lines, width, time.zip(until));
+    let crew = Crew::new(ground, journal, &lines, width, time.zip(until)).within(Quota::open(ground.folder, &lines)?);
     for line in &lines {
         if let Line::Run(run) = line
             && let Some(failure) = run.failure.as_ref().filter(|_| !is_triaged(&lines, run.k))

@@ -14,6 +14,7 @@ use super::campaign::publish;
 use super::{complain, note};
 use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
+use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, Today};
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;
@@ -22,6 +23,7 @@ use crate::cli::MergeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::text::{counted, wrap};
 use crate::store::folder::point_latest;
+use crate::store::sparse::punch_holes;
 
 /// The content of a shard's folder.
 struct Part {
@@ -56,7 +58,10 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
         part.lines.iter().try_for_each(|line| journal.append(line))?;
         lines.extend(part.lines.iter().cloned());
         part.copy_runs(&folder)?;
+        // A copy has no holes.
+        punch_holes(&folder.below("runs"));
     }
+    lines.extend(Quota::open(&folder, &lines)?.enforce(&mut journal)?);
     let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
     let mut summary = Summary::new(&whole.outline, whole.seed, &lines, &shards);
     let mut exit = Exit::of_code(summary.exit);
@@ -94,7 +99,8 @@ impl Part {
 
     /// Whether its last session ended by itself.
     fn is_over(&self) -> bool {
-        matches!(self.lines.last(), Some(Line::Ended(ended)) if ended.interrupted.is_none())
+        let last = self.lines.iter().rfind(|line| !matches!(line, Line::Dropped(_)));
+        matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
     /// Orders the attempts at a shard: by whether they finished, then by the runs that they could make, then by their date.
@@ -152,6 +158,7 @@ impl Subject {
         match line {
             Line::Run(run) => Some(Self::Run(run.k)),
             Line::Triage(triage) => Some(Self::Run(triage.k)),
+            Line::Dropped(dropped) => Some(Self::Run(dropped.k)),
             Line::Regression(regression) => Some(Self::Regression(regression.name.clone())),
             Line::Began(_) | Line::Canary(_) | Line::Ended(_) => None,
         }

@@ -1,13 +1,14 @@
 //! `temblor shrink`: finds the smallest plan that fails like a given run.
 
+mod real;
+
 use std::cell::Cell;
-use std::io::BufReader;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::{Kind, Plan};
-use temblor_workloads::shrink::{shrink as reduce, shrink_costly};
+use temblor_workloads::shrink::shrink as reduce;
 
 use super::replay::again;
 use super::run::repeat;
@@ -21,8 +22,9 @@ use crate::host::files::replace;
 use crate::host::text::{counted, wrap};
 use crate::report::html;
 use crate::report::html::run::REPORT;
+use crate::runner::costly::Budget;
 use crate::runner::replay::PastRun;
-use crate::runner::trial::{Failure, SameFailure, Trials, first_failure, mentioned};
+use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::store::history::{History, as_then, options};
 use crate::systems::Subject;
 use crate::systems::trust::Consent;
@@ -33,11 +35,17 @@ const SHRUNK: &str = "shrunk.json";
 const BUDGET: Duration = Duration::from_secs(60);
 /// The same on real processes, where a run takes seconds.
 const BUDGET_REAL: Duration = Duration::from_secs(600);
-/// How often the smallest plan runs on real processes, to see how sure the failure is.
-const TIMES_REAL: u64 = 5;
+
+/// Why a search ended, if nobody interrupted it.
+#[derive(Clone, Copy)]
+enum End {
+    Done,
+    OutOfTime,
+}
 
 /// Shrinks the plan of a run.
 pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
+    let begun = Instant::now();
     if args.run.is_file() {
         let run = args.run.display();
         return Err(usage(format!("{run} is a file; unpack it (unzip {run} -d run) and shrink the folder")));
@@ -61,36 +69,35 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if past.foreign.is_some() && executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
     let subject = Subject { system: &system, launch: &launch };
-    let trials = match executor {
-        Executor::Processes => Trials::on_processes(subject, folder.path()),
-        virtual_time => Trials::new(subject, virtual_time, folder.path())?,
-    };
-    let trials = trials.judged_by(options(&judge)?);
+    let budget = |default| Budget::new(begun, args.budget.map_or(default, Duration::from_micros));
+    if executor == Executor::Processes {
+        return real::shrink(args, &past, subject, &failure, budget(BUDGET_REAL));
+    }
+    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let trials = Trials::new(subject, executor, folder.path())?.judged_by(options(&judge)?);
     let Some(plan) = failing(&past, &trials, &failure)? else {
         answer(&format!("{}\n", wrap(&not_here(&failure, executor), 0)))?;
         return Ok(Exit::Violation);
     };
     // From here on, an interrupt only ends the search.
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let smallest = smallest(args, &past, plan, &trials, &interrupts, &failure)?;
+    let smallest = smallest(budget(BUDGET), &past, plan, &trials, &interrupts, &failure)?;
     if interrupts.count() > 0 {
-        let plan = past.folder.join(SHRUNK);
-        note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
-        return Ok(Exit::Inconclusive);
+        return Ok(interrupted(&past, executor));
     }
-    if executor == Executor::Processes && smallest == past.plan {
-        return Ok(Exit::Violation);
-    }
-    show(args, &past, &smallest, &failure, executor)
+    run_again(args, &past, &smallest, executor)
 }
 
-/// A plan that fails in the same way: the run's own, or in virtual time its frame-by-frame version.
+/// Says how to go on with the smallest plan so far.
+fn interrupted(past: &PastRun, executor: Executor) -> Exit {
+    let plan = past.folder.join(SHRUNK);
+    note(&format!("plan:  {}\nnext:  {}", plan.display(), past.command(&plan, executor)));
+    Exit::Inconclusive
+}
+
+/// A plan that fails in the same way in virtual time: the run's own, or its frame-by-frame version.
 fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Option<Plan>> {
-    if trials.executor() == Executor::Processes {
-        return Ok(Some(past.plan.clone()));
-    }
     let fails = |plan: &Plan| -> Result<bool> { Ok(trials.run(plan)?.failure().as_ref() == Some(failure)) };
     if fails(&past.plan)? {
         return Ok(Some(past.plan.clone()));
@@ -113,55 +120,50 @@ fn not_here(failure: &Failure, executor: Executor) -> String {
 
 /// The smallest plan so far.
 fn smallest(
-    args: &ShrinkArgs,
+    budget: Budget,
     past: &PastRun,
     plan: Plan,
     trials: &Trials<'_>,
     interrupts: &Interrupts,
     failure: &Failure,
 ) -> Result<Plan> {
-    let is_real = trials.executor() == Executor::Processes;
-    let budget = args.budget.map_or(if is_real { BUDGET_REAL } else { BUDGET }, Duration::from_micros);
-    let begun = Instant::now();
     let path = past.folder.join(SHRUNK);
     let (last_progress, failed) = (Cell::new(Duration::ZERO), Cell::new(None));
     let mut oracle = SameFailure::new(
         trials,
         failure.clone(),
-        move || begun.elapsed() < budget && interrupts.count() == 0,
+        move || !budget.left().is_zero() && interrupts.count() == 0,
         |best: &Plan| {
             if let Err(error) = keep(&path, best) {
                 failed.set(Some(error));
             }
-            if begun.elapsed() - last_progress.get() > Duration::from_secs(2) {
-                last_progress.set(begun.elapsed());
+            if budget.used() - last_progress.get() > Duration::from_secs(2) {
+                last_progress.set(budget.used());
                 note(&format!("so far: {}", size(best)));
             }
         },
     );
-    if is_real {
-        let history = History::open(&past.folder)?;
-        let verdict = history.judge(&history.options()?)?;
-        oracle.mentioned = mentioned(&verdict, BufReader::new(history.bytes()?), past.main_phase_ns.unwrap_or(0));
-    }
     note(&format!("{} ({}): {}", failure.property, failure.shape, size(&plan)));
     keep(&past.folder.join(SHRUNK), &plan)?;
     let original = plan.clone();
-    let smallest = if is_real { shrink_costly(plan, &mut oracle) } else { reduce(plan, &mut oracle) };
-    let (tried, ended) = (oracle.tried, oracle.ended.take());
+    let smallest = reduce(plan, &mut oracle);
+    let took = format!("{} and {:.1} s", counted(oracle.tried, "plan", "plans"), budget.used().as_secs_f64());
     drop(oracle);
-    failed.take().or(ended.filter(|_| interrupts.count() == 0)).map_or(Ok(()), Err)?;
+    failed.take().map_or(Ok(()), Err)?;
+    let end = if budget.left().is_zero() { End::OutOfTime } else { End::Done };
+    conclude(&original, &smallest, &took, end, interrupts)?;
+    Ok(smallest)
+}
+
+/// Prints the result of a search.
+fn conclude(original: &Plan, smallest: &Plan, took: &str, end: End, interrupts: &Interrupts) -> Result<()> {
     let word = if smallest == original { "not shrunk" } else { "shrunk" };
-    let plans = counted(tried, "plan", "plans");
-    let seconds = begun.elapsed().as_secs_f64();
-    let over = match interrupts.count() {
-        0 if begun.elapsed() < budget => String::new(),
-        0 => "; time ran out; a longer --budget may shrink it further".to_owned(),
+    let over = match (interrupts.count(), end) {
+        (0, End::Done) => String::new(),
+        (0, End::OutOfTime) => "; time ran out; a longer --budget may shrink it further".to_owned(),
         _ => format!("; interrupted by {}", interrupts.name()),
     };
-    answer(&wrap(&format!("{word}: {}, after {plans} and {seconds:.1} s{over}", size(&smallest)), 0))?;
-    answer("\n\n")?;
-    Ok(smallest)
+    answer(&format!("{}\n\n", wrap(&format!("{word}: {}, after {took}{over}", size(smallest)), 0)))
 }
 
 /// Replaces the file in one step, so that it always has a complete plan.
@@ -169,9 +171,8 @@ fn keep(path: &Path, plan: &Plan) -> Result<()> {
     replace(path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))
 }
 
-/// Runs the smallest plan and explains the violation.
-fn show(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, failure: &Failure, executor: Executor) -> Result<Exit> {
-    let judge = as_then(&JudgeArgs::default(), &past.folder)?;
+/// Runs the smallest plan in virtual time, with all files, and shows its violation.
+fn run_again(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, executor: Executor) -> Result<Exit> {
     let replay = ReplayArgs {
         variant: None,
         bin: None,
@@ -180,36 +181,24 @@ fn show(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, failure: &Failure, e
         executor: Some(executor),
         trust: args.trust,
         out: args.out.clone(),
-        judge: judge.clone(),
+        judge: as_then(&JudgeArgs::default(), &past.folder)?,
     };
-    let plan: PathBuf = past.folder.join(SHRUNK);
+    let (plan, mut folder) = (past.folder.join(SHRUNK), None);
     keep(&plan, smallest)?;
-    // Updates the page of the original run.
-    let history = History::open(&past.folder)?;
+    let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
+    let exit = repeat(&run, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
+    folder.map_or(Ok(()), |folder| show(past, &folder))?;
+    Ok(exit)
+}
+
+/// Explains the violation of the smallest plan's run, and updates the page of the original run.
+fn show(past: &PastRun, run: &Path) -> Result<()> {
+    let (history, judge) = (History::open(&past.folder)?, as_then(&JudgeArgs::default(), &past.folder)?);
     let verdict = history.judge(&options(&judge)?)?;
     html::run::write(&history, &verdict, &past.folder, &past.folder.join(REPORT))?;
-    let (mut folder, mut ran, mut failed) = (None, 0, 0);
-    let run = crate::cli::RunArgs { plan: Some(plan.clone()), ..again(&replay, past) };
-    let times = if executor == Executor::Processes { TIMES_REAL } else { 1 };
-    if times > 1 {
-        note(&format!("running the result {times} times, to learn how often it fails"));
-    }
-    let exit = repeat(&run, times, |_, run| {
-        let fails = first_failure(&run.verdict).is_some_and(|now| now.property == failure.property);
-        (ran, failed) = (ran + 1, failed + u64::from(fails));
-        if fails || folder.is_none() {
-            folder = Some(run.folder.path().to_owned());
-        }
-    })?;
-    if times > 1 {
-        answer(&format!("it failed again in {failed} of {}\n\n", counted(ran, "run", "runs")))?;
-    }
-    if let Some(path) = &folder {
-        explain::explain(&ExplainArgs { path: path.clone(), all: false, ascii: false, judge })?;
-        note(&format!("files: {}", path.display()));
-    }
-    note(&format!("plan:  {}", plan.display()));
-    Ok(exit)
+    explain::explain(&ExplainArgs { path: run.to_owned(), all: false, ascii: false, judge })?;
+    note(&format!("files: {}\nplan:  {}", run.display(), past.folder.join(SHRUNK).display()));
+    Ok(())
 }
 
 /// Shrinks the plan of a run. If its node has no virtual clock, smaller plans run on real processes.

@@ -28,6 +28,15 @@ struct InterruptState {
     last: &'static str,
 }
 
+/// Ends one run at once, in place of a signal.
+pub(crate) struct Stopper(watch::Sender<InterruptState>);
+
+impl Stopper {
+    pub(crate) fn stop(&self) {
+        self.0.send_replace(InterruptState { count: 1, last: "temblor" });
+    }
+}
+
 impl Default for Interrupts {
     fn default() -> Self {
         Self { heard: watch::channel(InterruptState::default()).1, is_urgent: false }
@@ -38,6 +47,12 @@ impl Interrupts {
     /// Never interrupted; the caller decides when to stop.
     pub fn none() -> Self {
         Self::default()
+    }
+
+    /// Interrupted by the stopper alone.
+    pub(crate) fn stoppable() -> (Self, Stopper) {
+        let (sender, heard) = watch::channel(InterruptState::default());
+        (Self { heard, is_urgent: true }, Stopper(sender))
     }
 
     /// Counts from the first call in this process on: a signal that ends one run also ends later ones.

@@ -38,6 +38,7 @@ pub use crate::host::containment::status_text;
 pub use crate::systems::launch::Launch;
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
+pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
 pub use rehearsal::{Rehearsal, rehearse};
 

@@ -5,6 +5,8 @@
 
 use std::sync::Mutex;
 
+use crate::executor::processes::RunEnd;
+
 /// The number of consecutive runs on time after which one more is allowed.
 const CALM: u32 = 6;
 
@@ -56,6 +58,21 @@ impl Pace {
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         self.state.lock().expect("a panic ends the process")
     }
+}
+
+/// The most simultaneous runs in virtual time, where they compute.
+pub(crate) fn in_virtual_time() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The same on real processes, where they mostly wait.
+pub(crate) fn on_processes() -> usize {
+    2 * in_virtual_time()
+}
+
+/// Whether the harness was late by a tenth of the bound, so that liveness can't be judged.
+pub(crate) fn was_late(ended: &RunEnd, bound_ms: u64) -> bool {
+    ended.facts["drain_worst_lateness_us"].as_u64().unwrap_or(0) / 1_000 * 10 >= bound_ms
 }
 
 #[cfg(test)]

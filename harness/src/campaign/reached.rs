@@ -1,0 +1,137 @@
+//! What the runs of a campaign reached: elections, restarts, actions and named events. A green cell that reached none of them says
+//! little about the code behind them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::record::RunLine;
+use super::summary::{CellSummary, Summary};
+use crate::host::text::counted;
+
+/// Of more cells, the terminal lists only those with actions or events, and sums up the others.
+const LISTED: usize = 24;
+
+/// The counts of one run, or their sums.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Reached {
+    /// The changes of the leader; `None` if the system names no leaders.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub elections: Option<u64>,
+    /// The restarts of nodes.
+    pub restarts: u64,
+    /// How often each action of the description succeeded.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub actions: BTreeMap<String, u64>,
+    /// How often each named event happened.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub events: BTreeMap<String, u64>,
+    /// The planned faults that were skipped.
+    pub skipped_faults: u64,
+}
+
+/// An action or a named event that no run of a system reached.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Unreached {
+    /// The system, with all its workloads.
+    pub system: String,
+    /// `action` or `event`.
+    pub kind: String,
+    /// Its name in the description.
+    pub name: String,
+}
+
+impl Reached {
+    /// From the part `run` of a `run.json`.
+    pub(super) fn of_run(facts: &Value) -> Option<Self> {
+        let skipped_faults = facts["skipped_faults"].as_u64().unwrap_or(0);
+        Some(Self { skipped_faults, ..Self::deserialize(facts.get("reached")?).ok()? })
+    }
+
+    /// The sum; `None` if there is nothing to add. Earlier releases recorded no counts.
+    pub(super) fn sum<'a>(all: impl Iterator<Item = &'a Option<Self>>) -> Option<Self> {
+        all.flatten().fold(None, |sum: Option<Self>, one| Some(sum.unwrap_or_default().plus(one)))
+    }
+
+    fn plus(mut self, other: &Self) -> Self {
+        self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
+        self.restarts = self.restarts.saturating_add(other.restarts);
+        self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
+        for (sums, counts) in [(&mut self.actions, &other.actions), (&mut self.events, &other.events)] {
+            for (name, count) in counts {
+                let sum = sums.entry(name.clone()).or_default();
+                *sum = sum.saturating_add(*count);
+            }
+        }
+        self
+    }
+
+    fn has_names(&self) -> bool {
+        !self.actions.is_empty() || !self.events.is_empty()
+    }
+
+    /// Whether there is more to say than zeros.
+    pub(super) fn is_notable(&self) -> bool {
+        self.has_names() || self.elections.unwrap_or(0) > 0 || self.restarts > 0 || self.skipped_faults > 0
+    }
+
+    /// `3 elections, 2 restarts; actions: compact 2; events: snapshot 0; 1 planned fault skipped`
+    fn in_words(&self) -> String {
+        let elections = self.elections.map(|count| counted(count, "election", "elections") + ", ");
+        let mut parts = vec![elections.unwrap_or_default() + &counted(self.restarts, "restart", "restarts")];
+        let named = [("actions", &self.actions), ("events", &self.events)].into_iter();
+        parts.extend(
+            named.filter(|(_, counts)| !counts.is_empty()).map(|(kind, counts)| format!("{kind}: {}", listed(counts))),
+        );
+        if self.skipped_faults > 0 {
+            parts.push(counted(self.skipped_faults, "planned fault skipped", "planned faults skipped"));
+        }
+        parts.join("; ")
+    }
+}
+
+/// `compact 2, defragment 0`
+pub(super) fn listed(counts: &BTreeMap<String, u64>) -> String {
+    counts.iter().map(|(name, count)| format!("{name} {count}")).collect::<Vec<_>>().join(", ")
+}
+
+/// What these runs never reached.
+pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
+    let mut is_reached: BTreeMap<(&str, &str, &str), bool> = BTreeMap::new();
+    for (run, reached) in runs.iter().filter_map(|run| Some((run, run.reached.as_ref()?))) {
+        let system = run.system.strip_suffix(&format!(" ({})", run.workload)).unwrap_or(&run.system);
+        for (kind, counts) in [("action", &reached.actions), ("event", &reached.events)] {
+            counts.iter().for_each(|(name, count)| *is_reached.entry((system, kind, name)).or_default() |= *count > 0);
+        }
+    }
+    let never = is_reached.into_iter().filter(|(_, is_reached)| !is_reached);
+    never
+        .map(|((system, kind, name), _)| Unreached { system: system.into(), kind: kind.into(), name: name.into() })
+        .collect()
+}
+
+/// A line for each cell that reached something.
+pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
+    let notable = cells.iter().filter_map(|cell| Some((cell, cell.reached.as_ref().filter(|of| of.is_notable())?)));
+    let are_few = notable.clone().count() <= LISTED;
+    let (shown, others): (Vec<_>, Vec<_>) = notable.partition(|(_, reached)| are_few || reached.has_names());
+    let line = |(cell, reached): &(&CellSummary, &Reached)| {
+        format!("{} under {}: {}", cell.system, cell.under, reached.in_words())
+    };
+    let rest = Reached::sum(others.iter().map(|(cell, _)| &cell.reached));
+    let rest = rest.map(|sum| format!("{} cells together (index.html has each): {}", others.len(), sum.in_words()));
+    shown.iter().map(line).chain(rest).collect()
+}
+
+/// A line for each system with actions or events that it never reached.
+pub(super) fn never(summary: &Summary) -> Vec<String> {
+    let line = |all: &[Unreached]| {
+        let names: Vec<String> = all.iter().map(|one| format!("{} {}", one.kind, one.name)).collect();
+        format!("never reached by {}: {}", all[0].system, names.join(", "))
+    };
+    summary.unreached.chunk_by(|one, next| one.system == next.system).map(line).collect()
+}

@@ -1,0 +1,85 @@
+//! `temblor shrink` on real processes, where the budget bounds the search and the runs that confirm its result.
+
+use std::cell::Cell;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use temblor_workloads::plan::Plan;
+use temblor_workloads::shrink::shrink_costly;
+
+use super::super::{answer, complain, note};
+use super::{End, SHRUNK, conclude, interrupted, keep, show, size};
+use crate::cli::ShrinkArgs;
+use crate::config::options::{Executor, JudgeArgs};
+use crate::executor::processes::Interrupts;
+use crate::host::exit::Exit;
+use crate::host::info;
+use crate::host::text::{counted, wrap};
+use crate::runner::costly::{Budget, Confirmed, RealSearch};
+use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, die_of_panics};
+use crate::runner::replay::PastRun;
+use crate::runner::trial::Failure;
+use crate::store::folder::create_group;
+use crate::store::history::{as_then, options};
+use crate::systems::Subject;
+
+/// Shrinks the plan of a run.
+pub(super) fn shrink(
+    args: &ShrinkArgs,
+    past: &PastRun,
+    Subject { system, launch }: Subject<'_>,
+    failure: &Failure,
+    budget: Budget,
+) -> Result<Exit> {
+    die_of_panics();
+    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+    // One of the runs stays, so they are on its file system.
+    let scratch = std::fs::create_dir_all(&args.out).and_then(|()| tempfile::tempdir_in(&args.out));
+    let scratch = scratch.with_context(|| format!("failed to make a folder in {}", args.out.display()))?;
+    let spec = RunSpec {
+        system,
+        launch,
+        program: &info::program(&launch.program)?,
+        foreign: past.foreign.as_ref(),
+        plan: &past.plan,
+        executor: Executor::Processes,
+        init_timeout_us: past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US).max(system.ready_us()),
+        results: scratch.path(),
+        options: &options(&as_then(&JudgeArgs::default(), &past.folder)?)?,
+    };
+    let (path, unwritten) = (past.folder.join(SHRUNK), Cell::new(None));
+    let mut search = RealSearch::new(spec, &past.folder, past.main_phase_ns.unwrap_or(0), budget, |best: &Plan| {
+        unwritten.set(keep(&path, best).err());
+        note(&format!("so far: {}", size(best)));
+    })?;
+    let at_once = counted(search.width(), "run", "runs");
+    note(&wrap(&format!("{}: {}; up to {at_once} at once", failure.property, size(&past.plan)), 0));
+    keep(&path, &past.plan)?;
+    let smallest = shrink_costly(past.plan.clone(), &mut search);
+    unwritten.take().or(search.error.take()).map_or(Ok(()), Err)?;
+    let took = format!("{} and {:.1} s", counted(search.tried, "run", "runs"), budget.used().as_secs_f64());
+    conclude(&past.plan, &smallest, &took, if search.lacked_time { End::OutOfTime } else { End::Done }, &interrupts)?;
+    if search.evidence.is_some() && interrupts.count() == 0 {
+        answer(&match search.confirm(&smallest) {
+            Confirmed { judged: 0, .. } => "it failed once; no further run was judged in time\n\n".to_owned(),
+            Confirmed { failed, judged } => {
+                format!("it failed again in {failed} of {}\n\n", counted(judged, "run", "runs"))
+            }
+        })?;
+    }
+    if interrupts.count() > 0 {
+        return Ok(interrupted(past, Executor::Processes));
+    }
+    if let Some(evidence) = &search.evidence {
+        let folder = create_group(&args.out, &system.name(), smallest.seed)?;
+        move_run(evidence, &folder)?;
+        show(past, &folder)?;
+    }
+    search.error.take().iter().for_each(complain);
+    Ok(Exit::Violation)
+}
+
+/// Replaces the empty folder `to`.
+fn move_run(from: &Path, to: &Path) -> Result<()> {
+    std::fs::rename(from, to).with_context(|| format!("failed to move {} to {}", from.display(), to.display()))
+}

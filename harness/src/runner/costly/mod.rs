@@ -1,0 +1,184 @@
+//! The oracle for shrinking on real processes: it runs candidates side by side, within a budget, and reports each result.
+
+mod budget;
+mod round;
+
+use std::io::BufReader;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use temblor_checkers::verdict::Verdict;
+use temblor_workloads::plan::Plan;
+use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, Suspects};
+
+pub(crate) use self::budget::Budget;
+use self::budget::Estimate;
+use self::round::{Purpose, Round};
+use super::batch;
+use super::execution::RunSpec;
+use super::pace::{self, Pace};
+use super::plan_clock::PlanClock;
+use super::trial::mentioned;
+use crate::executor::processes::{Interrupts, provide_descriptors};
+use crate::report::violations::blamed;
+use crate::store::history::History;
+use crate::store::ranking::violations;
+
+/// How often the smallest plan runs again, to see how sure its failure is.
+const CONFIRMATIONS: usize = 4;
+
+/// Decides on real processes whether plans break the same promise as a past run.
+pub(crate) struct RealSearch<'a> {
+    /// The past run, with a scratch folder for new ones.
+    spec: RunSpec<'a>,
+    /// The promise. In real time, the shape of a violation is a matter of chance.
+    property: String,
+    budget: Budget,
+    interrupts: Interrupts,
+    pace: Pace,
+    clues: Clues,
+    /// The time of a failing run of the smallest plan so far.
+    smallest: Duration,
+    keep: Box<dyn FnMut(&Plan) + 'a>,
+    /// The folder of the latest failing run of the smallest plan, unless that is the past run.
+    pub evidence: Option<PathBuf>,
+    /// The number of runs that came to an end.
+    pub tried: u64,
+    /// Whether a run was left out or stopped for want of time.
+    pub lacked_time: bool,
+    /// What ended the search.
+    pub error: Option<anyhow::Error>,
+}
+
+/// What a failing run says about the next ones.
+struct Clues {
+    mentioned: Option<Mentioned>,
+    suspects: Suspects,
+    estimate: Estimate,
+}
+
+/// How often the smallest plan failed again.
+pub(crate) struct Confirmed {
+    pub failed: u64,
+    pub judged: u64,
+}
+
+impl<'a> RealSearch<'a> {
+    /// A search from the run in `folder`, which `spec` describes. `keep` gets each smaller plan.
+    pub(crate) fn new(
+        spec: RunSpec<'a>,
+        folder: &Path,
+        main_phase_ns: u64,
+        budget: Budget,
+        keep: impl FnMut(&Plan) + 'a,
+    ) -> Result<Self> {
+        let verdict = History::open(folder)?.judge(spec.options)?;
+        let property = violations(&verdict).first().context("the run has no violation")?.0.property.clone();
+        let clues = Clues::read(spec.plan, folder, &verdict, main_phase_ns, None)?;
+        let fits = |width: &usize| provide_descriptors(spec.plan.nodes.len(), *width).is_ok();
+        let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));
+        Ok(Self {
+            smallest: clues.estimate.of(spec.plan),
+            interrupts: Interrupts::listen().context("failed to listen for signals")?,
+            keep: Box::new(keep),
+            spec,
+            property,
+            budget,
+            pace,
+            clues,
+            evidence: None,
+            tried: 0,
+            lacked_time: false,
+            error: None,
+        })
+    }
+
+    /// The most simultaneous runs.
+    pub(crate) fn width(&self) -> usize {
+        self.pace.now()
+    }
+
+    /// Runs the smallest plan a few more times, as far as the budget allows.
+    pub(crate) fn confirm(&mut self, plan: &Plan) -> Confirmed {
+        let runs = vec![Candidate::new("the result again", plan.clone()); CONFIRMATIONS];
+        self.run(&runs, Purpose::Confirm).1
+    }
+
+    /// Returns the position of the preferred candidate that failed, and the counts.
+    fn run(&mut self, candidates: &[Candidate], purpose: Purpose) -> (Option<usize>, Confirmed) {
+        let mut round = Round::new(self, candidates, purpose);
+        let trouble = batch::run(&self.spec, &self.pace, &mut round).err();
+        let round::Outcome { chosen, counts, lacked_time, error } = round.outcome;
+        self.tried += counts.judged;
+        self.lacked_time |= lacked_time;
+        self.error = self.error.take().or(error).or(trouble);
+        let Some((at, execution, took)) = chosen else { return (None, counts) };
+        let (plan, folder) = (&candidates[at].plan, execution.folder.path());
+        if purpose == Purpose::Search {
+            let main_phase_ns = execution.ended.facts["main_phase_ns"].as_u64().unwrap_or(0);
+            match Clues::read(plan, folder, &execution.verdict, main_phase_ns, Some(took)) {
+                Ok(clues) => (self.clues, self.smallest) = (clues, took),
+                Err(error) => self.error = Some(error),
+            }
+        }
+        self.evidence.replace(folder.to_owned()).as_deref().map(round::discard);
+        (Some(at), counts)
+    }
+
+    /// The time that the search may still take.
+    fn left(&self) -> Duration {
+        // Only a smaller plan is confirmed.
+        let turns = if self.evidence.is_some() { CONFIRMATIONS.div_ceil(self.width()) as u32 } else { 0 };
+        self.budget.for_runs(self.smallest.saturating_mul(turns).mul_f32(1.1))
+    }
+}
+
+impl Oracle for RealSearch<'_> {
+    fn fails(&mut self, plan: &Plan) -> bool {
+        self.first_failing(&[Candidate::new("a smaller plan", plan.clone())]).is_some()
+    }
+
+    fn first_failing(&mut self, candidates: &[Candidate]) -> Option<usize> {
+        self.run(candidates, Purpose::Search).0
+    }
+
+    fn best(&mut self, plan: &Plan) {
+        (self.keep)(plan);
+    }
+
+    fn mentioned(&self) -> Option<Mentioned> {
+        self.clues.mentioned.clone()
+    }
+
+    fn suspects(&self) -> Option<Suspects> {
+        Some(self.clues.suspects.clone())
+    }
+
+    fn goes_on(&self) -> bool {
+        self.error.is_none() && self.interrupts.count() == 0
+    }
+}
+
+impl Clues {
+    /// Reads the run of a plan. Unless `took` is known, its history says how long it took.
+    fn read(plan: &Plan, folder: &Path, verdict: &Verdict, main_phase_ns: u64, took: Option<Duration>) -> Result<Self> {
+        let history = History::open(folder)?;
+        let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
+        let mut mentioned = mentioned(verdict, BufReader::new(history.bytes()?), 0);
+        mentioned.iter_mut().for_each(|mentioned| mentioned.end_us = clock.plan_us(mentioned.end_us));
+        let mut suspects = Suspects::default();
+        suspects.moments = clock.moments();
+        if let Some(violation) = violations(verdict).first() {
+            let steps = violation.1.steps.iter().filter(|step| step.process != "nemesis");
+            suspects.steps_us = steps.map(|step| clock.plan_us(step.time / 1_000)).collect();
+            suspects.faults = blamed(&history, *violation)?.into_iter().filter_map(|id| id.try_into().ok()).collect();
+        }
+        let took = took.unwrap_or(Duration::from_micros(clock.length_us()));
+        Ok(Self {
+            mentioned,
+            suspects,
+            estimate: Estimate::new(plan, took, Duration::from_micros(clock.mean_wait_us())),
+        })
+    }
+}
