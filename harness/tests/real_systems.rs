@@ -13,12 +13,13 @@ use crate::{is_there, own_node, unless};
 
 /// What is run, what has to be installed for it, and the exit codes that are right. A real system may be undecided on a busy machine, and what
 /// a fault may break need not break each time.
-const RUNS: [(&str, &str, &[i32]); 6] = [
+const RUNS: [(&str, &str, &[i32]); 7] = [
     ("run toy --nemesis none --time-limit 3s --seed 1", "python3", &[0, 3]),
     ("run etcd --nemesis partition,kill --time-limit 15s --seed 2", "etcd", &[0, 3]),
     ("run etcd -w lock --nemesis partition --time-limit 10s --seed 3", "etcd", &[0, 3]),
     ("run etcd --variant serializable --nemesis partition --time-limit 15s --seed 13", "etcd", &[0, 1, 3]),
     ("run etcd --variant watch-from-now --time-limit 5s --seed 2", "etcd", &[1, 3]),
+    ("run etcd -w watch --nemesis none --time-limit 3s --seed 1", "etcd", &[0, 3]),
     ("run redis --nemesis none --time-limit 5s --seed 1", "redis-server", &[0]),
 ];
 
