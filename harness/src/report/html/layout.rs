@@ -132,6 +132,10 @@ impl Layout {
 
 /// The words at a mark. Those of a client say what it did, without itself and the node.
 pub fn label(mark: &Mark, row: &Row, lanes: &[String]) -> String {
+    let name = row.note.strip_prefix("event: ").or_else(|| row.note.strip_prefix("action ")?.split(' ').next());
+    if let Some(name) = name.filter(|_| mark.sort == Sort::Other) {
+        return name.to_owned();
+    }
     let deed = row.note.strip_prefix("client ").and_then(|rest| Some(rest.split_once(' ')?.1));
     let Some(deed) = deed.filter(|_| mark.sort == Sort::Client && mark.label.is_empty()) else {
         return mark.label.clone();

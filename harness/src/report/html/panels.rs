@@ -26,7 +26,7 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
                         th scope="row" { (at + 1) }
                         td class="n" { (time_ms(step.time)) }
                         td { (safe_text(&step.process)) }
-                        td { (safe_text(&step.what)) }
+                        td { (safe_text(&step.what)) (safe_text(evidence(diagram, at + 1))) }
                         td { (safe_text(&step.fact)) }
                         td class="n" { a href=(format!("#e={}", step.index + 1)) { (step.index + 1) } }
                     }
@@ -35,6 +35,13 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
             }
         }
     }
+}
+
+/// What the drawing adds to a step: the result of an action, or the node that served a request.
+fn evidence(diagram: &Diagram, step: usize) -> &str {
+    let note = diagram.rows.iter().find(|row| row.step == Some(step)).map_or("", |row| row.note.as_str());
+    let begin = note.find(if note.starts_with("action ") { " (" } else { " (served by " });
+    begin.map_or("", |at| &note[at..])
 }
 
 /// The events of the drawing that are not steps.
