@@ -161,6 +161,8 @@ impl Quota {
 fn data(run: &Path) -> Vec<PathBuf> {
     let nodes = Some(run.join("nodes")).filter(|nodes| !nodes.is_symlink());
     let entries = nodes.and_then(|nodes| fs::read_dir(nodes).ok()).into_iter().flatten().flatten();
+    // That folder has the adapter of a bundled system.
+    let entries = entries.filter(|entry| entry.file_name() != "system");
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
 }
 
