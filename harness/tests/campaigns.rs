@@ -110,7 +110,7 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
 #[test]
 fn the_bound_on_disk_and_the_counts_hold_after_a_resume_and_a_merge() {
     let temblor = Temblor::new();
-    temblor.write("small.toml", &format!("disk = '1kB'\ncanary = false\n{MIXED}"));
+    temblor.write("small.toml", format!("disk = '1kB'\ncanary = false\n{MIXED}"));
     for shard in [1, 2] {
         temblor.run(&format!("campaign small.toml --shard {shard}/2 --out s{shard} --regressions r{shard}")).expect(1);
     }
