@@ -32,7 +32,7 @@ impl Validator {
 #[test]
 fn histories_fit() {
     let validator = Validator::new();
-    for name in ["every-kind", "foreign", "objects", "only-header", "pause", "recover", "registers"] {
+    for name in ["every-kind", "foreign", "objects", "only-header", "pause", "recover", "registers", "watches"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus/reader").join(name);
         let text = std::fs::read_to_string(&path).expect("it is checked in");
         for line in text.lines() {

@@ -208,17 +208,17 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             error: no-deduplication is a bug of retransmit, not of fifo; fifo has
             ignores-numbers, skips-gap, releases-newest-first
             $ temblor run fifo --nemesis partitions
-            error: unknown fault partitions; did you mean partition? (known: all, bitflip,
-            connection, crash-during-recovery, crash-loop, delay, disk, duplicate, flap,
-            half-open, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition,
-            pause, rate, reorder, reset-connections, restart, rolling-restart, stutter,
-            torn-write, truncate-tail, wipe)
+            error: unknown fault partitions; did you mean partition? (known: action, admin,
+            all, bitflip, connection, crash-during-recovery, crash-loop, delay, disk,
+            duplicate, flap, half-open, jitter, kill, kill-all, link, lose-unsynced, loss,
+            none, partition, pause, rate, reorder, reset-connections, restart,
+            rolling-restart, shutdown, stutter, torn-write, truncate-tail, wipe)
             $ temblor run fifo --nemesis none,kill
             error: --nemesis none can't be combined with faults
             $ temblor run fifo --workload broadcasts
             error: unknown workload broadcasts; did you mean broadcast? (known: broadcast,
             burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter,
-            kafka, lock)
+            kafka, lock, watch)
             $ temblor run fifo --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -231,8 +231,9 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             reads-repeat-nothing, counter-sums, offsets-unique, polls-invent-nothing,
             polls-in-order, log-complete, no-lost-message, acknowledged-survives,
             commits-never-ahead, commits-never-behind, mutual-exclusion, fencing,
-            echoes-exact, ids-unique, linearizable, availability, recovers, survives; did
-            you mean fifo-order?
+            no-lost-update, watch-order, watch-complete, watch-consistent, echoes-exact,
+            ids-unique, linearizable, availability, recovers, survives; did you mean
+            fifo-order?
             $ temblor check clean.jsonl --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -245,8 +246,9 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             reads-repeat-nothing, counter-sums, offsets-unique, polls-invent-nothing,
             polls-in-order, log-complete, no-lost-message, acknowledged-survives,
             commits-never-ahead, commits-never-behind, mutual-exclusion, fencing,
-            echoes-exact, ids-unique, linearizable, availability, recovers, survives; did
-            you mean fifo-order?
+            no-lost-update, watch-order, watch-complete, watch-consistent, echoes-exact,
+            ids-unique, linearizable, availability, recovers, survives; did you mean
+            fifo-order?
             $ temblor run fifo --bin nowhere
             error: the program nowhere does not exist: No such file or directory (os error
             2)
@@ -358,7 +360,7 @@ fn a_bad_plan_is_2_with_file_and_line() {
             `format`, `algorithm`, `over`, `fanout`, `http`, `topology`, `clients_max`,
             `overdue_us`, `workload`, `seed`, `nodes`, `length_us`, `settle_us`,
             `maelstrom`, `surroundings`, `beyond_model`, `requested`, `faulty`, `unprobed`,
-            `scenes`, `operations`, `faults`, `rules`
+            `scenes`, `sizes`, `operations`, `faults`, `rules`
             $ temblor run best-effort --plan node.json
             error: node.json, line 9, column 5: unknown node n9; the plan's nodes are n1,
             n2, n3

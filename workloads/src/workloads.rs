@@ -1,6 +1,7 @@
 //! The table of workloads: what clients do.
 
 use crate::plan::Ask;
+use crate::setting::Features;
 
 /// One line of the table.
 #[derive(Debug)]
@@ -135,4 +136,16 @@ pub fn of(asks: Ask) -> impl Iterator<Item = &'static Workload> {
 /// The workload with this name.
 pub fn find(name: &str) -> Option<&'static Workload> {
     WORKLOADS.iter().find(|workload| workload.name == name)
+}
+
+impl Ask {
+    /// The word in an adapter's `supports` that it needs, if the system lacks that.
+    pub(crate) fn unsupported_by(self, features: &Features) -> Option<&'static str> {
+        match self {
+            Ask::Delete if !features.deletes => Some("delete"),
+            Ask::Renew if !features.renewals => Some("renew"),
+            Ask::Update if !features.updates => Some("update"),
+            _ => None,
+        }
+    }
 }

@@ -110,7 +110,7 @@ fn went_back(batch: &Batch, before: Option<u64>, revision: u64, end: &Ending<'_>
     let (sentence, shape) = match before {
         Some(before) if before == revision => (format!("{got} twice"), "repeated"),
         Some(before) if before > revision => (format!("{got} after revision {before}"), "back-in-time"),
-        _ => (format!("{got}, though it had gone on to revision {}", batch.from), "back-in-time"),
+        _ => (format!("{got}, though the next one had to be at least {}", batch.from), "back-in-time"),
     };
     let points = vec![position(batch), Point::find(OpRef::Line(batch.line), format!("revision {revision} is too old"))];
     Proof { sentence, points, nodes: vec![batch.node], messages: Vec::new(), shape, consequence_of: None }

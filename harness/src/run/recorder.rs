@@ -381,6 +381,27 @@ mod tests {
     }
 
     #[test]
+    fn a_long_reply_to_a_watcher_is_judged_whole() {
+        let mut recorder = Recorder::begin(None, 0, &header()).expect("it is in memory");
+        let mut ask = |asked, name, result: Value| {
+            let request = ClientOp { client: 1, node: "n1", asked };
+            recorder.client(Type::Invoke, request, None);
+            recorder.returned(request, name, &result);
+        };
+        (1..=30_000).for_each(|value| ask(Asked::Put { key: value % 8, value }, "revision", value.into()));
+        let event = |at: u64| {
+            serde_json::json!([at, at % 8, if at == 9 { "x".repeat(LINE_MAX).into() } else { Value::from(at) }])
+        };
+        let events: Value = (1..=30_000).filter(|at| *at != 7).map(event).collect();
+        ask(Asked::Watch { watcher: 1, from: 1, open: true }, "changes", serde_json::json!({ "events": events }));
+        let history = recorder.finish().expect("it is in memory");
+        let verdict = check(|| Ok(history.as_slice()), &Options::default()).expect("every line is read");
+        let of_watches = verdict.properties.iter().filter(|of| of.property.starts_with("watch-"));
+        let found: Vec<_> = of_watches.map(|of| (of.exercised, of.violations)).collect();
+        assert_eq!(found, [(29_999, 0), (29_999, 1), (29_999, 2)]);
+    }
+
+    #[test]
     fn what_a_node_answers_or_a_fault_did_is_read_however_long_or_deep_it_is() {
         let mut recorder = Recorder::begin(None, 0, &header()).expect("it is in memory");
         let deep = (0..120).fold(Value::Null, |inner, _| Value::Array(vec![inner]));

@@ -1,7 +1,5 @@
 //! The form of replies: whether one fits its request, and which node served it.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
-
 use serde_json::Value;
 
 use super::client_op::Asked;
@@ -65,10 +63,8 @@ impl Asked {
 /// The node that a reply's `served_by` names, by its name or by its address, which may have a port.
 pub(super) fn server<'a>(body: &Value, nodes: &'a [String]) -> Option<&'a str> {
     let text = body.get("served_by")?.as_str()?;
-    let by_address = || {
-        let ip = text.parse::<Ipv4Addr>().or_else(|_| text.parse::<SocketAddrV4>().map(|socket| *socket.ip())).ok()?;
-        nodes.get((0..nodes.len()).find(|node| address(*node) == ip)?)
-    };
+    let host = text.split_once(':').map_or(text, |(host, _)| host);
+    let by_address = || nodes.get((0..nodes.len()).find(|node| address(*node).to_string() == host)?);
     nodes.iter().find(|name| *name == text).or_else(by_address).map(String::as_str)
 }
 

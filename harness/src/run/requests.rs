@@ -131,6 +131,8 @@ impl Conductor<'_> {
             }
             Reply::Told(kind, body) => self.complete_with_value(client, pending, &kind, body),
             Reply::Refused(code, text) => {
+                // It may quote a large value.
+                let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_MAX).collect() };
                 let (kind, outcome) =
                     if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
                 self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));

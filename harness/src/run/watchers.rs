@@ -16,7 +16,7 @@ use super::requests::Outcome;
 use super::schedule::ScheduleEntry;
 
 /// The pause between two requests of a watcher, in ns. Without it, each change would cost every watcher a request.
-const PAUSE_NS: u64 = 20_000_000;
+const PAUSE_NS: u64 = 40_000_000;
 /// The pause after an error, in ns.
 const RETRY_NS: u64 = 100_000_000;
 /// The longest pause of a slow watcher, in ns.

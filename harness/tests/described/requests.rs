@@ -41,7 +41,7 @@ pub fn trials() -> Vec<Trial> {
     }
     for (flaw, code, words) in [
         ("none", 0, "OK"),
-        ("keeps-deleted", 1, "deletes the key"),
+        ("keeps-deleted", 1, "3 had been replaced by null"),
         ("truncates", 1, r#"read "1 cut to 65536 of 70000 bytes" from key 0"#),
     ] {
         trials.push(trial(format!("deletes and large values meet the flaw {flaw}"), move || {

@@ -106,7 +106,8 @@ mod tests {
     use crate::draw::tests::setting;
     use crate::draw::{Wishes, draw, due_us};
     use crate::plan::{Ask, Plan};
-    use crate::setting::Setting;
+    use crate::setting::{Features, Setting};
+    use crate::validity::{check, check_against};
 
     fn of(asks: Ask, workload: &str) -> Plan {
         let wishes = Wishes {
@@ -128,6 +129,56 @@ mod tests {
         assert!(of(Ask::Read) > 350 && of(Ask::Write) > 250 && of(Ask::Cas) > 100);
         let close = plan.operations.windows(2).filter(|two| due_us(&two[1].when) - due_us(&two[0].when) < 2_000);
         assert!(close.count() > 400);
+    }
+
+    /// Valid plans of 6,000 requests for a real system that supports everything.
+    fn of_real(asks: Ask, workload: &str) -> Vec<Plan> {
+        let features =
+            Features { deletes: true, large_values: true, renewals: true, updates: true, ..Features::default() };
+        let system = Setting { asks, features, patience_us: Some(1_000_000), ..setting(3) };
+        let (workload, nemesis) = (workload.to_owned(), vec!["pause".to_owned()]);
+        let wishes = Wishes { workload, nemesis, length_us: 20_000_000, rate: 300, ..Wishes::default() };
+        let plans: Vec<Plan> = (0..20).map(|seed| draw(&system, &wishes, seed).expect("it can be drawn")).collect();
+        assert!(plans.iter().all(|plan| check(plan).and(check_against(plan, &system)).is_ok()));
+        plans
+    }
+
+    fn count(plan: &Plan, ask: Ask) -> usize {
+        plan.operations.iter().filter(|operation| operation.ask == ask).count()
+    }
+
+    #[test]
+    fn only_some_runs_of_a_real_system_have_large_values_bursts_or_cold_keys() {
+        let plans = of_real(Ask::Write, "lin-kv");
+        let is_in_some = |has: &dyn Fn(&Plan) -> bool| plans.iter().any(has) && !plans.iter().all(has);
+        let keys = |plan: &Plan| plan.operations.iter().map(|of| of.key).collect::<BTreeSet<_>>().len();
+        assert!(is_in_some(&|plan| plan.sizes.values().any(|size| *size > 65_536)));
+        assert!(is_in_some(&|plan| keys(plan) > 200));
+        assert!(is_in_some(&|plan| {
+            plan.operations.windows(40).any(|many| due_us(&many[39].when) - due_us(&many[0].when) < 2_000)
+        }));
+        for plan in &plans {
+            assert!(plan.sizes.values().sum::<u32>() <= 16 << 20 && keys(plan) < 420 && count(plan, Ask::Delete) > 300);
+        }
+    }
+
+    #[test]
+    fn every_node_is_watched_and_a_third_of_the_changes_are_removals() {
+        for plan in of_real(Ask::Put, "watch") {
+            let watched = plan.operations.iter().filter(|of| of.ask == Ask::Watch).map(|of| &of.node);
+            assert!(watched.eq(&plan.nodes));
+            assert!(count(&plan, Ask::Roam) > 0 && count(&plan, Ask::Lag) > 0 && count(&plan, Ask::Replay) > 30);
+            assert!((1_500..2_400).contains(&count(&plan, Ask::Remove)), "{}", count(&plan, Ask::Remove));
+        }
+    }
+
+    #[test]
+    fn holders_renew_and_update_only_if_the_system_supports_it() {
+        assert!(of(Ask::Acquire, "lock").operations.iter().all(|operation| operation.ask == Ask::Acquire));
+        for plan in of_real(Ask::Acquire, "lock") {
+            assert!(count(&plan, Ask::Renew) > 500 && count(&plan, Ask::Update) > 2_000);
+            assert!(plan.operations.iter().all(|operation| operation.key < 4));
+        }
     }
 
     #[test]

@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Operation, When};
-use crate::setting::Features;
 
 /// One prime per node. With more nodes, some share a prime: nodes that count in 32 bits must have room for 30,000 requests.
 const PRIMES: [i64; 5] = [2, 3, 5, 7, 11];
@@ -137,16 +136,6 @@ impl Ask {
         match self {
             Ask::Look => matches!(principal, Ask::Broadcast | Ask::Add | Ask::Increment | Ask::Change),
             ask => ask.principal() == principal,
-        }
-    }
-
-    /// The word in an adapter's `supports` that it needs, if the system lacks that.
-    pub(crate) fn unsupported_by(self, features: &Features) -> Option<&'static str> {
-        match self {
-            Ask::Delete if !features.deletes => Some("delete"),
-            Ask::Renew if !features.renewals => Some("renew"),
-            Ask::Update if !features.updates => Some("update"),
-            _ => None,
         }
     }
 
