@@ -24,8 +24,8 @@ use super::recorder::{Recorder, Type};
 use super::recovery::{Extent, Recovery};
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
+use super::triggers::Triggers;
 use super::waiting::Waiting;
-use super::waits::Waits;
 use super::watchers::Watchers;
 use crate::run::client_op::Asked;
 
@@ -64,7 +64,7 @@ pub struct Conductor<'a> {
     pub(super) obligations: Obligations,
     pub(super) recovery: Recovery,
     pub(super) scenes: Scenes,
-    pub(super) waits: Waits<'a>,
+    pub(super) triggers: Triggers<'a>,
     pub(super) reached: Reached,
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
@@ -124,7 +124,7 @@ impl<'a> Conductor<'a> {
             obligations: Obligations::new(nodes).promised_by(task.header),
             recovery: Recovery::default(),
             scenes: Scenes::default(),
-            waits: Waits::default(),
+            triggers: Triggers::default(),
             reached: Reached::default(),
             probe_rounds: 0,
             restart_lateness: None,
@@ -214,7 +214,7 @@ impl<'a> Conductor<'a> {
 
     /// When the next entry is due, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        self.schedule.next_ns().into_iter().chain(self.waits.next_ns()).min()
+        self.schedule.next_ns().into_iter().chain(self.triggers.next_ns()).min()
     }
 
     /// The orders for the ground. Their causes have already been written.

@@ -30,8 +30,8 @@ mod replies;
 mod requests;
 mod scenes;
 mod start;
+mod triggers;
 mod waiting;
-mod waits;
 mod watchers;
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ impl Conductor<'_> {
     /// Begins the next scene if the system works, or has had its time.
     pub(super) fn look_at_scene(&mut self, mut wait: Wait) {
         let plan = self.task.plan;
-        let is_calm = !self.is_rebooting() && self.waits.are_over(self.now_ns);
+        let is_calm = !self.is_rebooting() && !self.is_acting() && self.triggers.are_over(self.now_ns);
         let is_ready = is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting);
         if !is_ready {
             wait.since = self.clients.latest();

@@ -13,20 +13,21 @@ use toml::{Table, Value};
 use super::{assert_says, describe, registers, trial};
 
 const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\neach.all = '{name}'\nvariant.v.about = 'b'\n\
-    file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{}]\nprocess = [{ name = 'd', command = ['true'] }]\n\
-    adapter = { command = ['true'], asks = ['echo'] }\nmodel = {}\n\
+    file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{}]\nprocess = [{ name = 'd', command = ['true'], leader = ['l'] }]\n\
+    action = [{ name = 'a', command = ['true'] }]\nadapter = { command = ['true'], asks = ['echo'] }\nmodel = {}\n\
     promises = { echo = ['echoes-exact'], lin-kv = ['linearizable'] }";
 
 /// Another value for each key.
 const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion = ['echo', '1']\nnodes = 4\nmin-nodes = 4\n\
     max-nodes = 2\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
     file = { path = '{data}/g', text = 'a', others = 'b' }\nprepare = { first = ['true'], others = ['true'] }\n\
-    process = { name = 'e', command = ['sh'], environment.A = 'b', leader = ['leads'] }\n\
-    adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv' }\n\
+    process = { name = 'e', command = ['sh'], environment.A = 'b', leader = [], events.e = ['x'], notable = ['x'] }\n\
+    action = { name = 'b', command = ['sh'], on = 'leader' }\n\
+    adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'] }\n\
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows.
-const OF_COMMANDS: [&str; 4] = ["about", "install", "breaks", "unset"];
+const OF_COMMANDS: [&str; 5] = ["about", "install", "breaks", "unset", "rate"];
 
 pub fn trials() -> Vec<Trial> {
     vec![
@@ -39,7 +40,7 @@ fn every_key() {
     let (folder, changes) = (tempfile::tempdir().unwrap(), CHANGES.parse::<Table>().unwrap());
     let usual = effects(folder.path(), BASE).unwrap();
     assert_eq!(usual, effects(folder.path(), BASE).unwrap());
-    let sections = ["", "file", "prepare", "process", "adapter", "model"];
+    let sections = ["", "file", "prepare", "process", "action", "adapter", "model"];
     for section in sections {
         // The reader lists all keys when it meets an unknown one, so a new key can't be forgotten here.
         let refusal = Description::parse(&changed(section, "?", 1.into()), None).unwrap_err().message;
@@ -80,6 +81,8 @@ fn effects(folder: &Path, text: &str) -> anyhow::Result<String> {
     let identity = real.identity();
     let mut effects =
         format!("{:?}", (&plan, system.header(&plan)?, system.ready_us(), &identity["version"], &identity["programs"]));
+    let commands: Vec<_> = real.commands().collect();
+    effects += &format!("{:?}", (system.setting(Vec::new()).features, &identity["notable"], commands));
     for node in 0..2 {
         let machine =
             real.blueprint(Membership { names: &plan.nodes, node, is_new: true }, data.clone(), folder.into())?;

@@ -1,5 +1,6 @@
 //! Systems that users describe: OK has to be earned, a mistake in the set-up is no violation, and nothing is ignored.
 
+mod admin;
 mod keys;
 mod requests;
 mod setup;
@@ -13,7 +14,10 @@ use crate::in_machines::refusal;
 use crate::{obstacle, unless};
 
 pub fn trials() -> Vec<Trial> {
-    [stupid::trials(), requests::trials(), setup::trials(), keys::trials()].into_iter().flatten().collect()
+    [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {

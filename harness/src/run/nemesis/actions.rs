@@ -40,6 +40,11 @@ impl Conductor<'_> {
         Ok(())
     }
 
+    /// Whether a command is running.
+    pub(in crate::run) fn is_acting(&self) -> bool {
+        self.faults.values().any(|active| matches!(active.what, What::Action(_)))
+    }
+
     /// Kills a command whose time is over.
     pub(super) fn lift_action(&mut self, id: u32) {
         let Some(Active { what: What::Action(action), .. }) = self.faults.get(&id) else { return };

@@ -266,7 +266,7 @@ impl Description {
                 return Err(Mistake::at(property, error.to_string()));
             }
         }
-        self.check_features()
+        self.check_features(text)
     }
 
     /// The properties to check for a workload.

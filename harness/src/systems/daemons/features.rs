@@ -16,6 +16,8 @@ use crate::config::diagnostic::Mistake;
 const RATE_MAX: u32 = 100_000;
 /// The longest name of an action or an event, in bytes.
 const NAME_MAX: usize = 64;
+/// The beginning of the words for an action's other node.
+const PEER: &str = "{peer.";
 
 /// Requests a second.
 #[derive(Clone, Debug)]
@@ -57,7 +59,13 @@ impl Description {
         features
     }
 
-    pub(super) fn check_features(&self) -> Result<(), Mistake> {
+    pub(super) fn check_features(&self, text: &str) -> Result<(), Mistake> {
+        let daemons = self.process.iter().flat_map(|process| &process.command);
+        let files = self.file.iter().flat_map(|file| [&file.text, &file.others]);
+        if daemons.chain(files).chain(&self.adapter.command).any(|word| word.contains(PEER)) {
+            let message = "only the command of an action has a peer; use [each] for lists of nodes".to_owned();
+            return Err(Mistake { message, span: text.find(PEER).map(|at| at..at + PEER.len()) });
+        }
         let mut taken: BTreeSet<&str> = FAULTS.iter().flat_map(|fault| [fault.name, fault.class]).collect();
         taken.extend(["all", "none"]);
         for action in &self.action {

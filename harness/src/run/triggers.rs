@@ -7,9 +7,9 @@ use temblor_workloads::plan::{Anchor, Plan, Seen, When};
 use super::conductor::Conductor;
 use super::schedule::ScheduleEntry;
 
-/// The waits of a run.
+/// The entries that wait for their events.
 #[derive(Debug, Default)]
-pub(super) struct Waits<'a> {
+pub(super) struct Triggers<'a> {
     /// By the entry that waits.
     open: BTreeMap<ScheduleEntry, Wait<'a>>,
     /// When all that ended waits have begun is over, in ns.
@@ -25,7 +25,7 @@ struct Wait<'a> {
     delay_ns: u64,
 }
 
-impl Waits<'_> {
+impl Triggers<'_> {
     /// The earliest end of a wait, in ns.
     pub fn next_ns(&self) -> Option<u64> {
         self.open.values().map(|wait| wait.until_ns).min()
@@ -49,7 +49,7 @@ impl<'a> Conductor<'a> {
             return false;
         }
         let (node, until_ns) = (node.as_ref().map(|name| self.meant(name)), self.now_ns + within_us * 1_000);
-        self.waits.open.insert(entry, Wait { event, node, until_ns, delay_ns: delay_us * 1_000 });
+        self.triggers.open.insert(entry, Wait { event, node, until_ns, delay_ns: delay_us * 1_000 });
         true
     }
 
@@ -70,7 +70,7 @@ impl<'a> Conductor<'a> {
     }
 
     fn end_waits(&mut self, is_over: impl Fn(&Wait<'a>) -> bool) {
-        let Self { waits: Waits { open, busy_until_ns }, schedule, task, now_ns, .. } = self;
+        let Self { triggers: Triggers { open, busy_until_ns }, schedule, task, now_ns, .. } = self;
         open.retain(|entry, wait| {
             if !is_over(wait) {
                 return true;

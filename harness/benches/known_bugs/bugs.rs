@@ -1,0 +1,130 @@
+//! The published bugs: how each is searched for, what its witness looks like, and its control.
+
+use serde_json::Value;
+
+/// A known bug.
+pub struct Bug {
+    pub name: &'static str,
+    /// Where it is described: its report, or a section of `docs/findings.md`.
+    pub address: &'static str,
+    /// The arguments of `temblor run`, from the system on.
+    pub run: &'static str,
+    pub affected: Package,
+    /// Whether a violation fits the published cause. Others are counted, but don't end the search.
+    pub fits: fn(&Violation<'_>) -> bool,
+    pub control: Control,
+}
+
+/// A version of a program.
+#[derive(Clone, Copy)]
+pub struct Package {
+    pub program: &'static str,
+    pub version: &'static str,
+    /// Its name in Debian 12. Otherwise conda-forge has it, under the name of the program.
+    pub debian: Option<&'static str>,
+}
+
+/// How the plan that failed runs again, so that it should pass.
+pub enum Control {
+    /// On a version without the bug.
+    Version(Package),
+    /// On a variant that avoids it.
+    Variant(&'static str),
+    /// Without its trigger, because no fixed version can be installed: the words for it, and the faults that stay.
+    Without(&'static str, fn(&Value) -> bool),
+}
+
+/// A witness, with the history of its run.
+pub struct Violation<'a> {
+    pub property: &'a str,
+    pub witness: &'a Value,
+    pub history: &'a [Value],
+}
+
+const ETCD: Package = Package { program: "etcd", version: "3.4.23", debian: Some("etcd-server") };
+
+pub const BUGS: &[Bug] = &[
+    Bug {
+        name: "etcd-stale-read",
+        address: "https://github.com/etcd-io/etcd/issues/20418",
+        run: "etcd",
+        affected: ETCD,
+        fits: |found| {
+            found.property == "linearizable"
+                && found.follows(|op| op["f"] == "pause" && op["value"]["node"] == *found.node())
+        },
+        control: Control::Version(Package { version: "3.4.16", debian: None, ..ETCD }),
+    },
+    Bug {
+        name: "etcd-watch-goes-back",
+        address: "https://github.com/etcd-io/etcd/issues/15271",
+        run: "etcd -w watch",
+        affected: ETCD,
+        fits: |found| {
+            let is_snapshot = |op: &Value| op["value"]["name"] == "snapshot-received" && op["process"] == *found.node();
+            found.property == "watch-order" && found.follows(is_snapshot)
+        },
+        control: Control::Without("only actions, so no member lags", |fault| fault.get("action").is_some()),
+    },
+    Bug {
+        name: "etcd-delete-lost",
+        address: "https://github.com/etcd-io/etcd/issues/18089",
+        run: "etcd -w watch",
+        affected: ETCD,
+        fits: |found| found.property == "watch-complete" && found.skips_oldest_delete(),
+        control: Control::Without("no compaction", |fault| fault["action"]["name"] != "compact"),
+    },
+    Bug {
+        name: "etcd-expired-lock",
+        address: "https://github.com/etcd-io/etcd/issues/11456",
+        run: "etcd --variant lock-call",
+        affected: Package { version: "3.4.3", debian: None, ..ETCD },
+        fits: |found| found.property == "fencing" && found.witness["shape"] == "token-shared",
+        control: Control::Variant("checked-lock-call"),
+    },
+    Bug {
+        name: "nats-replicas-differ",
+        address: "#nats-one-offset-two-messages",
+        run: "nats",
+        affected: Package { program: "nats-server", version: "2.9.10", debian: Some("nats-server") },
+        fits: |found| ["offsets-unique", "polls-in-order", "log-complete"].contains(&found.property),
+        control: Control::Without("only actions, so no replica lags", |fault| fault.get("action").is_some()),
+    },
+    Bug {
+        name: "redis-lost-write",
+        address: "#redis-a-master-in-a-minority",
+        run: "redis -w g-set --nemesis partition",
+        affected: Package { program: "redis-server", version: "7.0.15", debian: Some("redis-server") },
+        fits: |found| ["reads-complete", "acknowledged-survives"].contains(&found.property),
+        control: Control::Without("no faults", |_| false),
+    },
+];
+
+impl Violation<'_> {
+    /// The node that broke the property.
+    fn node(&self) -> &Value {
+        &self.witness["node"]
+    }
+
+    /// The ops of the witness.
+    fn steps(&self) -> impl Iterator<Item = &Value> {
+        let indices = self.witness["steps"].as_array().into_iter().flatten().filter_map(|step| step["index"].as_u64());
+        indices.filter_map(|index| self.history.get(index as usize))
+    }
+
+    /// Whether such an op comes within two seconds of the last step.
+    fn follows(&self, is_cause: impl Fn(&Value) -> bool) -> bool {
+        let time = |op: &Value| op["time"].as_u64().unwrap_or(0);
+        let last = self.steps().map(time).max().unwrap_or(0);
+        self.history.iter().any(|op| is_cause(op) && time(op).abs_diff(last) < 2_000_000_000)
+    }
+
+    /// Whether the missing change is a delete, at the very revision of a compaction.
+    fn skips_oldest_delete(&self) -> bool {
+        let Some(last) = self.steps().filter(|op| op["f"] == "watch").last() else { return false };
+        let (from, sentence) = (&last["value"]["from"], self.witness["sentence"].as_str().unwrap_or_default());
+        let is_compacted = self.history.iter().any(|op| op["value"]["changes"]["compacted"] == *from);
+        let is_delete = self.history.iter().any(|op| op["f"] == "remove" && op["value"]["revision"] == *from);
+        is_compacted && is_delete && sentence.contains(&format!("revision {from} "))
+    }
+}
