@@ -12,6 +12,7 @@ use crate::validity::{check, check_against};
 use crate::workloads;
 
 mod requested;
+mod scenes;
 mod stories;
 mod strangers;
 
