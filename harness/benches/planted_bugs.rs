@@ -1,13 +1,13 @@
-//! How many drawn plans it takes to find each planted bug, over many seeds: `cargo bench -p temblor --bench planted_bugs [-- FINDS]`.
+//! How many drawn plans it takes to find each planted bug, over many seeds: `cargo bench -p temblor --bench planted_bugs [-- FINDS NAME]`.
 //!
-//! Each bug gets the plans of the seeds from 1 on in `sim`, until so many of them have found it. The result does not depend on the
-//! machine. Compare the tables of two commits to see whether a change of the planner has made a bug rarer.
+//! Each bug gets the plans of the seeds from 1 on in `sim`, until so many of them have found it. NAME selects one algorithm or
+//! bug. The result does not depend on the machine. Compare the tables of two commits to see whether a change of the planner has made a bug rarer.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 mod figures;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use temblor::cli::SystemArgs;
 use temblor::runner::hunt::{plan, violates};
 use temblor::runner::trial::Trials;
@@ -19,11 +19,13 @@ const PLANS_MAX: u64 = 400;
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench planted_bugs");
-    let word = std::env::args().skip(1).find(|word| word != "--bench");
-    let wanted = word.map_or(Ok(20), |word| word.parse::<u64>()).context("FINDS is not a number")?;
+    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
+    let is_meant = |bug: &&BugEntry| words.get(1).is_none_or(|name| name == bug.name || name == bug.algorithm);
+    ensure!(BUGS.iter().any(|bug| is_meant(&bug)), "no bug and no algorithm has this name");
+    let wanted = words.first().map_or(Ok(20), |word| word.parse::<u64>()).context("FINDS is not a number")?;
     println!("| bug | plans | finds | plans until found |\n|{}", " --- |".repeat(4));
     let mut means = Vec::new();
-    for bug in BUGS {
+    for bug in BUGS.iter().filter(is_meant) {
         let (plans, finds) = count(bug, wanted)?;
         means.push(plans as f64 / finds as f64);
         println!("| {} | {plans} | {finds} | {:.1} |", bug.name, means[means.len() - 1]);
@@ -31,7 +33,7 @@ fn main() -> Result<()> {
     let (found, median) = (means.iter().filter(|mean| mean.is_finite()).count(), figures::median(&mut means));
     println!(
         "found {found} of {}; plans until found: median {median:.1}, at most {:.1}",
-        BUGS.len(),
+        means.len(),
         means[means.len() - 1]
     );
     Ok(())

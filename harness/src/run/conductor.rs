@@ -182,14 +182,21 @@ impl<'a> Conductor<'a> {
 
     /// Gives waiting operations to free clients.
     fn serve(&mut self) {
-        while let Some(at) = self.next_served() {
-            self.operate(at);
+        let plan = self.task.plan;
+        while let Some((since_ns, at)) = self.next_served() {
+            let is_late =
+                plan.surroundings.queued_max_us.is_some_and(|most_us| (self.now_ns - since_ns) / 1_000 > most_us);
+            // What is not part of the steady rate begins something, such as a watcher.
+            match is_late && plan.operations[at].ask.parts() > 0 {
+                true => self.waiting.shed += 1,
+                false => self.operate(at),
+            }
         }
     }
 
     /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of the clients:
     /// a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
-    fn next_served(&mut self) -> Option<usize> {
+    fn next_served(&mut self) -> Option<(u64, usize)> {
         let plan = self.task.plan;
         if self.waiting.is_empty() || !self.clients.has_room(plan.clients_max) {
             return None;
@@ -268,7 +275,9 @@ impl<'a> Conductor<'a> {
         let plan = self.task.plan;
         match due {
             ScheduleEntry::Operation(_) | ScheduleEntry::Fault(_) if self.begin_wait(due) => {}
-            ScheduleEntry::Operation(at) => self.waiting.push(position(plan, &plan.operations[at].node), at),
+            ScheduleEntry::Operation(at) => {
+                self.waiting.push(self.now_ns, position(plan, &plan.operations[at].node), at)
+            }
             ScheduleEntry::Rule(at) => {
                 let rule = &plan.rules[at];
                 self.ask(position(plan, &rule.node), Asked::Broadcast(rule.broadcast));

@@ -228,7 +228,9 @@ impl Conductor<'_> {
 
     /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the clients busy.
     fn drop_waiting(&mut self) -> Option<String> {
-        let waited = std::mem::take(&mut self.waiting).len();
+        let waited = self.waiting.shed + self.waiting.len();
+        self.waiting.clear();
+        self.waiting.shed = waited;
         let open = (0..self.nodes.len()).map(|node| (self.clients.asked(node), self.name(node)));
         let open: Vec<String> =
             open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
@@ -238,9 +240,11 @@ impl Conductor<'_> {
         };
         let requests = counted(waited, "request", "requests");
         let why = "because each client waits for a reply (--concurrency adds clients)";
-        // A few requests are often still waiting when the time is up.
-        (waited > self.task.plan.operations.len() / 10)
-            .then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
+        // A few requests are often still waiting when the time is up, and scenes keep the system from serving for much of the time.
+        (waited
+            > self.task.plan.operations.len()
+                / if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 })
+        .then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
     }
 
     pub(super) fn begin_main_phase(&mut self) {
@@ -341,7 +345,7 @@ impl Conductor<'_> {
         self.note_errors();
         self.note_skipped_faults();
         self.note_forced_scenes();
-        self.report.notes.extend(self.reached.notes());
+        self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
         let unmet = self.obligations.unmet();
         let (kind, value) = match (met, is_late) {
             (true, _) => (Type::Ok, json!({})),

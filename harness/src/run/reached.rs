@@ -10,6 +10,8 @@ use crate::host::text::clipped;
 
 /// The most names of events to count; a user's node may report any.
 const EVENTS_MAX: usize = 100;
+/// An action that failed so often, and never succeeded, probably has a wrong command.
+const OFTEN: u64 = 3;
 /// How much to show of an action's error, in columns.
 const ERROR_MAX: usize = 200;
 
@@ -20,18 +22,25 @@ pub(super) struct Reached {
     pub elections: u64,
     /// The restarted nodes that got ready.
     pub restarts: u64,
-    /// By name: how often it succeeded, and its latest failure.
-    actions: BTreeMap<String, (u64, String)>,
+    actions: BTreeMap<String, Attempts>,
     events: BTreeMap<String, u64>,
+}
+
+/// What became of one action.
+#[derive(Debug, Default)]
+struct Attempts {
+    succeeded: u64,
+    failed: u64,
+    latest_failure: String,
 }
 
 impl Reached {
     /// Counts an action that has ended.
     pub fn acted(&mut self, name: &str, outcome: Result<(), String>) {
-        let (succeeded, failure) = self.actions.entry(name.to_owned()).or_default();
+        let attempts = self.actions.entry(name.to_owned()).or_default();
         match outcome {
-            Ok(()) => *succeeded += 1,
-            Err(why) => *failure = why,
+            Ok(()) => attempts.succeeded += 1,
+            Err(why) => (attempts.failed, attempts.latest_failure) = (attempts.failed + 1, why),
         }
     }
 
@@ -42,21 +51,24 @@ impl Reached {
         }
     }
 
-    /// Notes about the actions that failed each time: their commands may be wrong.
-    pub fn notes(&self) -> impl Iterator<Item = String> {
-        let failed = self.actions.iter().filter(|(_, (succeeded, _))| *succeeded == 0);
-        failed.map(|(name, (_, why))| {
-            let why = why.lines().next_back().unwrap_or_default();
+    /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says little.
+    pub fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
+        let is_requested =
+            |name: &str| requested.iter().any(|wanted| [name, "action", "admin"].contains(&wanted.as_str()));
+        let is_suspect =
+            move |(name, of): &(&String, &Attempts)| of.succeeded == 0 && (of.failed >= OFTEN || is_requested(name));
+        self.actions.iter().filter(is_suspect).map(|(name, Attempts { latest_failure, .. })| {
+            let why = latest_failure.lines().next_back().unwrap_or_default();
             format!("the action {name} never succeeded: {}", clipped(why, ERROR_MAX))
         })
     }
 }
 
 impl Conductor<'_> {
-    /// Adds `reached` and `skipped_faults` to the facts of `run.json`. What the system declares is listed even if it never happened.
+    /// Adds `reached`, `unsent_requests` and `skipped_faults` to the facts of `run.json`. What the system declares is listed even if it never happened.
     pub(crate) fn add_reached(&self, declared: &Features, facts: &mut Value) {
         let Reached { elections, restarts, actions, events } = &self.reached;
-        let succeeded = |name: &String| actions.get(name).map_or(0, |(count, _)| *count);
+        let succeeded = |name: &String| actions.get(name).map_or(0, |attempts| attempts.succeeded);
         let actions: BTreeMap<&String, u64> =
             declared.actions.iter().map(|of| (&of.name, succeeded(&of.name))).collect();
         let events: BTreeMap<&String, &u64> = declared.events.iter().map(|name| (name, &0)).chain(events).collect();
@@ -64,6 +76,7 @@ impl Conductor<'_> {
         if self.leader.is_some() {
             facts["reached"]["elections"] = json!(elections);
         }
+        facts["unsent_requests"] = json!(self.waiting.shed);
         facts["skipped_faults"] = json!(self.skipped.values().sum::<u64>());
     }
 }

@@ -7,15 +7,17 @@ use std::collections::{BTreeMap, VecDeque};
 /// The operations that wait, by their positions in the plan.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    /// By the node's position: when each came, as a count, and the operation.
-    queues: BTreeMap<usize, VecDeque<(u64, usize)>>,
+    /// By the node's position: when each came, as a count and in ns, and the operation.
+    queues: BTreeMap<usize, VecDeque<(u64, u64, usize)>>,
     arrivals: u64,
+    /// How many were not sent, because they had waited too long.
+    pub shed: usize,
 }
 
 impl Waiting {
-    pub(super) fn push(&mut self, node: usize, operation: usize) {
+    pub(super) fn push(&mut self, now_ns: u64, node: usize, operation: usize) {
         self.arrivals += 1;
-        self.queues.entry(node).or_default().push_back((self.arrivals, operation));
+        self.queues.entry(node).or_default().push_back((self.arrivals, now_ns, operation));
     }
 
     /// The nodes for which operations wait, each with the arrival of its oldest one.
@@ -23,14 +25,14 @@ impl Waiting {
         self.queues.iter().filter_map(|(node, queue)| Some((queue.front()?.0, *node)))
     }
 
-    /// Takes the oldest operation for this node.
-    pub(super) fn pop(&mut self, node: usize) -> Option<usize> {
+    /// Takes the oldest operation for this node, with the time at which it came.
+    pub(super) fn pop(&mut self, node: usize) -> Option<(u64, usize)> {
         let queue = self.queues.get_mut(&node)?;
-        let (_, operation) = queue.pop_front()?;
+        let (_, since_ns, operation) = queue.pop_front()?;
         if queue.is_empty() {
             self.queues.remove(&node);
         }
-        Some(operation)
+        Some((since_ns, operation))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -53,9 +55,9 @@ mod tests {
     #[test]
     fn operations_leave_in_the_order_of_their_arrival() {
         let mut waiting = Waiting::default();
-        [(1, 7), (0, 9), (1, 3)].into_iter().for_each(|(node, operation)| waiting.push(node, operation));
+        [(1, 7), (0, 9), (1, 3)].into_iter().for_each(|(node, operation)| waiting.push(0, node, operation));
         assert_eq!(waiting.len(), 3);
-        let next = || waiting.oldest().min().and_then(|(_, node)| waiting.pop(node));
+        let next = || waiting.oldest().min().and_then(|(_, node)| waiting.pop(node)).map(|(_, operation)| operation);
         assert_eq!(std::iter::from_fn(next).collect::<Vec<_>>(), [7, 9, 3]);
         assert!(waiting.is_empty());
     }

@@ -1,4 +1,4 @@
-//! The surroundings of the user's own nodes: how clients and services treat them.
+//! The surroundings of the nodes: how clients and services treat them.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,9 @@ pub struct Surroundings {
     pub latency_us: u64,
     /// How that varies.
     pub latency: Latency,
+    /// A request that has waited for a client for longer is not sent, us. Absent: it waits until the heal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queued_max_us: Option<u64>,
 }
 
 /// How the time varies that a frame takes.

@@ -23,7 +23,7 @@ use std::ops::{Range, RangeInclusive};
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
+use super::{Draft, OVERDUE_US};
 use crate::faults::{ACTION, FaultEntry};
 use crate::plan::{Anchor, Direction, Link, Seen, When};
 use cast::Cast;
@@ -76,6 +76,8 @@ impl Draft<'_> {
             requested.sort_by_key(|name| !self.meant_by(name).into_iter().any(FaultEntry::ends_lives));
         }
         self.fill_scenes(requested);
+        // A backlog would delay the requests of a scene until it is over. Where there are few, each one counts.
+        self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
         if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.one_in(4) {
             self.plan.faulty = vec![self.any_node()];
         }
@@ -142,7 +144,12 @@ impl Draft<'_> {
         if stops && self.in_four(swarm.avoided) {
             self.avoid(&scene, away_us);
         }
-        self.add_requests(&scene, at_us, (has_trigger || fault.ends_lives()).then_some(id));
+        let is_uncertain = has_trigger || fault.ends_lives();
+        self.add_requests(
+            &scene,
+            at_us,
+            (is_uncertain && scene.time.end + self.percent(SCENE_MIN) < self.plan.length_us).then_some(id),
+        );
         if has_room && !is_requested {
             self.add_meanwhile(&scene, has_frame);
         }
