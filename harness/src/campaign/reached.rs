@@ -47,13 +47,13 @@ pub struct Unreached {
 
 impl Reached {
     /// From the part `run` of a `run.json`.
-    pub(super) fn of_run(facts: &Value) -> Option<Self> {
+    pub(crate) fn of_run(facts: &Value) -> Option<Self> {
         let skipped_faults = facts["skipped_faults"].as_u64().unwrap_or(0);
         Some(Self { skipped_faults, ..Self::deserialize(facts.get("reached")?).ok()? })
     }
 
     /// The sum; `None` if there is nothing to add. Earlier releases recorded no counts.
-    pub(super) fn sum<'a>(all: impl Iterator<Item = &'a Option<Self>>) -> Option<Self> {
+    pub(crate) fn sum<'a>(all: impl Iterator<Item = &'a Option<Self>>) -> Option<Self> {
         all.flatten().fold(None, |sum: Option<Self>, one| Some(sum.unwrap_or_default().plus(one)))
     }
 
@@ -75,12 +75,12 @@ impl Reached {
     }
 
     /// Whether there is more to say than zeros.
-    pub(super) fn is_notable(&self) -> bool {
+    pub(crate) fn is_notable(&self) -> bool {
         self.has_names() || self.elections.unwrap_or(0) > 0 || self.restarts > 0 || self.skipped_faults > 0
     }
 
     /// `3 elections, 2 restarts; actions: compact 2; events: snapshot 0; 1 planned fault skipped`
-    fn in_words(&self) -> String {
+    pub(crate) fn in_words(&self) -> String {
         let elections = self.elections.map(|count| counted(count, "election", "elections") + ", ");
         let mut parts = vec![elections.unwrap_or_default() + &counted(self.restarts, "restart", "restarts")];
         let named = [("actions", &self.actions), ("events", &self.events)].into_iter();

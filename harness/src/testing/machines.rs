@@ -83,7 +83,7 @@ impl Check {
         } else {
             add("--seed", Some(seed.to_string().into()));
             add("--nemesis", Some(self.wishes.nemesis.join(",").into()));
-            add("--rate", Some(self.wishes.rate.to_string().into()));
+            add("--rate", self.rate.map(|rate| rate.to_string().into()));
             add("--workload", self.workload.as_ref().map(Into::into));
             add("--nodes", self.nodes.map(|nodes| nodes.to_string().into()));
             add("--time-limit", self.length_us.map(|length_us| format!("{length_us}us").into()));

@@ -67,6 +67,8 @@ pub struct Check {
     nodes: Option<u16>,
     length_us: Option<u64>,
     wishes: Wishes,
+    /// The rate, if the test has chosen one. Otherwise a real system has its own.
+    rate: Option<u32>,
     workload: Option<String>,
     seeds: RangeInclusive<u64>,
     plan: Option<PathBuf>,
@@ -98,6 +100,7 @@ impl Check {
             nodes: None,
             length_us: None,
             wishes,
+            rate: None,
             workload: None,
             seeds: 1..=1,
             plan: None,
@@ -193,7 +196,7 @@ impl Check {
     /// Requests per second, over all nodes; 50 by default.
     #[must_use]
     pub fn rate(mut self, rate: u32) -> Self {
-        self.wishes.rate = rate;
+        (self.rate, self.wishes.rate) = (Some(rate), rate);
         self
     }
 

@@ -1,10 +1,11 @@
 //! `temblor run`: from the command line to files in a run folder and a verdict.
 
+mod cost;
+
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
-use temblor_checkers::statistics::Availability;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::class_of;
 use temblor_workloads::lectures;
@@ -13,6 +14,7 @@ use temblor_workloads::plan::{Kind, Plan};
 use super::explain::{in_words, show, style};
 use super::next::next;
 use super::{answer, answer_json, complain, note, scene};
+use crate::campaign::reached::Reached;
 use crate::cli::RunArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, RunEnd};
@@ -30,6 +32,7 @@ use crate::store::history::{History, options};
 use crate::store::ranking::broken;
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System};
+use cost::{Cost, available};
 
 /// Runs one plan, or one plan per seed, and judges each run.
 pub fn run(args: &RunArgs) -> Result<Exit> {
@@ -119,7 +122,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     let program = info::program(&subject.launch.program)?;
     let (mut exit, mut finished, mut violations, mut idle) = (Exit::Clean, 0, 0, 0);
     let in_brief = args.runs > 1 && !args.judge.json;
-    let mut shown: Option<FinishedRun> = None;
+    let (mut shown, mut reached): (Option<FinishedRun>, Option<Reached>) = (None, None);
     for at in 0..args.runs {
         let plan = plans.plan(subject.system, at)?;
         let run = run_one(args, subject, &program, &plan, &interrupts, at == 0 || !in_brief).await?;
@@ -137,6 +140,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
             run.folder.make_latest()?;
         }
         finished += 1;
+        reached = Reached::sum([&reached, &run.reached].into_iter());
         violations += u64::from(run.exit == Exit::Violation);
         if run.exit == Exit::Nothing && !run.verdict.never_started() {
             idle += 1;
@@ -164,7 +168,12 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
         let idle = if idle > 0 { format!(", {idle} in which nothing could go wrong") } else { String::new() };
         let runs = counted(args.runs, "run", "runs");
         let text = format!("{finished} of {runs}, {violations} with a violation{idle}");
-        if in_brief { answer(&format!("\n{text}\n"))? } else { note(&text) }
+        if in_brief {
+            answer(&format!("\n{text}\n"))?
+        } else {
+            note(&text)
+        }
+        note_reached("reached in all", reached.as_ref());
     }
     // The first violation, or what to do next.
     match shown.filter(|_| in_brief) {
@@ -176,6 +185,13 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
         None => {}
     }
     Ok(exit)
+}
+
+/// What the runs reached, unless that is nothing.
+fn note_reached(label: &str, reached: Option<&Reached>) {
+    if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
+        note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
+    }
 }
 
 /// One of several runs in a line.
@@ -225,6 +241,7 @@ pub struct FinishedRun {
     /// Further notes.
     notes: Vec<String>,
     cost: Option<Cost>,
+    reached: Option<Reached>,
     /// The promises that its system is known to break.
     breaks: Vec<String>,
 }
@@ -269,7 +286,9 @@ async fn run_one(
         exit = exit.worst(Exit::Failed);
     }
     let breaks = system.real().map(|real| real.description.breaks.clone()).unwrap_or_default();
-    Ok(FinishedRun { folder, verdict, exit, notes, cost, breaks })
+    // A note has the skipped faults, with their reasons.
+    let reached = Reached::of_run(&ended.facts).map(|reached| Reached { skipped_faults: 0, ..reached });
+    Ok(FinishedRun { folder, verdict, exit, notes, cost, reached, breaks })
 }
 
 /// A note within the width of a terminal. A path or a command stays in one line, so that it can be pasted.
@@ -299,25 +318,6 @@ fn second(args: &RunArgs, subject: Subject<'_>, plan: &Plan, folder: &RunFolder)
     }))
 }
 
-/// The share of requests that succeeded, in words.
-fn available(verdict: &Verdict) -> String {
-    let Availability { asked, ok } = requests(verdict);
-    if asked == 0 {
-        return "availability: unknown, since clients asked for nothing".to_owned();
-    }
-    let percent = ok as f64 * 100.0 / asked as f64;
-    format!("availability: {percent:.2} % ({ok} of {asked} requests succeeded)")
-}
-
-/// How many requests there were, and how many succeeded.
-fn requests(verdict: &Verdict) -> Availability {
-    let of_all = verdict.statistics.iter().flat_map(|statistics| statistics.availability.values());
-    let (asked, ok) = of_all.fold((0, 0), |(asked, ok), of| (asked + of.asked, ok + of.ok));
-    // Of registers there are no statistics by kind of request.
-    let (asked, ok) = if asked > 0 { (asked, ok) } else { (verdict.counts.invoked, verdict.counts.acknowledged) };
-    Availability { asked, ok }
-}
-
 /// Whether a fault affects messages between nodes.
 fn is_of_links(kind: &Kind) -> bool {
     matches!(class_of(kind), "partition" | "connection" | "link")
@@ -327,68 +327,6 @@ fn is_of_links(kind: &Kind) -> bool {
 fn frames(ended: &RunEnd) -> Option<u64> {
     let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
     ["frames_in", "frames"].iter().find_map(|name| totals.get(*name)?.as_u64())
-}
-
-/// The network cost of a broadcast: frames and bytes, including retransmissions and acknowledgements.
-struct Cost {
-    /// Messages, or packets between machines.
-    unit: &'static str,
-    frames: u64,
-    /// `None` where services took part, whose messages have no size here.
-    bytes: Option<u64>,
-    requests: u64,
-    /// What each of them is, with its article.
-    what: &'static str,
-    /// Reads that Maelstrom would not have asked for.
-    extra: u64,
-}
-
-impl Cost {
-    /// `None` for a run without requests or without messages between nodes. `temblor test` counts as Maelstrom does: everything
-    /// that clients do, with one last read for each node.
-    fn of(args: &RunArgs, plan: &Plan, Execution { ended, verdict, .. }: &Execution) -> Option<Self> {
-        let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
-        let number = |names: [&str; 2]| names.iter().find_map(|name| totals.get(*name)?.as_u64());
-        let (mut frames, bytes) = (number(["frames_in", "frames"])?, number(["bytes_in", "bytes"])?);
-        if args.wishes.may_miss {
-            // There a service is a server too.
-            frames += 2 * ended.facts["served"].as_u64().unwrap_or(0);
-        }
-        let asked =
-            verdict.statistics.iter().flat_map(|statistics| statistics.availability.values().map(|of| of.asked));
-        let mut extra = 0;
-        let (requests, what) = match verdict.counts.broadcasts {
-            _ if args.wishes.may_miss => {
-                let asked = requests(verdict).asked;
-                if plan.workload == "broadcast" {
-                    // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no messages.
-                    extra = asked.saturating_sub((plan.operations.len() + plan.nodes.len()) as u64);
-                }
-                (asked - extra, "an operation (msgs-per-op)")
-            }
-            broadcasts @ 1.. => (broadcasts, "a broadcast"),
-            _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "a request"),
-        };
-        let unit = match ended.facts.pointer("/network/lost_by_harness") {
-            Some(_) => "packets",
-            None => "messages",
-        };
-        let bytes = (!args.wishes.may_miss).then_some(bytes);
-        (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, what, extra })
-    }
-}
-
-impl std::fmt::Display for Cost {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { unit, frames, bytes, requests, what, extra } = self;
-        let tenths = frames * 10 / requests;
-        let size = bytes.map_or(String::new(), |bytes| format!(" and {} bytes", bytes / requests));
-        write!(f, "{}.{} {unit}{size} {what}, {frames} in all", tenths / 10, tenths % 10)?;
-        match extra {
-            0 => Ok(()),
-            extra => write!(f, "; not counted: {} that waited for the rest", counted(extra, "read", "reads")),
-        }
-    }
 }
 
 /// The beginning run, with everything that is needed to repeat it.
@@ -424,6 +362,7 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     if let Some(cost) = cost {
         note(&format!("cost:  {}", wrap(&cost.to_string(), 7)));
     }
+    note_reached("reached", run.reached.as_ref());
     if args.wishes.may_miss {
         note(&available(verdict));
     }

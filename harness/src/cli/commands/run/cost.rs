@@ -1,0 +1,90 @@
+//! What a run cost in messages, and how many of its requests succeeded.
+
+use temblor_checkers::statistics::Availability;
+use temblor_checkers::verdict::Verdict;
+use temblor_workloads::plan::Plan;
+
+use crate::cli::RunArgs;
+use crate::host::text::counted;
+use crate::runner::execution::Execution;
+
+/// The network cost of a broadcast: frames and bytes, including retransmissions and acknowledgements.
+pub(super) struct Cost {
+    /// Messages, or packets between machines.
+    unit: &'static str,
+    frames: u64,
+    /// `None` where services took part, whose messages have no size here.
+    bytes: Option<u64>,
+    requests: u64,
+    /// What each of them is, with its article.
+    what: &'static str,
+    /// Reads that Maelstrom would not have asked for.
+    extra: u64,
+}
+
+impl Cost {
+    /// `None` for a run without requests or without messages between nodes. `temblor test` counts as Maelstrom does: everything
+    /// that clients do, with one last read for each node.
+    pub(super) fn of(args: &RunArgs, plan: &Plan, Execution { ended, verdict, .. }: &Execution) -> Option<Self> {
+        let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
+        let number = |names: [&str; 2]| names.iter().find_map(|name| totals.get(*name)?.as_u64());
+        let (mut frames, bytes) = (number(["frames_in", "frames"])?, number(["bytes_in", "bytes"])?);
+        if args.wishes.may_miss {
+            // There a service is a server too.
+            frames += 2 * ended.facts["served"].as_u64().unwrap_or(0);
+        }
+        let asked =
+            verdict.statistics.iter().flat_map(|statistics| statistics.availability.values().map(|of| of.asked));
+        let mut extra = 0;
+        let (requests, what) = match verdict.counts.broadcasts {
+            _ if args.wishes.may_miss => {
+                let asked = requests(verdict).asked;
+                if plan.workload == "broadcast" {
+                    // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no messages.
+                    extra = asked.saturating_sub((plan.operations.len() + plan.nodes.len()) as u64);
+                }
+                (asked - extra, "an operation (msgs-per-op)")
+            }
+            broadcasts @ 1.. => (broadcasts, "a broadcast"),
+            _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "a request"),
+        };
+        let unit = match ended.facts.pointer("/network/lost_by_harness") {
+            Some(_) => "packets",
+            None => "messages",
+        };
+        let bytes = (!args.wishes.may_miss).then_some(bytes);
+        (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, what, extra })
+    }
+}
+
+impl std::fmt::Display for Cost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { unit, frames, bytes, requests, what, extra } = self;
+        let tenths = frames * 10 / requests;
+        let size = bytes.map_or(String::new(), |bytes| format!(" and {} bytes", bytes / requests));
+        write!(f, "{}.{} {unit}{size} {what}, {frames} in all", tenths / 10, tenths % 10)?;
+        match extra {
+            0 => Ok(()),
+            extra => write!(f, "; not counted: {} that waited for the rest", counted(extra, "read", "reads")),
+        }
+    }
+}
+
+/// The share of requests that succeeded, in words.
+pub(super) fn available(verdict: &Verdict) -> String {
+    let Availability { asked, ok } = requests(verdict);
+    if asked == 0 {
+        return "availability: unknown, since clients asked for nothing".to_owned();
+    }
+    let percent = ok as f64 * 100.0 / asked as f64;
+    format!("availability: {percent:.2} % ({ok} of {asked} requests succeeded)")
+}
+
+/// How many requests there were, and how many succeeded.
+fn requests(verdict: &Verdict) -> Availability {
+    let of_all = verdict.statistics.iter().flat_map(|statistics| statistics.availability.values());
+    let (asked, ok) = of_all.fold((0, 0), |(asked, ok), of| (asked + of.asked, ok + of.ok));
+    // Of registers there are no statistics by kind of request.
+    let (asked, ok) = if asked > 0 { (asked, ok) } else { (verdict.counts.invoked, verdict.counts.acknowledged) };
+    Availability { asked, ok }
+}
