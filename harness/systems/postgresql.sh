@@ -16,10 +16,6 @@ server=
 stop() {
   test -n "$server" || exit 0
   kill -INT "$server" 2>/dev/null
-  # Its children got SIGTERM too. A standby may have replaced one of them meanwhile, and then waits for it forever.
-  while sleep 0.3 && kill -0 "$server" 2>/dev/null; do
-    xargs kill -TERM <"/proc/$server/task/$server/children" 2>/dev/null
-  done
   wait "$server"
   exit $?
 }

@@ -109,20 +109,20 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
     }
 }
 
+/// Starts a program that writes to its own log.
 fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, String> {
-    spawn(program, &mut logged(blueprint, program)?)
-}
-
-/// The command of a program that writes to its own log.
-pub(super) fn logged(blueprint: &Blueprint, program: &Program) -> Result<Command, String> {
     let path = blueprint.log(program);
     let log = File::options().append(true).create(true).open(&path);
-    let logs = log.and_then(|log| Ok((log.try_clone()?, log)));
-    let (out, err) = logs.map_err(|error| format!("failed to write {}: {error}", path.display()))?;
+    let command = log.and_then(|log| daemon(blueprint, program, &log));
+    spawn(program, &mut command.map_err(|error| format!("failed to write {}: {error}", path.display()))?)
+}
+
+/// The command of a program that runs in the data directory, and writes to this file.
+pub(super) fn daemon(blueprint: &Blueprint, program: &Program, output: &File) -> io::Result<Command> {
     let mut command = command(program);
     let data = seen_inside(&blueprint.logs, &blueprint.data);
     command.current_dir(&data).env("HOME", &data).envs(&program.environment);
-    command.stdin(Stdio::null()).stdout(out).stderr(err);
+    command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
     Ok(command)
 }
 

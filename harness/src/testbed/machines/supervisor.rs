@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, Request, Response, line};
-use super::init::{logged, spawn};
+use super::init::{daemon, spawn};
 use crate::host::containment::{ANY, Wait, reap, status_text};
 
 /// How long daemons may take to end after SIGTERM.
@@ -43,8 +43,8 @@ struct Action {
     fault: u32,
     pid: Pid,
     log: PathBuf,
-    /// The length of its log before it began.
-    offset: u64,
+    /// Its output, which goes to the log when it has ended: another run of the action may write at the same time.
+    output: File,
 }
 
 /// The time after SIGTERM.
@@ -53,6 +53,8 @@ struct Shutdown {
     fault: Option<u32>,
     begun: Instant,
     statuses: BTreeMap<String, String>,
+    /// Whether the daemons' own processes have ended, and those that they left behind got SIGTERM.
+    has_orphaned: bool,
 }
 
 impl<'a> Supervisor<'a> {
@@ -113,11 +115,13 @@ impl<'a> Supervisor<'a> {
                     let _ = running.map(|action| killpg(action.pid, Signal::SIGKILL));
                 }
                 Request::Terminate { fault } => {
-                    for pid in self.of_daemons() {
-                        let _ = kill(pid, Signal::SIGTERM);
-                    }
-                    self.shutdown =
-                        Some(Shutdown { fault: Some(fault), begun: Instant::now(), statuses: BTreeMap::new() });
+                    terminate(self.daemons.iter().map(|(pid, _)| *pid));
+                    self.shutdown = Some(Shutdown {
+                        fault: Some(fault),
+                        begun: Instant::now(),
+                        statuses: BTreeMap::new(),
+                        has_orphaned: false,
+                    });
                 }
             }
         }
@@ -125,14 +129,14 @@ impl<'a> Supervisor<'a> {
     }
 
     fn begin(&mut self, fault: u32, program: &Program) -> io::Result<()> {
-        let log = self.blueprint.log(program);
-        let offset = log.metadata().map_or(0, |facts| facts.len());
+        let (log, output) = (self.blueprint.log(program), tempfile::tempfile_in("/tmp")?);
+        let mut command = daemon(self.blueprint, program, &output)?;
         // The command would inherit the blocked signal.
         children().thread_unblock()?;
-        let started = logged(self.blueprint, program).and_then(|mut command| spawn(program, command.process_group(0)));
+        let started = spawn(program, command.process_group(0));
         children().thread_block()?;
         match started {
-            Ok(pid) => self.actions.push(Action { fault, pid, log, offset }),
+            Ok(pid) => self.actions.push(Action { fault, pid, log, output }),
             Err(why) => self.respond(&Response::Ran { fault, status: None, output: why }),
         }
         Ok(())
@@ -141,18 +145,26 @@ impl<'a> Supervisor<'a> {
     /// Handles the end of a process that is no daemon.
     fn ended(&mut self, pid: Pid, status: ExitStatus) {
         let Some(at) = self.actions.iter().position(|action| action.pid == pid) else { return };
-        let action = self.actions.remove(at);
-        let output = action.output().unwrap_or_default();
+        let mut action = self.actions.remove(at);
+        let output = action.keep_output().unwrap_or_default();
         self.respond(&Response::Ran { fault: action.fault, status: Some(status_text(status)), output });
     }
 
     fn look_at_shutdown(&mut self) {
-        let Some(Shutdown { fault: Some(fault), begun, statuses }) = &self.shutdown else { return };
-        let is_complete = self.of_daemons().is_empty();
-        if is_complete || begun.elapsed() > GRACE {
-            self.respond(&Response::Terminated { fault: *fault, statuses: statuses.clone(), is_complete });
-            self.shutdown.iter_mut().for_each(|shutdown| shutdown.fault = None);
+        let Some(mut shutdown) = self.shutdown.take_if(|shutdown| shutdown.fault.is_some()) else { return };
+        let left = self.of_daemons();
+        // A wrapper script may end without passing the signal on.
+        if self.daemons.is_empty() && !std::mem::replace(&mut shutdown.has_orphaned, true) {
+            terminate(left.iter().copied());
         }
+        if let Some(fault) = shutdown.fault.take_if(|_| left.is_empty() || shutdown.begun.elapsed() > GRACE) {
+            self.respond(&Response::Terminated {
+                fault,
+                statuses: shutdown.statuses.clone(),
+                is_complete: left.is_empty(),
+            });
+        }
+        self.shutdown = Some(shutdown);
     }
 
     /// The processes of the daemons, as an init system sees them: all that don't descend from the adapter.
@@ -175,11 +187,21 @@ impl<'a> Supervisor<'a> {
 }
 
 impl Action {
-    fn output(&self) -> io::Result<String> {
-        let (mut log, mut bytes) = (File::open(&self.log)?, Vec::new());
-        log.seek(SeekFrom::Start(self.offset.max(log.metadata()?.len().saturating_sub(OUTPUT_MAX))))?;
-        log.take(OUTPUT_MAX).read_to_end(&mut bytes)?;
+    /// Appends the output to the log, and returns its end.
+    fn keep_output(&mut self) -> io::Result<String> {
+        let (mut output, mut bytes) = (&self.output, Vec::new());
+        output.rewind()?;
+        let length = io::copy(&mut output, &mut File::options().append(true).create(true).open(&self.log)?)?;
+        output.seek(SeekFrom::Start(length.saturating_sub(OUTPUT_MAX)))?;
+        output.take(OUTPUT_MAX).read_to_end(&mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+    }
+}
+
+/// A process may have ended in this moment.
+fn terminate(processes: impl Iterator<Item = Pid>) {
+    for pid in processes {
+        let _ = kill(pid, Signal::SIGTERM);
     }
 }
 
