@@ -292,3 +292,17 @@ fn without_a_header_nodes_are_known_as_they_occur() {
     assert_eq!(names, [(Node(0), "b"), (Node(1), "a")]);
     assert!(reader.header().is_none());
 }
+
+#[test]
+fn a_history_may_use_the_name_of_a_later_request_for_an_op_of_its_own() {
+    let history = |promise: &str| {
+        let header = format!(
+            r#"{{"format":1,"system":"s","nodes":["n1"],"crashes":"stop","faulty_max":0,"ok":"taken","promises":{{"{promise}":"always"}}}}"#
+        );
+        let first = format!(r#"{{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{header}}}"#);
+        format!("{first}\n{}\n", r#"{"index":1,"time":1,"process":1,"type":"invoke","f":"put","value":[1,2]}"#)
+    };
+    let checked = |text: String| temblor_checkers::check::check(|| Ok(text.as_bytes()), &Default::default());
+    assert!(checked(history("no-creation")).is_ok());
+    assert!(checked(history("watch-order")).unwrap_err().to_string().contains("a client's put needs a node and value"));
+}

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Judge;
 use crate::ledger::faults::Moment;
-use crate::op::{Kind, Message, Names, Node, OBJECTS, Op, Other};
+use crate::op::{Kind, LATER_OBJECTS, Message, Names, Node, OBJECTS, Op, Other};
 
 impl Judge {
     /// Takes a client's op on an object. Returns whether it was one.
@@ -12,7 +12,8 @@ impl Judge {
         let (f, value) = (other.f.as_str(), &other.value);
         self.ledger.requests.count(f, op.kind);
         let is_read = f == "read" && value.get("key").is_none();
-        let is_other = OBJECTS.iter().any(|(name, _)| *name == f);
+        let fits = |(name, needs): &(&str, &[&str])| *name == f && needs.iter().any(|key| value.get(key).is_some());
+        let is_other = OBJECTS.iter().any(|(name, _)| *name == f) || LATER_OBJECTS.iter().any(fits);
         let node = value.get("node").and_then(Value::as_str).and_then(|name| names.find(name));
         let Some(node) = node.filter(|_| is_read || is_other) else { return false };
         let request = self.ledger.requests.take(op.kind, Moment::of(op), client, node);

@@ -8,8 +8,11 @@ use serde_json::Value;
 
 use super::excerpt::{abridged, excerpt};
 use super::{Context, first_line};
+use crate::header::Header;
 use crate::ledger::registers::Access;
-use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, Message, NULL, OBJECTS, Op, Other, Process, error_code};
+use crate::op::{
+    ERROR_CODE, Event, Kind, LATER_OBJECTS, MAX_MESSAGE, Message, NULL, OBJECTS, Op, Other, Process, error_code,
+};
 
 /// The keys of a line. Unknown ones are ignored.
 #[derive(Deserialize)]
@@ -116,7 +119,8 @@ fn request(f: &str, value: Value, context: &mut Context) -> Result<Event, String
         "charge" | "ledger" => return payment(f, value, context),
         _ if value.get("key").is_some() && Access::of(f, |_| Some(0)).is_some() => return register(f, value, context),
         _ => {
-            let object = OBJECTS.iter().find(|(name, _)| *name == f && context.header.is_some());
+            let later = LATER_OBJECTS.iter().filter(|_| context.header.as_ref().is_some_and(needs_later_objects));
+            let object = OBJECTS.iter().chain(later).find(|(name, _)| *name == f && context.header.is_some());
             object.map_or(Ok(()), |(f, needs)| is_request(f, needs, &value, context))?;
             return Ok(other(f.to_owned(), value));
         }
@@ -126,6 +130,11 @@ fn request(f: &str, value: Value, context: &mut Context) -> Result<Event, String
         node.ok_or_else(|| format!("a client's broadcast needs a node and a message; found {}", json(&value)))?;
     let message = message(value.get("message"), "a client's broadcast")?;
     Ok(Event::Request { node: context.node(node)?, message })
+}
+
+fn needs_later_objects(header: &Header) -> bool {
+    let mut judged = header.promises.keys().chain(header.require.iter().flatten());
+    judged.any(|name| name.starts_with("watch-") || name == "no-lost-update")
 }
 
 /// An operation on a register. If key and values are numbers, as nearly always, no JSON is kept.
