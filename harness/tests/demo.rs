@@ -20,6 +20,10 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
 
         4 combinations skipped: outside a model (see campaign.json)
 
+        reached:
+          fifo over durable-eager under kill: 13 restarts
+          fifo over durable-eager under disk: 6 restarts
+
         OK: 25 of 25 runs: 1 found, 24 held. Seed 1.
     "#]]
     .assert_eq(&ended.out);

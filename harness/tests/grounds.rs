@@ -117,7 +117,9 @@ fn run(name: &str, executor: &str) -> Course {
 
 #[test]
 fn every_fault_takes_the_same_course_on_every_ground() {
-    for some in FAULTS.chunks(6) {
+    // Only real systems have the class `admin`, and they have one ground.
+    let faults: Vec<_> = FAULTS.iter().filter(|fault| fault.class != "admin").collect();
+    for some in faults.chunks(6) {
         thread::scope(|scope| {
             for fault in some {
                 scope.spawn(|| {

@@ -84,7 +84,7 @@ fn failing_actions() {
     assert_says(&ended, "the action hang never succeeded: it was still running when its time was over");
     let ended = run(&temblor, json!([action(1, "fail"), action(2, "compact")]), &["fail"]).expect(3);
     assert_says(&ended, "the action fail never succeeded: code 7: no room");
-    assert_says(&ended, "fail was requested but had no effect");
+    assert_says(&ended, "`fail` was requested but had no effect");
 }
 
 fn shutdown() {
