@@ -303,7 +303,11 @@ class Nats(Connection):
 
     def request(self, subject, content):
         """Publishes a message and returns the answer."""
-        content = json.dumps(content).encode()
+        return self._decode(*self._exchange(subject, content))
+
+    def _exchange(self, subject: str, message: object) -> tuple[list[str], bytes]:
+        """The answer's header lines, which begin with its status, and its content."""
+        content = json.dumps(message).encode()
         self.requests += 1
         inbox = f"{self.inbox}.{self.requests}"
         self.send(f"PUB {subject} {inbox} {len(content)}\r\n".encode() + content + b"\r\n")
@@ -314,15 +318,15 @@ class Nats(Connection):
             elif kind in ("MSG", "HMSG") and words[0].startswith(f"{self.inbox}.") and words[0] != inbox:
                 self.read(int(words[-1]) + 2)  # a second answer to an earlier request, as from a second leader
             elif kind == "MSG":
-                return json.loads(self.read(int(words[-1]) + 2))
+                return [""], self.read(int(words[-1]) + 2)[:-2]
             elif kind == "HMSG":
-                return self._after_headers(int(words[-2]), int(words[-1]))
+                answer, headers_size = self.read(int(words[-1]) + 2)[:-2], int(words[-2])
+                return answer[:headers_size].decode(errors="replace").split("\r\n"), answer[headers_size:]
             elif kind == "-ERR":
                 raise OSError(" ".join(words))
 
-    def _after_headers(self, headers_size: int, total_size: int) -> object:
-        message = self.read(total_size + 2)[:-2]
-        status, content = message.split(b"\r\n")[0].decode().split()[1:], message[headers_size:]
+    def _decode(self, headers: list[str], content: bytes) -> object:
+        status = headers[0].split()[1:]
         # The server's own 503 is bare. Any other comes from a subscriber, which did get the request.
         if " ".join(status).lower() in ("503", "503 no responders") and not content:
             raise Refused("nobody takes this message")
@@ -337,3 +341,11 @@ class Nats(Connection):
             return answer["message"]["seq"], json.loads(b64decode(answer["message"]["data"]))
         if answer["error"].get("err_code") != self.NO_MESSAGE:
             raise RuntimeError(answer["error"])
+
+    def get_direct(self, stream: str, **which: object) -> "tuple[int, object] | None":
+        """The same from any replica of a stream with `allow_direct`. A replica may lag, so `None` proves nothing."""
+        headers, content = self._exchange(f"$JS.API.DIRECT.GET.{stream}", which)
+        if headers[0].split()[1:2] in (["404"], ["503"]):
+            return None
+        message = self._decode(headers, content)
+        return int(dict(line.split(": ", 1) for line in headers[1:] if line)["Nats-Sequence"]), message

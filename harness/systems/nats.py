@@ -23,10 +23,14 @@ def publish(subject, content):
 
 
 def read(key, offset):
-    """Asks the leader of the stream for one message after the other: consumers read any replica, which may be far behind."""
+    """Asks for one message after the other. Any replica may answer, so all are tested; only the leader knows the end."""
     messages, deadline = [], time.monotonic() + POLL_TIME
     with pool.connection() as client:
-        while len(messages) < POLL_MAX and (found := client.get(STREAM, seq=max(1, offset), next_by_subj=f"log.{key}")):
+        while len(messages) < POLL_MAX:
+            which = {"seq": max(1, offset), "next_by_subj": f"log.{key}"}
+            found = client.get_direct(STREAM, **which) or client.get(STREAM, **which)
+            if not found:
+                break
             messages.append(found)
             offset = found[0] + 1
             if time.monotonic() > deadline:
@@ -55,7 +59,7 @@ def is_ready(nodes):
         replicas = min(len(nodes), REPLICAS_MAX)
         stream = {"name": STREAM, "subjects": ["log.*", "committed.*"], "num_replicas": replicas, "storage": "file"}
         with pool.connection() as client:
-            answer = client.request(f"$JS.API.STREAM.CREATE.{STREAM}", stream)
+            answer = client.request(f"$JS.API.STREAM.CREATE.{STREAM}", {**stream, "allow_direct": True})
         if "error" in answer:
             print("no new stream:", answer["error"], file=sys.stderr, flush=True)
     return publish("log.ready", 0)
