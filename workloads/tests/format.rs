@@ -111,7 +111,7 @@ fn every_piece_of_the_page_is_read_and_fits_the_schema() {
     let alone = blocks().filter(|block| !block.contains("\"format\"")).map(str::to_owned);
     let cells = PAGE.lines().filter(|line| line.starts_with("| `{")).filter_map(|line| line.split('`').nth(1));
     let pieces: Vec<String> = alone.chain(cells.map(str::to_owned)).collect();
-    assert_eq!(pieces.len(), 8 + 7 + 25);
+    assert_eq!(pieces.len(), 8 + 8 + 27);
     for piece in pieces {
         let text = plan_around(serde_json::from_str(&piece).unwrap()).to_string();
         Plan::parse(&text).unwrap_or_else(|error| panic!("{error}\n{piece}"));
@@ -135,7 +135,7 @@ fn plan_around(piece: Value) -> Value {
         operations = vec![piece];
     } else if has(&["at_us", "after"]) {
         faults.push(fault(2, piece, kill()));
-    } else if has(&["deliveries", "deliver", "leader", "frame", "fault", "input"]) {
+    } else if has(&["deliveries", "deliver", "leader", "frame", "fault", "input", "next"]) {
         faults.push(fault(2, json!({ "after": { "seen": piece } }), kill()));
     } else {
         faults.push(fault(2, json!({ "at_us": 0 }), piece));
@@ -181,7 +181,7 @@ fn the_schema_and_the_code_refuse_the_same_mistakes() {
         ("\"partition\":{\"cut\"", "\"loss\":{\"chance_ppm\":1000001,\"links\""),
         ("\"partition\":{\"cut\"", "\"partition\":{\"mode\":\"slow\",\"cut\""),
         ("{\"at_us\":0}", "{\"at_us\":0,\"after\":{\"seen\":{\"leader\":{\"term\":1}}}}"),
-        ("\"rules\"", "\"requested\": [\"meteor\"],\n\"rules\""),
+        ("\"rules\"", "\"requested\": [\"a meteor\"],\n\"rules\""),
     ];
     for (from, to) in mistakes {
         assert!(good.contains(from), "{from}");

@@ -19,7 +19,6 @@ mod duels;
 mod ending;
 mod heirs;
 mod kinds;
-mod laggards;
 mod lanes;
 mod maelstrom;
 mod objects;
@@ -206,6 +205,10 @@ fn generator(setting: &Setting, seed: u64) -> Generator {
     Generator::new(mix(seed, &names.map(|name| of_bytes(name.as_bytes()))))
 }
 
+fn chooses_scenes(seed: u64) -> bool {
+    mix(seed, &[SCENES]).is_multiple_of(4)
+}
+
 /// How many broadcasts the steady rate makes: at least one, unless none are wanted.
 fn steady(wishes: &Wishes) -> u64 {
     if let Some(requests) = wishes.requests {
@@ -264,8 +267,11 @@ impl Draft<'_> {
 
     /// May add scenes. They need a system that keeps working, not one that decides once.
     fn maybe_add_scenes(&mut self) -> bool {
-        let is_chosen = mix(self.plan.seed, &[SCENES]).is_multiple_of(4);
-        is_chosen && !self.setting.is_real() && !self.decides_once() && !self.is_like_maelstrom() && self.add_scenes()
+        chooses_scenes(self.plan.seed)
+            && !self.setting.is_real()
+            && !self.decides_once()
+            && !self.is_like_maelstrom()
+            && self.add_scenes()
     }
 
     /// May add stories: where leaders are elected, mostly how they follow each other.

@@ -31,7 +31,6 @@ pub(super) struct Regime {
 enum Episode {
     LeadsTwice,
     LeavesHeir,
-    FallsBehind,
     IsReborn,
     Forgets,
     PassesBy,
@@ -42,7 +41,6 @@ const EPISODES: &[Episode] = &[
     Episode::LeadsTwice,
     Episode::LeadsTwice,
     Episode::LeavesHeir,
-    Episode::FallsBehind,
     Episode::IsReborn,
     Episode::Forgets,
     Episode::PassesBy,
@@ -100,7 +98,6 @@ impl Draft<'_> {
         episodes.into_iter().find_map(|episode| match episode {
             Episode::LeadsTwice => self.lead_twice(template, begin),
             Episode::LeavesHeir => self.leave_heir(template, begin),
-            Episode::FallsBehind => self.fall_behind(template, begin),
             Episode::IsReborn => self.be_reborn(template, begin),
             Episode::Forgets => self.forget(template, begin),
             Episode::PassesBy => self.pass_by(template, begin),

@@ -7,7 +7,7 @@
 use rand::seq::SliceRandom;
 
 use super::{Draft, steps};
-use crate::plan::{Anchor, Ask, Direction, Kind, LEADER, Link, PartitionMode, Rule, Seen, When};
+use crate::plan::{Anchor, Ask, Kind, Link, PartitionMode, Rule, Seen, When};
 
 /// One line of the table.
 #[derive(Debug)]
@@ -57,11 +57,6 @@ pub const TEMPLATES: &[Template] = &[
         story: Story::Crossed,
     },
     Template {
-        name: "deposed",
-        what: "the leader is cut off or paused for a while, and the others go on broadcasting",
-        story: Story::Deposed,
-    },
-    Template {
         name: "regimes",
         what: "a few rivals take turns leading, and one gets replies from its first term during its second",
         story: Story::Regimes,
@@ -94,7 +89,6 @@ enum Story {
     LateFirst,
     SlowPath,
     Crossed,
-    Deposed,
     Regimes,
     Rivals,
     InTurn,
@@ -137,7 +131,6 @@ impl Draft<'_> {
             Story::LateFirst => self.late_first(template, begin),
             Story::SlowPath => self.slow_path(template, begin),
             Story::Crossed => self.crossed(template, begin),
-            Story::Deposed => self.deposed(template, begin),
             Story::InTurn => self.in_turn(template, begin),
             Story::Regimes => self.regimes(template),
             Story::Rivals => {
@@ -165,7 +158,6 @@ impl Draft<'_> {
             Story::LateFirst => may_lose && living > 1,
             Story::SlowPath => living > 2,
             Story::Crossed => living > 1,
-            Story::Deposed => self.setting.reports_leader() && living > 2 && self.dies_us(self.leader()) == u64::MAX,
             // They take the whole plan.
             Story::Regimes | Story::Rivals | Story::InTurn => false,
         }
@@ -299,28 +291,6 @@ impl Draft<'_> {
             let at_us = begin + LEAD_US + self.chance.random_range(0..1_000);
             self.broadcast(&first, When::AtUs(at_us));
             self.broadcast(&second, When::AtUs(at_us));
-        }
-    }
-
-    /// The leader misses what the others do meanwhile.
-    fn deposed(&mut self, template: &Template, begin: u64) {
-        let lasts = self.log_uniform(50_000, self.plan.length_us / 4);
-        let direction = [Direction::Both, Direction::In, Direction::Out][self.chance.random_range(0..3)];
-        let mode = self.mode();
-        let free =
-            !self.is_paused(LEADER, begin..begin + lasts) && !self.is_paused(self.leader(), begin..begin + lasts);
-        let kind = match self.around_leader(direction, mode) {
-            _ if self.has("pause") && free && self.one_in(3) => Kind::Pause { node: LEADER.to_owned() },
-            Kind::Partition { around_leader, .. } => {
-                Kind::Partition { shape: template.name.to_owned(), mode, cut: Vec::new(), around_leader }
-            }
-            other => other,
-        };
-        self.add(When::AtUs(begin), Some(lasts), kind);
-        for _ in 0..3 {
-            let node = self.survivor();
-            let at_us = begin + LEAD_US + self.chance.random_range(0..lasts.max(1));
-            self.broadcast(&node, When::AtUs(at_us.min(self.plan.length_us - 1)));
         }
     }
 

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use expect_test::expect;
 
-use super::{OPERATIONS_MAX, TEMPLATES, Wishes, draw, due_us};
+use super::{OPERATIONS_MAX, TEMPLATES, Wishes, chooses_scenes, draw, due_us};
 use crate::chance::of_bytes;
 use crate::faults::{BITES, FAULTS, class_of, name_of};
 use crate::plan::{Ask, Fault, Kind, LEADER, Link, PartitionMode, Plan, Seen, When};
@@ -287,7 +287,8 @@ fn every_fault_shape_template_and_kind_of_anchor_is_drawn_by_some_seed() {
             }
         }
     }
-    let mut expected: Vec<&str> = FAULTS.iter().map(|fault| fault.name).filter(|name| *name != BITES).collect();
+    let drawn = FAULTS.iter().filter(|fault| fault.name != BITES && fault.class != "admin");
+    let mut expected: Vec<&str> = drawn.map(|fault| fault.name).collect();
     expected.push("leader");
     expected.extend(["Drop", "Hold", "Reset", "anchor: deliver", "anchor: frame"]);
     expected.extend(SHAPES.iter().map(|shape| shape.name));
@@ -306,13 +307,13 @@ fn kind_of_anchor(seen: &Seen) -> &'static str {
 }
 
 #[test]
-fn about_half_of_the_runs_follow_templates() {
+fn about_half_of_the_runs_without_scenes_follow_templates() {
     let follows = |plan: &Plan| {
         let is_story = |fault: &Fault| matches!(&fault.fault, Kind::Partition { shape, .. } if TEMPLATES.iter().any(|t| t.name == shape));
         plan.faults.iter().any(is_story)
     };
     let stories = plans(setting(5), &["all"]).filter(follows).count();
-    assert!((900..1_100).contains(&stories), "{stories}");
+    assert!((675..825).contains(&stories), "{stories}");
 }
 
 #[test]
@@ -353,7 +354,7 @@ fn some_requests_to_the_dead_stay_and_most_do_not() {
 #[test]
 fn lengths_are_spread_over_all_octaves() {
     let mut octaves = [0_u32; 7];
-    for plan in plans(setting(5), &["pause"]) {
+    for plan in plans(setting(5), &["pause"]).filter(|plan| !chooses_scenes(plan.seed)) {
         for fault in plan.faults.iter().filter(|fault| fault.for_us != Some(plan.length_us / 4)) {
             octaves[(fault.for_us.unwrap() / 1_000).ilog2().min(6) as usize] += 1;
         }
@@ -366,7 +367,11 @@ fn lengths_are_spread_over_all_octaves() {
 fn every_class_of_faults_is_off_in_some_runs_and_one_that_was_asked_for_in_none() {
     let classes: BTreeSet<&str> = FAULTS.iter().map(|fault| fault.class).collect();
     for class in classes {
-        let setting = if class == "disk" { durable() } else { setting(5) };
+        let setting = match class {
+            "disk" => durable(),
+            "admin" => Setting { patience_us: Some(100_000), durable: false, ..durable() },
+            _ => setting(5),
+        };
         let has = |plan: &Plan| plan.faults.iter().any(|fault| class_of(&fault.fault) == class);
         let with = plans(setting.clone(), &["all"]).take(500).filter(has).count();
         assert!((100..490).contains(&with), "{class} is in {with} of 500 plans");
@@ -406,7 +411,7 @@ fn a_system_on_reliable_links_meets_late_frames_only() {
 #[test]
 fn drawn_plans_never_change() {
     let text: String = plans_of_all(&["all"]).take(99).map(|(_, plan)| plan.to_json()).collect();
-    expect!["a8b8c9a6a207f6d7"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
+    expect!["94491125ea70a6f9"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
 }
 
 #[test]

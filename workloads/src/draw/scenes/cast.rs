@@ -33,7 +33,9 @@ impl Draft<'_> {
         if is_early && !faults.iter().all(|fault| fault.ends_lives()) || !self.recovers() && self.kills_left() == 0 {
             faults.retain(|fault| !fault.ends_lives());
         }
-        if faults.is_empty() {
+        let is_alone = self.plan.nodes.len() > 1
+            && self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).count() < 2;
+        if faults.is_empty() || is_alone {
             return None;
         }
         let fault = self.main_fault(&faults);

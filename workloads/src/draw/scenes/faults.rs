@@ -3,7 +3,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use super::cast::Cast;
-use super::{SHORT, Sketch, links, next};
+use super::{AFTER, SHORT, Sketch, links, next};
 use crate::draw::Draft;
 use crate::draw::kinds::Sure;
 use crate::faults::ACTION;
@@ -27,7 +27,8 @@ impl Draft<'_> {
                 "delay" => Kind::Delay { delay_us: self.between(SLOW), links },
                 name => self.disturbance(name, links, lasts_us, None),
             };
-            self.add(When::AtUs(time.start), Some(lasts_us), kind);
+            // The end of a delay would release the packets that are on their way when the main fault begins.
+            self.add(When::AtUs(time.start), Some(lasts_us + self.percent(AFTER)), kind);
         }
     }
 
@@ -36,7 +37,7 @@ impl Draft<'_> {
     pub(super) fn add_frame(&mut self, Sketch { cast, time, .. }: &Sketch<'_>) -> u64 {
         let (begin_us, mut end_us) = (time.start - self.between(SHORT), time.end);
         let mode = if self.one_in(6) { self.mode() } else { PartitionMode::Hold };
-        let keeps_pace = mode == PartitionMode::Hold && self.has("delay") && self.one_in(2);
+        let keeps_pace = mode == PartitionMode::Hold && self.has("delay") && !self.one_in(3);
         let direction = self.direction(Direction::In);
         let (first, others) = cast.peers.split_at(1);
         for peers in [first, others].into_iter().filter(|peers| !peers.is_empty()) {
@@ -112,7 +113,9 @@ impl Draft<'_> {
         let misses_leader = self.setting.reports_leader() && !cast.knows_leader && cast.focus == self.plan.nodes[0];
         match misses_leader && self.elects() {
             true => self.around_leader(direction, mode),
-            false => cut(SPLIT, mode, links(&cast.focus, &cast.peers, direction)),
+            false => {
+                cut(if *is_requested { SPLIT } else { "isolate-one" }, mode, links(&cast.focus, &cast.peers, direction))
+            }
         }
     }
 
@@ -122,7 +125,10 @@ impl Draft<'_> {
         let is_at_once = self.one_in(2);
         for (at, node) in cast.peers.iter().enumerate().take(count) {
             let at_us = if is_at_once { time.start } else { self.chance.random_range(time.clone()) };
-            let lasts_us = self.chance.random_range((time.end - at_us).div_ceil(4)..=time.end - at_us).max(4);
+            let lasts_us = self
+                .chance
+                .random_range((time.end - at_us).div_ceil(4)..=time.end - at_us)
+                .max(self.percent(*LATE.start()));
             let kind = match fault.name {
                 "partition" => cut("", self.mode(), links(node, &cast.peers[at + 1..], Direction::Both)),
                 "pause" => self.stop(fault.name, node, lasts_us),

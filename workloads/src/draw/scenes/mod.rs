@@ -75,7 +75,7 @@ impl Draft<'_> {
             // After a crash, names keep their meaning, and no scene can aim at the leader.
             requested.sort_by_key(|name| !self.meant_by(name).into_iter().any(FaultEntry::ends_lives));
         }
-        self.fill_scenes(requested);
+        self.fill_scenes(self.plan.length_us, requested);
         // A backlog would delay the requests of a scene until it is over. Where there are few, each one counts.
         self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
         if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.one_in(4) {
@@ -86,23 +86,29 @@ impl Draft<'_> {
     /// Fills the run of any other system with scenes, if it has time for one. Its time-outs are only known roughly, so the pace
     /// varies from run to run.
     pub(super) fn add_scenes(&mut self) -> bool {
-        let (patience_us, slowest_us) = (self.patience_us(), self.plan.length_us / SCENE_MAX * 100);
+        let end_us = self.plan.length_us / if self.leaves_room() { 2 } else { 1 };
+        let (patience_us, slowest_us) = (self.patience_us(), end_us / SCENE_MAX * 100);
         let most_us = if self.setting.foreign { slowest_us } else { slowest_us.min(patience_us) };
         if self.faults.is_empty() || self.plan.nodes.len() < 2 || most_us < patience_us / 8 {
             return false;
         }
         self.pace_us = self.log_uniform((patience_us / if self.elects() { 2 } else { 8 }).min(most_us), most_us);
-        self.fill_scenes(Vec::new());
+        self.fill_scenes(end_us, Vec::new());
         true
     }
 
+    /// Whether requested faults are added afterwards. They need free time, and have to know when the others are in force.
+    fn leaves_room(&self) -> bool {
+        !self.setting.is_real() && !self.plan.requested.is_empty()
+    }
+
     /// The last of the requested faults comes first.
-    fn fill_scenes(&mut self, mut requested: Vec<String>) {
+    fn fill_scenes(&mut self, until_us: u64, mut requested: Vec<String>) {
         self.sort();
         let (swarm, mut at_us) = (self.draw_swarm(), 0);
-        while at_us + self.percent(SCENE_MIN) <= self.plan.length_us {
+        while at_us + self.percent(SCENE_MIN) <= until_us {
             let wanted = requested.pop();
-            let deadline_us = self.plan.length_us.saturating_sub(self.percent(SCENE_MAX) * requested.len() as u64);
+            let deadline_us = until_us.saturating_sub(self.percent(SCENE_MAX) * requested.len() as u64);
             let end_us = self.draw_scene(&swarm, at_us..deadline_us, wanted.as_deref());
             at_us = end_us.max(at_us + self.plan.length_us / SCENES_MAX);
         }
@@ -144,7 +150,7 @@ impl Draft<'_> {
         if stops && self.in_four(swarm.avoided) {
             self.avoid(&scene, away_us);
         }
-        let is_uncertain = has_trigger || fault.ends_lives();
+        let is_uncertain = (has_trigger || fault.ends_lives()) && !self.leaves_room();
         self.add_requests(
             &scene,
             at_us,

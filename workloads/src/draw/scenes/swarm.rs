@@ -4,8 +4,10 @@ use crate::draw::Draft;
 use crate::faults::{ACTION, FaultEntry};
 use crate::setting::{Action, Role};
 
-/// How often a part occurs, in four scenes: one that adds to most scenes, and one that takes them another way.
+/// How often a part occurs, in four scenes: one that adds to most scenes, one that adds to half of them, and one that takes them
+/// another way.
 const USUAL: [u32; 6] = [0, 3, 4, 4, 4, 4];
+const COMMON: [u32; 6] = [0, 0, 2, 4, 4, 4];
 const OCCASIONAL: [u32; 6] = [0, 0, 0, 1, 2, 4];
 
 /// Each number says in how many of four scenes a part occurs.
@@ -45,7 +47,9 @@ impl Draft<'_> {
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
         let [prelude, frame, avoided] = [(); 3].map(|()| self.any_of(&USUAL));
-        let [trigger, companions, burst, restarts, action, aftermath] = [(); 6].map(|()| self.any_of(&OCCASIONAL));
+        let [trigger, companions, burst, action] = [(); 4].map(|()| self.any_of(&OCCASIONAL));
+        let [restarts, aftermath] = [(); 2].map(|()| self.any_of(&COMMON));
+        let [trigger, aftermath] = [trigger, aftermath].map(|times| if self.leaves_room() { 0 } else { times });
         let steady = self.plan.operations.len();
         Swarm {
             faults,

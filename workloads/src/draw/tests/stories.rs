@@ -78,7 +78,8 @@ fn answers_of_a_first_reign_arrive_in_a_second_one() {
         }
         _ => false,
     };
-    let plans = plans(durable(), &["all"]).take(500).filter(|plan| plan.faults.iter().any(held)).count();
+    let stories = plans(durable(), &["all"]).filter(|plan| !chooses_scenes(plan.seed));
+    let plans = stories.take(500).filter(|plan| plan.faults.iter().any(held)).count();
     assert!(plans > 50, "{plans} of 500");
 }
 
