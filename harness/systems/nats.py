@@ -28,7 +28,8 @@ def read(key, offset):
     with pool.connection() as client:
         while len(messages) < POLL_MAX:
             which = {"seq": max(1, offset), "next_by_subj": f"log.{key}"}
-            found = client.get_direct(STREAM, **which) or client.get(STREAM, **which)
+            # The leader comes first: it reports a lost stream, for which no replica would answer.
+            found = (messages and client.get_direct(STREAM, **which)) or client.get(STREAM, **which)
             if not found:
                 break
             messages.append(found)

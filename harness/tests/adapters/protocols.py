@@ -153,6 +153,13 @@ class RealNats(Case):
         with self.unknown("stream not found"):
             self.nats["read"]("a", 0)
 
+    def test_a_replica_returns_the_same_messages_as_the_leader(self):
+        until(lambda: self.nats["is_ready"](["n1"]))
+        sent = [(self.nats["publish"]("log.a", message), message) for message in [7, "eight", 9]]
+        self.assertEqual(self.nats["read"]("a", 0), sent)
+        self.assertEqual(self.client.get_direct("S", seq=sent[1][0], next_by_subj="log.a"), sent[1])
+        self.assertIsNone(self.client.get_direct("S", seq=sent[2][0] + 1, next_by_subj="log.a"))
+
     def test_an_error_is_no_acknowledgement(self):
         self.client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["a"], "max_msg_size": 1})
         with self.unknown("exceeds"):
