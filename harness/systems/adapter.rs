@@ -52,7 +52,8 @@ pub fn serve(ready: impl Fn(&Value) -> bool + Sync, answer: impl Fn(&str, &Value
                 Ok(reply) => (format!("{kind}_ok"), reply),
                 Err(Failure::Refused(code, text)) => ("error".to_owned(), json!({ "code": code, "text": text })),
                 Err(Failure::Unknown(text)) => {
-                    let changes_nothing = ["read", "poll", "list_committed_offsets", "load", "list", "watch"].contains(&kind);
+                    let changes_nothing =
+                        ["read", "poll", "list_committed_offsets", "load", "list", "watch"].contains(&kind);
                     ("error".to_owned(), json!({ "code": if changes_nothing { 11 } else { 0 }, "text": text }))
                 }
             },

@@ -22,7 +22,7 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
 
         reached:
           fifo over durable-eager under kill: 13 restarts
-          fifo over durable-eager under disk: 6 restarts
+          fifo over durable-eager under disk: 4 restarts
 
         OK: 25 of 25 runs: 1 found, 24 held. Seed 1.
     "#]]

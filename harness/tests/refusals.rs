@@ -208,11 +208,11 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             error: no-deduplication is a bug of retransmit, not of fifo; fifo has
             ignores-numbers, skips-gap, releases-newest-first
             $ temblor run fifo --nemesis partitions
-            error: unknown fault partitions; did you mean partition? (known: action, admin,
-            all, bitflip, connection, crash-during-recovery, crash-loop, delay, disk,
-            duplicate, flap, half-open, jitter, kill, kill-all, link, lose-unsynced, loss,
-            none, partition, pause, rate, reorder, reset-connections, restart,
-            rolling-restart, shutdown, stutter, torn-write, truncate-tail, wipe)
+            error: unknown fault partitions; did you mean partition? (known: all, bitflip,
+            connection, crash-during-recovery, crash-loop, delay, disk, duplicate, flap,
+            half-open, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition,
+            pause, rate, reorder, reset-connections, restart, rolling-restart, stutter,
+            torn-write, truncate-tail, wipe)
             $ temblor run fifo --nemesis none,kill
             error: --nemesis none can't be combined with faults
             $ temblor run fifo --workload broadcasts

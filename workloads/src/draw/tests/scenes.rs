@@ -5,6 +5,9 @@ use crate::draw::requests;
 use crate::plan::{Anchor, Seen};
 use crate::setting::{Action, Features, Role};
 
+/// A part of the grammar, and whether a plan has it.
+type Part<'a> = (&'a str, &'a dyn Fn(&Plan) -> bool);
+
 const PATIENCE_US: u64 = 1_000_000;
 
 /// A real system with actions and an event.
@@ -46,7 +49,7 @@ fn within(plan: &Plan, outer: impl Fn(&Kind) -> bool, inner: impl Fn(&Kind) -> b
 fn each_part_of_the_grammar_occurs_in_some_plans_and_not_in_others() {
     let plans: Vec<Plan> = (0..600).map(|seed| drawn(&operated(3, 3), &["all"], 30 * PATIENCE_US, seed)).collect();
     let is = |name: &'static str| move |kind: &Kind| name_of(kind) == name;
-    let parts: [(&str, &dyn Fn(&Plan) -> bool); 11] = [
+    let parts: [Part<'_>; 11] = [
         ("a pause within a delay", &|plan| within(plan, is("delay"), is("pause"))),
         ("a pause within a cut", &|plan| within(plan, is("partition"), is("pause"))),
         ("a paused majority", &|plan| within(plan, is("pause"), is("pause"))),
