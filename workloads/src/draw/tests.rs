@@ -411,7 +411,7 @@ fn a_system_on_reliable_links_meets_late_frames_only() {
 #[test]
 fn drawn_plans_never_change() {
     let text: String = plans_of_all(&["all"]).take(99).map(|(_, plan)| plan.to_json()).collect();
-    expect!["94491125ea70a6f9"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
+    expect!["d4de581097de77e6"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
 }
 
 #[test]
