@@ -1,10 +1,9 @@
 //! Drawing a plan: a pure function of (setting, wishes, seed).
 //!
-//! Half of the plans and more follow templates: stories that are known to bring out a class of bugs ([`TEMPLATES`]); the others are
+//! A quarter of the plans consist of scenes (`scenes/`), and so does every plan of a real system that is long enough for them.
+//! At least half of the others follow templates: stories that are known to bring out a class of bugs ([`TEMPLATES`]). The rest are
 //! random, with some kinds of fault switched off and the others weighted at random (swarm testing, Groce et al. 2012).
 //! Whatever was asked for by name is in the plan, and finds live nodes and frames on their way. All arithmetic is in integers.
-//!
-//! A quarter of the plans consist of scenes instead (`scenes/`), and so does every plan of a real system that is long enough for them.
 //!
 //! Everybody who needs a plan draws it here: a run says how large and how long it is, a search varies that too ([`vary`]), and where time
 //! is virtual crashes move into the middle of steps ([`to_points`]).
