@@ -72,7 +72,7 @@ fn action_and_event() {
     let evidence = &op(&temblor, "ok", "action")["value"];
     assert_eq!((&evidence["status"], &evidence["output"]), (&json!("code 0"), &json!("n1 n1 b")));
     assert_eq!(op(&temblor, "info", "event")["value"], json!({ "name": "compaction" }));
-    assert_eq!(index(&temblor, "info", "event") + 1, index(&temblor, "invoke", "pause"));
+    assert!(index(&temblor, "info", "event") < index(&temblor, "invoke", "pause"));
     assert_says(&ended, "reached: 0 restarts; actions: compact 1, fail 0, hang 0; events: compaction 1, rare 0");
 }
 
@@ -101,7 +101,8 @@ fn bounded_waits() {
     let temblor = operated();
     let faults = json!([after(1, "rare", 100_000, "kill"), after(2, "ready", 50_000_000, "pause")]);
     run(&temblor, faults, &["kill", "pause"]).expect(0);
-    assert_eq!(index(&temblor, "ok", "restart") + 1, index(&temblor, "invoke", "pause"));
+    // Requests may come in between. At its bound, the wait would have outlasted the run.
+    assert!(index(&temblor, "ok", "restart") < index(&temblor, "invoke", "pause"));
     let ended = run(&temblor, json!([after(1, "snapshot", 1, "kill")]), &[]).expect(2);
     assert_says(&ended, "store.toml has no event snapshot (it has ready, leader, write, compaction, rare)");
     assert_says(&run(&temblor, json!([action(1, "vacuum")]), &[]).expect(2), "has no action vacuum");
