@@ -3,3 +3,4 @@
 pub mod disk;
 pub mod machines;
 pub mod proxy;
+mod seccomp;

@@ -2,3 +2,4 @@
 
 pub mod directory;
 pub mod faults;
+pub(crate) mod mount;

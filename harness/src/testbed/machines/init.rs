@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Signals come from outside: SIGKILL to the first process ends everything. There is a second process because only a child can
-//! enter a new PID namespace.
+//! enter a new PID namespace. The outer one answers the system calls that are [intercepted](super::interception).
 
 use std::fs::File;
 use std::io;
@@ -20,11 +20,12 @@ use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
-use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2};
+use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
 
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, VARIABLE};
 use super::furnish::{furnish, part, seen_inside};
+use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::refusal::Refusal;
 use super::supervisor::Supervisor;
 use crate::host::containment::{ANY, Wait, fork, reap};
@@ -60,14 +61,19 @@ fn failed(why: &str) -> u8 {
 /// The main function of the process that the harness knows.
 fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
+    let unintercepted = |error| Refusal::of("intercept system calls", error);
+    let interceptor = Interceptor::install(&blueprint.data).map_err(unintercepted)?;
     let failed = |error| Refusal::of("start the first process", error);
     let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
     let Some(first) = fork().map_err(failed)? else {
-        drop(line);
+        drop((line, interceptor));
         exit(live(blueprint, &end, channel).into());
     };
     let _ = let_go();
-    let status = reap(first, Wait::Block).map(|(_, status)| status);
+    let status = match interceptor {
+        Some(interceptor) => Some(interceptor.serve(first).map_err(unintercepted)?),
+        None => reap(first, Wait::Block).map(|(_, status)| status),
+    };
     drop(line);
     Ok(status.map_or(UNFURNISHED, code))
 }
@@ -92,6 +98,10 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
         if !status.success() {
             return Err(obituary(blueprint, program, status));
         }
+    }
+    if has_disk() {
+        // A power failure must not undo the set-up.
+        sync();
     }
     let daemons: Result<Vec<(Pid, &Program)>, String> =
         blueprint.daemons.iter().map(|daemon| Ok((start(blueprint, daemon)?, daemon))).collect();
@@ -129,7 +139,7 @@ pub(super) fn daemon(blueprint: &Blueprint, program: &Program, output: &File) ->
 fn command(program: &Program) -> Command {
     let (name, arguments) = program.command.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let mut command = Command::new(name);
-    command.args(arguments).env_remove(VARIABLE).envs(&program.environment);
+    command.args(arguments).env_remove(VARIABLE).env_remove(DISK_VARIABLE).envs(&program.environment);
     command
 }
 

@@ -18,6 +18,7 @@ mod connections;
 pub(crate) mod control;
 mod furnish;
 mod init;
+pub(crate) mod interception;
 mod journal;
 mod link;
 mod lookout;
@@ -28,6 +29,7 @@ mod refusal;
 mod router;
 mod supervisor;
 mod switchboard;
+mod syncs;
 mod tap;
 mod trial;
 

@@ -70,8 +70,7 @@ impl<'a> Supervisor<'a> {
 
     /// Runs until a program ends the machine. Returns its status, and the program unless it is the adapter.
     pub fn run(mut self) -> io::Result<(ExitStatus, Option<&'a Program>)> {
-        children().thread_block()?;
-        let ends = SignalFd::with_flags(&children(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+        let ends = watch_children()?;
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 let daemon = self.daemons.iter().position(|(its, _)| *its == pid).map(|at| self.daemons.remove(at).1);
@@ -174,7 +173,9 @@ impl<'a> Supervisor<'a> {
             let ancestors = std::iter::successors(Some(pid), |pid| parents.get(pid).copied());
             ancestors.take(parents.len() + 1).any(|pid| pid == self.adapter)
         };
-        let others = parents.keys().copied().filter(|pid| *pid != Pid::this() && !is_of_adapter(*pid));
+        // This process and those that carry out `sync` have their parent outside.
+        let inside = parents.iter().filter(|(_, parent)| parent.as_raw() != 0).map(|(pid, _)| *pid);
+        let others = inside.filter(|pid| !is_of_adapter(*pid));
         others.chain(self.daemons.iter().map(|(pid, _)| *pid)).collect()
     }
 
@@ -203,6 +204,12 @@ fn terminate(processes: impl Iterator<Item = Pid>) {
     for pid in processes {
         let _ = kill(pid, Signal::SIGTERM);
     }
+}
+
+/// A descriptor that is readable when there is a child to wait for.
+pub(super) fn watch_children() -> nix::Result<SignalFd> {
+    children().thread_block()?;
+    SignalFd::with_flags(&children(), SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)
 }
 
 fn children() -> SigSet {

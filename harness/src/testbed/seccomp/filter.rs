@@ -1,0 +1,89 @@
+//! Rules that choose system calls, and their translation to classic BPF. See seccomp(2).
+
+use std::io;
+use std::mem::offset_of;
+
+use nix::libc::{self, seccomp_data, sock_filter};
+
+/// `AUDIT_ARCH_*` of linux/audit.h for this processor's programs of 64 and of 32 bits.
+const ARCHITECTURES: Option<[u32; 2]> = if cfg!(target_arch = "x86_64") {
+    Some([0xc000_003e, 0x4000_0003])
+} else if cfg!(all(target_arch = "aarch64", target_endian = "little")) {
+    Some([0xc000_00b7, 0x4000_0028])
+} else {
+    None
+};
+
+/// The kind of a program. Each has its own numbers for system calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Abi {
+    /// 64 bits, like temblor.
+    Native,
+    /// 32 bits.
+    Compat,
+}
+
+impl Abi {
+    pub(super) fn of(architecture: u32) -> Option<Self> {
+        [Self::Native, Self::Compat].into_iter().find(|abi| abi.architecture() == Some(architecture))
+    }
+
+    fn architecture(self) -> Option<u32> {
+        ARCHITECTURES.map(|both| both[self as usize])
+    }
+}
+
+/// Chooses calls. The first rule that matches decides, and a call without one goes to the kernel.
+#[derive(Clone, Debug)]
+pub(crate) struct Rule {
+    abi: Abi,
+    tests: Vec<Test>,
+    action: u32,
+}
+
+/// Compares some bits of a word of `seccomp_data`.
+#[derive(Clone, Copy, Debug)]
+struct Test {
+    offset: usize,
+    mask: u32,
+    value: u32,
+    is_equal: bool,
+}
+
+impl Test {
+    fn equal(offset: usize, value: u32) -> Self {
+        Self { offset, mask: u32::MAX, value, is_equal: true }
+    }
+}
+
+impl Rule {
+    /// Sends the call with this number to the listener.
+    pub fn hold(abi: Abi, number: i64) -> Self {
+        let tests = vec![Test::equal(offset_of!(seccomp_data, nr), number as u32)];
+        Self { abi, tests, action: libc::SECCOMP_RET_USER_NOTIF }
+    }
+}
+
+/// The filter. It looks at arguments only after the number has matched, so the kernel can skip it for all other calls.
+pub(super) fn compile(rules: &[Rule]) -> io::Result<Vec<sock_filter>> {
+    let step = |code: u32, k: u32| sock_filter { code: code as u16, jt: 0, jf: 0, k };
+    let mut code = Vec::new();
+    for rule in rules {
+        let architecture = rule.abi.architecture().ok_or_else(|| io::Error::other("it needs x86-64 or arm64"))?;
+        let first = Test::equal(offset_of!(seccomp_data, arch), architecture);
+        let tests: Vec<Test> = [first].into_iter().chain(rule.tests.iter().copied()).collect();
+        for (at, test) in tests.iter().enumerate() {
+            // Three steps for each later test, and one for the action.
+            let to_next_rule = (3 * (tests.len() - at - 1) + 1) as u8;
+            let (jt, jf) = if test.is_equal { (0, to_next_rule) } else { (to_next_rule, 0) };
+            code.extend([
+                step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, test.offset as u32),
+                step(libc::BPF_ALU | libc::BPF_AND | libc::BPF_K, test.mask),
+                sock_filter { jt, jf, ..step(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K, test.value) },
+            ]);
+        }
+        code.push(step(libc::BPF_RET | libc::BPF_K, rule.action));
+    }
+    code.push(step(libc::BPF_RET | libc::BPF_K, libc::SECCOMP_RET_ALLOW));
+    Ok(code)
+}

@@ -1,0 +1,98 @@
+//! Holds chosen system calls of a process tree until a listener answers them. See seccomp_unotify(2).
+//!
+//! This is no sandbox: a program that wants to get around it can.
+
+// seccomp and the requests to its listener have no safe form; each call explains why it is sound.
+#![allow(unsafe_code)]
+
+mod filter;
+
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+
+use nix::errno::Errno;
+use nix::libc;
+
+pub(crate) use filter::{Abi, Rule};
+
+/// What a signal does to a call that the listener has received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signals {
+    /// It interrupts the call.
+    Interrupt,
+    /// It waits for the answer, unless it is fatal. Before Linux 5.19 it interrupts the call all the same.
+    Wait,
+}
+
+/// Receives the calls. A process tree can have only one.
+#[derive(Debug)]
+pub(crate) struct Listener(OwnedFd);
+
+/// A call that waits for its answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    id: u64,
+    abi: Option<Abi>,
+    /// Its number.
+    pub number: i64,
+}
+
+impl Call {
+    /// Whether this is the call with this number.
+    pub fn is(&self, abi: Abi, number: i64) -> bool {
+        (self.abi, self.number) == (Some(abi), number)
+    }
+}
+
+impl Listener {
+    /// Applies the rules to this process and its future descendants. It must never make such a call itself, because nobody
+    /// would answer. This needs `CAP_SYS_ADMIN` in its user namespace.
+    pub fn install(rules: &[Rule], signals: Signals) -> io::Result<Self> {
+        let mut code = filter::compile(rules)?;
+        let program =
+            libc::sock_fprog { len: code.len().try_into().map_err(io::Error::other)?, filter: code.as_mut_ptr() };
+        let install = |flags: libc::c_ulong| {
+            // Without SPEC_ALLOW, older kernels slow the programs down with their defences against speculation.
+            let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+            // SAFETY: `program` and the code that it points to are valid for reads during the call.
+            Errno::result(unsafe {
+                libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)
+            })
+        };
+        let fd = match signals {
+            Signals::Interrupt => install(0),
+            Signals::Wait => install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0)),
+        };
+        let fd = i32::try_from(fd?).expect("descriptors fit in an i32");
+        // SAFETY: the descriptor was just opened, and nobody else knows of it.
+        Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
+    }
+
+    /// The next call, once the listener is readable; `None` if a signal has interrupted it meanwhile.
+    pub fn receive(&self) -> Option<Call> {
+        let data = libc::seccomp_data { nr: 0, arch: 0, instruction_pointer: 0, args: [0; 6] };
+        let mut call = libc::seccomp_notif { id: 0, pid: 0, flags: 0, data };
+        // SAFETY: the request fills in `call`, which has its type and is valid for writes.
+        Errno::result(unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut call) })
+            .ok()?;
+        Some(Call { id: call.id, abi: Abi::of(call.data.arch), number: call.data.nr.into() })
+    }
+
+    /// Ends a call with this result. The kernel does not carry it out.
+    pub fn answer(&self, call: &Call, result: Result<(), Errno>) {
+        let error = result.err().map_or(0, |error| -(error as i32));
+        self.send(libc::seccomp_notif_resp { id: call.id, val: 0, error, flags: 0 });
+    }
+
+    fn send(&self, mut response: libc::seccomp_notif_resp) {
+        // It fails only if the caller was interrupted or killed, and needs no answer.
+        // SAFETY: the request reads `response`, which has its type.
+        unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) };
+    }
+}
+
+impl AsFd for Listener {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
