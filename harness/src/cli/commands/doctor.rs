@@ -36,6 +36,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     let mut checks = block_on(with_nodes())?;
     checks.extend(examine(&probe, &args.out));
     checks.push(doctor::machines(&machines));
+    checks.push(doctor::clocks());
     let nodes = nodes_allowed();
     let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {

@@ -3,6 +3,7 @@
 //! Every check has one line with its result. If something is missing or limited, it names the command that helps, if there is
 //! one. Runs on real processes only need a few of the checks ([`Diagnosis::needed`]).
 
+mod clocks;
 mod cores;
 mod kernel;
 mod limits;
@@ -19,6 +20,7 @@ use serde::Serialize;
 use crate::executor::processes::Rehearsal;
 use crate::host::containment::Probe;
 
+pub(crate) use clocks::clocks;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 

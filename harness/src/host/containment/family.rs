@@ -17,6 +17,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use nix::sys::resource::Resource::RLIMIT_RTTIME;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -43,7 +44,7 @@ impl Family {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTED) - 1);
         let mark = MARK_MIN | (controller() << COUNTED) | count;
-        process::limit_real_time(command, mark);
+        process::set_soft_limit(command, RLIMIT_RTTIME, mark);
         process::fence_signals(command);
         process::offer_to_oom_killer(command);
         Self { mark }
@@ -51,7 +52,7 @@ impl Family {
 
     /// The family of a process that has not been waited for; `None` if it has none.
     pub fn of(pid: Pid) -> Option<Self> {
-        let mark = process::real_time_limit(pid)?;
+        let mark = process::soft_limit(pid, RLIMIT_RTTIME)?;
         (MARK_MIN..MARK_MIN << 1).contains(&mark).then_some(Self { mark })
     }
 
@@ -108,7 +109,7 @@ impl Family {
 
     /// All members by rising pid, including zombies.
     fn members(self) -> Vec<ProcEntry> {
-        let is_marked = |shown: &ProcEntry| process::real_time_limit(shown.pid) == Some(self.mark);
+        let is_marked = |shown: &ProcEntry| process::soft_limit(shown.pid, RLIMIT_RTTIME) == Some(self.mark);
         let (mut members, others): (Vec<ProcEntry>, Vec<ProcEntry>) = pids::shown().into_iter().partition(is_marked);
         let spaces: BTreeSet<u64> = members.iter().filter_map(ProcEntry::space_of_children).collect();
         if !spaces.is_empty() {

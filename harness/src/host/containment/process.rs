@@ -59,24 +59,23 @@ pub(crate) fn pass_on(command: &mut Command, descriptor: OwnedFd) {
     unsafe { command.pre_exec(keep) };
 }
 
-/// Gives a new process and all its descendants this soft limit on the processor time that a real-time thread may use without a
-/// system call, in microseconds. If an administrator has set a lower limit, that stays.
-pub fn limit_real_time(command: &mut Command, limit: u64) {
+/// Gives a new process and all its descendants this soft limit. If an administrator has set a lower limit, that stays.
+pub(crate) fn set_soft_limit(command: &mut Command, resource: Resource, limit: u64) {
     let set = move || {
-        let (_, hard) = getrlimit(Resource::RLIMIT_RTTIME)?;
+        let (_, hard) = getrlimit(resource)?;
         // If this limit is refused, the process starts anyway.
-        let _ = setrlimit(Resource::RLIMIT_RTTIME, limit, hard);
+        let _ = setrlimit(resource, limit, hard);
         Ok(())
     };
     // SAFETY: the closure only makes the system calls getrlimit and setrlimit, and allocates nothing.
     unsafe { command.pre_exec(set) };
 }
 
-/// This limit of another process; `None` if the process does not exist, or this user may not read it.
-pub fn real_time_limit(pid: Pid) -> Option<u64> {
+/// A soft limit of another process; `None` if the process does not exist, or this user may not read it.
+pub(crate) fn soft_limit(pid: Pid, resource: Resource) -> Option<u64> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: with no new limit the call only fills in `limit`, which is valid for writes.
-    let done = unsafe { libc::prlimit(pid.as_raw(), libc::RLIMIT_RTTIME, std::ptr::null(), &raw mut limit) };
+    let done = unsafe { libc::prlimit(pid.as_raw(), resource as _, std::ptr::null(), &raw mut limit) };
     (done == 0).then_some(limit.rlim_cur)
 }
 

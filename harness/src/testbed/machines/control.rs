@@ -3,7 +3,7 @@
 //! It carries what only that process can do: to run a command within the machine, and to stop the daemons but not the adapter.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::process::Command;
@@ -61,14 +61,17 @@ impl Channel {
     pub(super) fn inherited() -> io::Result<Option<Self>> {
         let numbers = std::env::var(VARIABLE).unwrap_or_default();
         let Some((input, output)) = numbers.split_once(',') else { return Ok(None) };
-        let adopt = |number: &str, writes: bool| -> io::Result<OwnedFd> {
-            let number: RawFd = number.parse().map_err(io::Error::other)?;
-            let pipe = File::options().read(!writes).write(writes).open(format!("/proc/self/fd/{number}"))?;
-            close(number)?;
-            Ok(pipe.into())
-        };
-        Ok(Some(Self { input: adopt(input, false)?, output: adopt(output, true)? }))
+        let (input, output) = (adopt(input, File::options().read(true))?, adopt(output, File::options().write(true))?);
+        Ok(Some(Self { input: input.into(), output: output.into() }))
     }
+}
+
+/// Takes over the inherited descriptor with this number, so that no program of the machine inherits it.
+pub(super) fn adopt(number: &str, options: &OpenOptions) -> io::Result<File> {
+    let number: RawFd = number.parse().map_err(io::Error::other)?;
+    let file = options.open(format!("/proc/self/fd/{number}"))?;
+    close(number)?;
+    Ok(file)
 }
 
 /// A message as a line.

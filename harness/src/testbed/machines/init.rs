@@ -31,6 +31,7 @@ use super::supervisor::Supervisor;
 use crate::host::containment::{ANY, Wait, fork, reap};
 use crate::host::terminal::note;
 use crate::store::logs::last_lines;
+use crate::testbed::clock::{CLOCK_VARIABLE, TRIAL_COMMAND, has_own_clock, keep_true_clock};
 
 /// The exit code of a machine that could not be set up.
 pub const UNFURNISHED: u8 = 125;
@@ -42,7 +43,7 @@ const EXITED: &str = " exited by itself ";
 /// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this before there
 /// is any other thread.
 pub fn run(file: Option<&Path>) -> u8 {
-    let blueprint = match file.map_or_else(|| Ok(Blueprint::of_nothing()), Blueprint::read) {
+    let blueprint = match file.map_or_else(|| Ok(trial()), Blueprint::read) {
         Ok(blueprint) => blueprint,
         Err(error) => return failed(&error),
     };
@@ -51,6 +52,15 @@ pub fn run(file: Option<&Path>) -> u8 {
         Err(error) => return failed(&format!("failed to open the control channel: {error}")),
     };
     begin(&blueprint, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
+}
+
+/// The machine that tests whether machines work here, and their clocks if it has one.
+fn trial() -> Blueprint {
+    let mut blueprint = Blueprint::of_nothing();
+    if has_own_clock() {
+        blueprint.adapter.command = TRIAL_COMMAND.map(str::to_owned).into();
+    }
+    blueprint
 }
 
 fn failed(why: &str) -> u8 {
@@ -106,7 +116,12 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
     let daemons: Result<Vec<(Pid, &Program)>, String> =
         blueprint.daemons.iter().map(|daemon| Ok((start(blueprint, daemon)?, daemon))).collect();
     let daemons = daemons?;
-    let adapter = spawn(&blueprint.adapter, &mut command(&blueprint.adapter))?;
+    let mut adapter = command(&blueprint.adapter);
+    // Without daemons, the adapter is itself the node.
+    if !daemons.is_empty() {
+        keep_true_clock(&mut adapter);
+    }
+    let adapter = spawn(&blueprint.adapter, &mut adapter)?;
     let _ = let_go();
     let ended = Supervisor::new(blueprint, adapter, daemons, channel).run();
     match ended.map_err(|error| format!("failed to supervise the machine: {error}"))? {
@@ -139,7 +154,12 @@ pub(super) fn daemon(blueprint: &Blueprint, program: &Program, output: &File) ->
 fn command(program: &Program) -> Command {
     let (name, arguments) = program.command.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let mut command = Command::new(name);
-    command.args(arguments).env_remove(VARIABLE).env_remove(DISK_VARIABLE).envs(&program.environment);
+    command
+        .args(arguments)
+        .env_remove(VARIABLE)
+        .env_remove(DISK_VARIABLE)
+        .env_remove(CLOCK_VARIABLE)
+        .envs(&program.environment);
     command
 }
 

@@ -18,6 +18,7 @@ use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, Request, Response, line};
 use super::init::{daemon, spawn};
 use crate::host::containment::{ANY, Wait, reap, status_text};
+use crate::testbed::clock::keep_true_clock;
 
 /// How long daemons may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(10);
@@ -132,7 +133,7 @@ impl<'a> Supervisor<'a> {
         let mut command = daemon(self.blueprint, program, &output)?;
         // The command would inherit the blocked signal.
         children().thread_unblock()?;
-        let started = spawn(program, command.process_group(0));
+        let started = spawn(program, keep_true_clock(&mut command).process_group(0));
         children().thread_block()?;
         match started {
             Ok(pid) => self.actions.push(Action { fault, pid, log, output }),

@@ -37,12 +37,13 @@ impl Abi {
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     abi: Abi,
+    /// The first one is for the call's number.
     tests: Vec<Test>,
     action: u32,
 }
 
 /// Compares some bits of a word of `seccomp_data`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Test {
     offset: usize,
     mask: u32,
@@ -62,6 +63,38 @@ impl Rule {
         let tests = vec![Test::equal(offset_of!(seccomp_data, nr), number as u32)];
         Self { abi, tests, action: libc::SECCOMP_RET_USER_NOTIF }
     }
+
+    /// Only if the bits of this mask have this value in the lower half of an argument.
+    pub fn with_argument(self, position: usize, mask: u32, value: u32) -> Self {
+        self.with(Test { mask, ..Test::equal(argument(position), value) })
+    }
+
+    /// Only if an argument is not null: one rule for each of its halves.
+    pub fn with_pointer(self, position: usize) -> [Self; 2] {
+        [0, 4].map(|half| self.clone().with(Test { is_equal: false, ..Test::equal(argument(position) + half, 0) }))
+    }
+
+    /// These rules, but not for the calls that the code in one page of 4 KiB makes.
+    pub fn except_from_page(rules: Vec<Self>, page: u64) -> Vec<Self> {
+        let address = offset_of!(seccomp_data, instruction_pointer);
+        let lower = Test { mask: !0xfff, ..Test::equal(address, page as u32) };
+        let upper = Test::equal(address + 4, (page >> 32) as u32);
+        let mut calls: Vec<(Abi, Test)> = rules.iter().map(|rule| (rule.abi, rule.tests[0])).collect();
+        calls.dedup();
+        let exception =
+            |(abi, number)| Self { abi, tests: vec![number, lower, upper], action: libc::SECCOMP_RET_ALLOW };
+        calls.into_iter().map(exception).chain(rules).collect()
+    }
+
+    fn with(mut self, test: Test) -> Self {
+        self.tests.push(test);
+        self
+    }
+}
+
+/// The offset of an argument's lower half.
+fn argument(position: usize) -> usize {
+    offset_of!(seccomp_data, args) + 8 * position
 }
 
 /// The filter. It looks at arguments only after the number has matched, so the kernel can skip it for all other calls.

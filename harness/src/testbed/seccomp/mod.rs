@@ -4,6 +4,7 @@
 
 // seccomp and the requests to its listener have no safe form; each call explains why it is sound.
 #![allow(unsafe_code)]
+#![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, reason = "only clocks need some of it"))]
 
 mod filter;
 
@@ -12,6 +13,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use nix::errno::Errno;
 use nix::libc;
+use nix::unistd::Pid;
 
 pub(crate) use filter::{Abi, Rule};
 
@@ -35,6 +37,12 @@ pub(crate) struct Call {
     abi: Option<Abi>,
     /// Its number.
     pub number: i64,
+    /// Its arguments.
+    pub arguments: [u64; 6],
+    /// The caller.
+    pub thread: Pid,
+    /// The address of the caller's next instruction.
+    pub address: u64,
 }
 
 impl Call {
@@ -75,7 +83,14 @@ impl Listener {
         // SAFETY: the request fills in `call`, which has its type and is valid for writes.
         Errno::result(unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_RECV, &raw mut call) })
             .ok()?;
-        Some(Call { id: call.id, abi: Abi::of(call.data.arch), number: call.data.nr.into() })
+        Some(Call {
+            id: call.id,
+            abi: Abi::of(call.data.arch),
+            number: call.data.nr.into(),
+            arguments: call.data.args,
+            thread: Pid::from_raw(call.pid.cast_signed()),
+            address: call.data.instruction_pointer,
+        })
     }
 
     /// Ends a call with this result. The kernel does not carry it out.
@@ -84,10 +99,28 @@ impl Listener {
         self.send(libc::seccomp_notif_resp { id: call.id, val: 0, error, flags: 0 });
     }
 
-    fn send(&self, mut response: libc::seccomp_notif_resp) {
+    /// Ends a call with a new descriptor for this file as its result. This needs Linux 5.14.
+    pub fn answer_with_file(&self, call: &Call, file: BorrowedFd<'_>) {
+        let (flags, srcfd) = (libc::SECCOMP_ADDFD_FLAG_SEND as u32, file.as_raw_fd().cast_unsigned());
+        let request =
+            libc::seccomp_notif_addfd { id: call.id, flags, srcfd, newfd: 0, newfd_flags: libc::O_CLOEXEC as u32 };
+        // SAFETY: the request reads `request`, which has its type.
+        let sent = unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_ADDFD, &raw const request) };
+        if let Err(error) = Errno::result(sent) {
+            self.answer(call, Err(error));
+        }
+    }
+
+    /// Lets the kernel carry a call out; `false` if the caller was interrupted or killed meanwhile.
+    pub fn proceed(&self, call: &Call) -> bool {
+        let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;
+        self.send(libc::seccomp_notif_resp { id: call.id, val: 0, error: 0, flags })
+    }
+
+    fn send(&self, mut response: libc::seccomp_notif_resp) -> bool {
         // It fails only if the caller was interrupted or killed, and needs no answer.
         // SAFETY: the request reads `response`, which has its type.
-        unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) };
+        unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SECCOMP_IOCTL_NOTIF_SEND, &raw mut response) == 0 }
     }
 }
 

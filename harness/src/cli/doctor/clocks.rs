@@ -1,0 +1,12 @@
+//! Clocks: whether a machine's wall clock can be set wrong.
+
+use super::Diagnosis;
+use crate::testbed::clock::examine;
+
+/// Tries it.
+pub fn clocks() -> Diagnosis {
+    match examine() {
+        Ok(()) => Diagnosis::ok("clocks", "each machine can have its own wall clock"),
+        Err(refusal) => Diagnosis::limited("clocks", format!("{refusal}; all other faults work")),
+    }
+}

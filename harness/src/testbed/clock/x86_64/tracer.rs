@@ -1,0 +1,167 @@
+//! Handles the clock's intercepted calls. It attaches to the calling thread, changes it at its next stop, and detaches.
+//!
+//! | the call | at the stop |
+//! | --- | --- |
+//! | starts a program | the program is made to run the loader first, which maps the clock's file |
+//! | is the loader's last | the vDSO's symbols are led to the code in that file |
+//! | uses the wall clock without the vDSO | the thread is made to run that code in place of the call |
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::libc;
+use nix::sys::ptrace::{self, Options};
+use nix::unistd::Pid;
+
+use super::calls::{self, Purpose, Redirection};
+use super::raw::{self, BASE};
+use super::tracee::{PLACEHOLDER, Tracee};
+use crate::host::containment::soft_limit;
+use crate::host::terminal::note;
+use crate::testbed::clock::TRUE_CLOCK;
+use crate::testbed::clock::layout::{self, ACTIVE, UNREACHED};
+use crate::testbed::seccomp::{Call, Listener, Rule};
+
+/// The longest time for which an `exec` holds up other calls.
+const EXEC_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Gives a machine's clock to its programs.
+pub(crate) struct Tracer {
+    file: File,
+    /// The threads that are about to stop.
+    attached: BTreeMap<Pid, Job>,
+    has_warned: bool,
+}
+
+/// The reason for attaching.
+#[derive(Clone, Copy, Debug)]
+enum Job {
+    Exec(Instant),
+    FinishLoader {
+        call: Call,
+        vdso: u64,
+    },
+    Redirect {
+        call: Call,
+        to: Redirection,
+    },
+    /// It was killed during its stop.
+    Reap,
+}
+
+impl Tracer {
+    /// For the clock with this file. It fails only on other processors.
+    pub fn new(file: File) -> io::Result<Self> {
+        Ok(Self { file, attached: BTreeMap::new(), has_warned: false })
+    }
+
+    /// The calls to intercept.
+    pub fn rules(&self) -> Vec<Rule> {
+        calls::rules()
+    }
+
+    /// Whether it can take another call. To attach to a process waits for its `exec`, which waits until this process has reaped
+    /// the other threads that it is attached to: that would be a deadlock.
+    pub fn is_ready(&self) -> bool {
+        let is_exec = |job: &Job| matches!(job, Job::Exec(begun) if begun.elapsed() < EXEC_PATIENCE);
+        self.attached.len() < 2 || !self.attached.values().any(is_exec)
+    }
+
+    /// Handles an intercepted call.
+    pub fn handle(&mut self, listener: &Listener, call: Call) {
+        match calls::purpose(&call) {
+            Some(Purpose::Exec) if soft_limit(call.thread, TRUE_CLOCK.0) != Some(TRUE_CLOCK.1) => {
+                let attached = self.attach(call.thread, Job::Exec(Instant::now()));
+                let was_waiting = listener.proceed(&call);
+                // If the call fails, only this stops the thread. Otherwise the thread may have another number by now.
+                let _ = ptrace::interrupt(call.thread);
+                if let (Err(why), true) = (attached, was_waiting) {
+                    self.count_unreached(&why);
+                }
+            }
+            Some(Purpose::Open) => listener.answer_with_file(&call, self.file.as_fd()),
+            Some(Purpose::Loaded { vdso, mapped: BASE }) => {
+                let stopping = self.stop_after(listener, &call, Job::FinishLoader { call, vdso });
+                stopping.unwrap_or_else(|why| self.count_unreached(&why));
+            }
+            Some(Purpose::Loaded { mapped, .. }) => {
+                let error = Errno::from_raw(mapped.wrapping_neg() as i32);
+                self.count_unreached(&io::Error::other(format!("it can't map the clock ({error})")));
+                listener.proceed(&call);
+            }
+            Some(Purpose::Clock(to)) if self.matters(to) && Tracee(call.thread).has_clock() => {
+                // A debugger may have the thread. Then this one call uses the true clock.
+                let _ = self.stop_after(listener, &call, Job::Redirect { call, to });
+            }
+            _ => _ = listener.proceed(&call),
+        }
+    }
+
+    /// Handles what `waitpid` reports of a thread.
+    pub fn changed(&mut self, thread: Pid, status: ExitStatus) {
+        let job = self.attached.remove(&thread);
+        let Some(signal) = status.stopped_signal() else { return };
+        let event = status.into_raw() >> 16;
+        let done = match job {
+            _ if event == libc::PTRACE_EVENT_EXEC => {
+                // Whichever thread made the call now has the number of its process.
+                let former = ptrace::getevent(thread).map_or(thread, |former| Pid::from_raw(former as i32));
+                self.attached.remove(&former);
+                Tracee(thread).start_loader()
+            }
+            Some(Job::FinishLoader { call, vdso }) => Tracee(thread).finish_loader(&call, vdso),
+            Some(Job::Redirect { call, to }) => {
+                Tracee(thread).redirect(&call, to);
+                Ok(())
+            }
+            Some(Job::Exec(_) | Job::Reap) | None => Ok(()),
+        };
+        match raw::detach(thread, if event == 0 { signal } else { 0 }) {
+            Ok(()) => done.unwrap_or_else(|why| self.count_unreached(&why)),
+            Err(_) => _ = self.attached.insert(thread, Job::Reap),
+        }
+    }
+
+    /// Whether the kernel could get this call wrong. A fault may begin during a wait.
+    fn matters(&self, call: Redirection) -> bool {
+        call.routine == raw::WAIT || layout::read(&self.file, ACTIVE).is_ok_and(|active| active != 0)
+    }
+
+    /// Ends a call so that its thread stops before it runs again. If that fails, the kernel carries the call out.
+    fn stop_after(&mut self, listener: &Listener, call: &Call, job: Job) -> io::Result<()> {
+        let stopping = self.attach(call.thread, job).and_then(|()| Ok(ptrace::interrupt(call.thread)?));
+        match stopping {
+            Ok(()) => listener.answer(call, Err(PLACEHOLDER)),
+            Err(why) if listener.proceed(call) => return Err(why),
+            Err(_) => {}
+        }
+        Ok(())
+    }
+
+    fn attach(&mut self, thread: Pid, job: Job) -> io::Result<()> {
+        // After a failed `exec`, a thread may get to its next call before it stops.
+        if let Err(error) = ptrace::seize(thread, Options::PTRACE_O_TRACEEXEC)
+            && !self.attached.contains_key(&thread)
+        {
+            return Err(io::Error::other(format!("ptrace is forbidden, or a debugger is attached ({error})")));
+        }
+        self.attached.insert(thread, job);
+        Ok(())
+    }
+
+    /// Counts a program that goes on with the true clock, for the evidence.
+    fn count_unreached(&mut self, why: &io::Error) {
+        // The harness has made the file, in memory and large enough.
+        let _ = layout::read(&self.file, UNREACHED)
+            .and_then(|count| layout::write(&self.file, UNREACHED, count.saturating_add(1)));
+        if !std::mem::replace(&mut self.has_warned, true) {
+            note(&format!("warning: a program keeps the true clock, because {why}"));
+        }
+    }
+}
