@@ -1,7 +1,8 @@
 //! What the nodes of a run logged around a violation.
 //!
 //! Each system has its own format. So temblor only looks for a time of day in each line. `run.json` says when the run began.
-//! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early.
+//! In a log without times, a line gets the time at which the log grew, which is up to 50 ms early. So does a line
+//! of a node whose clock was set wrong, unless its own time agrees with that.
 
 mod selection;
 
@@ -34,6 +35,15 @@ pub struct Logged {
     pub text: String,
 }
 
+/// The wall clock of a node.
+#[derive(Clone, Copy)]
+struct Clock {
+    /// What it showed when the run began, in ms since 1970.
+    began: i64,
+    /// Whether a fault changed it.
+    was_wrong: bool,
+}
+
 /// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let record: Value =
@@ -44,10 +54,12 @@ pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
         let Some(mut selection) = Selection::new(witness, started_ms) else { break };
+        let was_wrong = record["run"]["wrong_clocks"].as_array().is_some_and(|all| all.iter().any(|one| one == node));
+        let clock = Clock { began, was_wrong };
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
             let notable = record["system"]["notable"][rest.trim_end_matches(".log")].as_array().into_iter().flatten();
             let notable: Vec<&str> = notable.filter_map(Value::as_str).collect();
-            read(&folder, name, began, |time_ms, text, line| {
+            read(&folder, name, clock, |time_ms, text, line| {
                 let weight = match logs::is_error(line) {
                     true => Weight::Error,
                     false if notable.iter().any(|text| line.contains(text)) => Weight::Notable,
@@ -73,7 +85,7 @@ fn growth(folder: &Path, name: &str) -> Vec<(i64, usize)> {
 }
 
 /// Takes the lines of a log: the time in ms since the run began, the text without it, and the whole line.
-fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String, &str)) {
+fn read(folder: &Path, name: &str, clock: Clock, mut take: impl FnMut(i64, String, &str)) {
     let Ok(file) = open_within(folder, name) else { return };
     let (growth, mut length, mut zone) = (growth(folder, name), 0, None);
     for line in BufReader::new(file.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
@@ -83,13 +95,15 @@ fn read(folder: &Path, name: &str, began: i64, mut take: impl FnMut(i64, String,
         // The earliest time at which it can have been written.
         let seen_ms = seen.map(|(ms, _)| (ms - logs::TIMES_MS.cast_signed()).max(0));
         if let Some((time, text)) = timed(&line) {
-            let since = time - began.rem_euclid(DAY_MS);
+            let since = time - clock.began.rem_euclid(DAY_MS);
             // The first line is about as old as the run. So what is more than a few minutes is the time zone.
             let zone = *zone.get_or_insert((since + ZONE_MS / 2).div_euclid(ZONE_MS) * ZONE_MS);
             let own_ms = (since - zone + DAY_MS / 2).rem_euclid(DAY_MS) - DAY_MS / 2;
             // Many loggers only write whole seconds.
             let finer_ms = seen_ms.filter(|_| time % 1_000 == 0).map(|ms| ms.clamp(own_ms, own_ms + 999));
-            take(finer_ms.unwrap_or(own_ms), text, &line);
+            let own_ms = finer_ms.unwrap_or(own_ms);
+            let agrees = |seen_ms: &i64| (*seen_ms..=seen_ms + logs::TIMES_MS.cast_signed()).contains(&own_ms);
+            take(seen_ms.filter(|seen_ms| clock.was_wrong && !agrees(seen_ms)).unwrap_or(own_ms), text, &line);
         } else if let (Some(seen_ms), None, false) = (seen_ms, zone, line.trim().is_empty()) {
             take(seen_ms, message(&line).unwrap_or_else(|| line.to_string()), &line);
         }
@@ -153,6 +167,22 @@ mod tests {
         let found = around(run.path(), &["n1".to_owned()], &witness.unwrap());
         let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(found, ["lost leader at term 2", "ERROR peer 5 is away"]);
+    }
+
+    #[test]
+    fn lines_from_a_wrong_clock_get_the_time_at_which_the_log_grew() {
+        let run = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(run.path().join(name), text).unwrap();
+        std::fs::create_dir(run.path().join("nodes")).unwrap();
+        write("run.json", r#"{ "run": { "began_unix_ms": 0, "wrong_clocks": ["n1"] } }"#);
+        write("nodes/n1.store.log", "00:00:00.120 ready\n01:00:01.520 expired\n23:59:00.010 granted\n");
+        write("nodes/log-times.txt", "150 19 n1.store.log\n1550 40 n1.store.log\n2050 61 n1.store.log\n");
+        let step = |time: u64| json!({ "index": 1, "time": time, "process": "client 1", "what": "", "fact": "" });
+        let witness =
+            json!({ "sentence": "", "steps": [step(100_000_000), step(3_000_000_000)], "messages": [], "shape": "" });
+        let found = around(run.path(), &["n1".to_owned()], &serde_json::from_value(witness).unwrap());
+        let found: Vec<String> = found.iter().map(|line| format!("{} {}", line.time_ms, line.text)).collect();
+        assert_eq!(found, ["120 ready", "1500 expired", "2000 granted"]);
     }
 
     #[test]
