@@ -27,7 +27,23 @@ pub struct FaultEntry {
 impl FaultEntry {
     /// Whether it ends the lives of nodes.
     pub(crate) fn ends_lives(&self) -> bool {
-        matches!(self.class, "kill" | "disk") || self.name == "shutdown"
+        let others = ["shutdown", "power-failure", "lose-unsynced", "crash-at-io"];
+        self.class == "kill" || others.contains(&self.name) || self.damages()
+    }
+
+    /// Whether it damages data that was synced.
+    pub(crate) fn damages(&self) -> bool {
+        matches!(self.name, "torn-write" | "truncate-tail" | "bitflip" | "wipe")
+    }
+
+    /// Whether it is a fault of a disk or a clock, which a description has to claim for `all`.
+    pub fn is_of_machines(&self) -> bool {
+        matches!(self.class, "disk" | "io" | "clock")
+    }
+
+    /// Whether it is only possible on real processes.
+    pub fn needs_machines(&self) -> bool {
+        self.is_of_machines() && (self.class != "disk" || !self.ends_lives())
     }
 }
 
@@ -38,8 +54,16 @@ pub(crate) const ACTION: &str = "action";
 /// The class of what an operator does. Only real systems have it.
 pub(crate) const ADMIN: &str = "admin";
 
-/// Every fault, in alphabetical order within its class.
+/// Every fault, class by class.
 pub const FAULTS: &[FaultEntry] = &[
+    FaultEntry {
+        name: "power-failure",
+        class: "disk",
+        what: "one node, several or all lose their power at once, and with it unsynced data",
+        parameters: "nodes, keep_ppm, wait_us",
+        evidence: "each file that lost data or its name",
+        within: recovers_from_disk,
+    },
     FaultEntry {
         name: "lose-unsynced",
         class: "disk",
@@ -54,7 +78,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGKILL; the last bytes that the node had synced become zeros",
         parameters: "node, bytes",
         evidence: "each file, the position, and the hash before and after",
-        within: |_| false,
+        within: |setting| setting.claims("torn-write"),
     },
     FaultEntry {
         name: "truncate-tail",
@@ -62,7 +86,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGKILL; the last bytes that the node had synced are lost",
         parameters: "node, bytes",
         evidence: "each file's length before and after",
-        within: |_| false,
+        within: |setting| setting.claims("truncate-tail"),
     },
     FaultEntry {
         name: "bitflip",
@@ -70,7 +94,7 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGKILL; one bit that the node had synced flips",
         parameters: "node, at_ppm",
         evidence: "each file, the position, and the hash before and after",
-        within: |_| false,
+        within: |setting| setting.claims("bitflip"),
     },
     FaultEntry {
         name: "wipe",
@@ -78,7 +102,79 @@ pub const FAULTS: &[FaultEntry] = &[
         what: "SIGKILL; all files of the node are lost",
         parameters: "node",
         evidence: "each file's length before",
-        within: |_| false,
+        within: |setting| setting.claims("wipe"),
+    },
+    FaultEntry {
+        name: "disk-full",
+        class: "disk",
+        what: "writes that need more room fail with ENOSPC",
+        parameters: "node, free_bytes",
+        evidence: "the calls that failed, by file",
+        within: Setting::stores,
+    },
+    FaultEntry {
+        name: "disk-slow",
+        class: "disk",
+        what: "each sync takes longer, and perhaps each write",
+        parameters: "node, delay_us, writes",
+        evidence: "the calls that were delayed, by file",
+        within: Setting::stores,
+    },
+    FaultEntry {
+        name: "fsync-error",
+        class: "disk",
+        what: "syncs fail with EIO, and drop their data",
+        parameters: "node, count, file",
+        evidence: "the calls that failed, by file",
+        within: Setting::stores,
+    },
+    FaultEntry {
+        name: "read-error",
+        class: "disk",
+        what: "reads fail with EIO",
+        parameters: "node, count, file",
+        evidence: "the calls that failed, by file",
+        within: Setting::stores,
+    },
+    FaultEntry {
+        name: "crash-at-io",
+        class: "io",
+        what: "SIGKILL or a power failure, just before or after a write, sync, rename or unlink",
+        parameters: "node, at (call, file, nth_file, nth, after), crash",
+        evidence: "the call and its file",
+        within: recovers_from_disk,
+    },
+    FaultEntry {
+        name: "stall-at-io",
+        class: "io",
+        what: "such a call is held while the rest of the node goes on; this may end in a crash",
+        parameters: "node, at, stall_us, crash",
+        evidence: "the call, its file, and how long it was held",
+        within: Setting::stores,
+    },
+    FaultEntry {
+        name: "clock-jump",
+        class: "clock",
+        what: "the wall clock is ahead or behind",
+        parameters: "node, offset_us",
+        evidence: "how often the machine read its clock meanwhile",
+        within: |_| true,
+    },
+    FaultEntry {
+        name: "clock-drift",
+        class: "clock",
+        what: "the wall clock runs too fast or too slowly",
+        parameters: "node, rate_ppm",
+        evidence: "how often the machine read its clock meanwhile",
+        within: |_| true,
+    },
+    FaultEntry {
+        name: "clock-strobe",
+        class: "clock",
+        what: "the wall clock is wrong and right in turns",
+        parameters: "node, offset_us, period_us",
+        evidence: "how often the machine read its clock meanwhile",
+        within: |_| true,
     },
     FaultEntry {
         name: "kill",
@@ -286,6 +382,16 @@ pub fn name_of(kind: &Kind) -> &'static str {
         Kind::Bites { .. } => BITES,
         Kind::Shutdown { .. } => "shutdown",
         Kind::Action { .. } => ACTION,
+        Kind::PowerFailure { .. } => "power-failure",
+        Kind::DiskFull { .. } => "disk-full",
+        Kind::DiskSlow { .. } => "disk-slow",
+        Kind::FsyncError { .. } => "fsync-error",
+        Kind::ReadError { .. } => "read-error",
+        Kind::CrashAtIo { .. } => "crash-at-io",
+        Kind::StallAtIo { .. } => "stall-at-io",
+        Kind::ClockJump { .. } => "clock-jump",
+        Kind::ClockDrift { .. } => "clock-drift",
+        Kind::ClockStrobe { .. } => "clock-strobe",
     }
 }
 
@@ -304,6 +410,10 @@ pub fn is_within(kind: &Kind, setting: &Setting) -> bool {
                 frames.iter().all(|bite| matches!(bite.fate, PlannedFate::LateUs(_) | PlannedFate::AtUs(_)));
             only_late || fair_loss(setting)
         }
+        Kind::PowerFailure { nodes, .. } if nodes.is_empty() => {
+            recovers_from_disk(setting) && setting.faulty_max as usize >= setting.nodes.len()
+        }
+        Kind::StallAtIo { crash: Some(_), .. } => recovers_from_disk(setting),
         kind => find(name_of(kind)).is_some_and(|fault| (fault.within)(setting)),
     }
 }
@@ -313,7 +423,7 @@ pub fn matters(fault: &FaultEntry, setting: &Setting) -> bool {
     match fault.class {
         ADMIN if fault.name == ACTION => !setting.features.actions.is_empty(),
         ADMIN => setting.is_real(),
-        class => !setting.silent || matches!(class, "kill" | "pause"),
+        class => !setting.silent || matches!(class, "kill" | "pause" | "clock"),
     }
 }
 
@@ -323,7 +433,7 @@ fn recovers(setting: &Setting) -> bool {
 
 /// Without data on disk, none can be lost.
 fn recovers_from_disk(setting: &Setting) -> bool {
-    recovers(setting) && setting.durable
+    recovers(setting) && setting.stores()
 }
 
 fn fair_loss(setting: &Setting) -> bool {

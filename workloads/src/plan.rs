@@ -5,6 +5,8 @@
 //! format.
 
 mod ask;
+mod disk;
+mod effects;
 mod kind;
 mod scene;
 mod surroundings;
@@ -17,6 +19,7 @@ use crate::topology::Topology;
 use ask::OperationText;
 
 pub use ask::Ask;
+pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
 pub(crate) use kind::{check_time, round};
 pub use scene::Scene;

@@ -34,7 +34,8 @@ pub enum Write {
     NewFile,
 }
 
-/// The steps of a fault that kills nodes, with `leader` replaced by `target`. Empty for any other fault.
+/// The steps of a fault that kills nodes, with `leader` replaced by `target`. Empty for any other fault. A fault of several nodes
+/// hits `nodes`.
 pub fn steps(kind: &Kind, target: &str, nodes: &[String]) -> VecDeque<RebootStep> {
     let kill = || RebootStep::Kill(target.to_owned());
     let again = |kills: u32, down_us: u64, up_us: u64| {
@@ -58,6 +59,10 @@ pub fn steps(kind: &Kind, target: &str, nodes: &[String]) -> VecDeque<RebootStep
         Kind::LoseUnsynced { wait_us, new_file, .. } if *wait_us > 0 => {
             let write = if *new_file { Write::NewFile } else { Write::Any };
             [RebootStep::AwaitWrite(target.to_owned(), *wait_us, write), kill()].into()
+        }
+        Kind::PowerFailure { wait_us, .. } => {
+            let wait = (*wait_us > 0).then(|| RebootStep::AwaitWrite(target.to_owned(), *wait_us, Write::Any));
+            wait.into_iter().chain(nodes.iter().cloned().map(RebootStep::Kill)).collect()
         }
         kind if kind.ends_lives() => [kill()].into(),
         _ => VecDeque::new(),

@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 
+use crate::faults::find;
 use crate::plan::Ask;
 
 /// What links do to frames in the system's model.
@@ -81,6 +82,10 @@ pub struct Features {
     pub actions: Vec<Action>,
     /// The names of the events that its logs show.
     pub events: Vec<String>,
+    /// The faults of disks and clocks that it claims to survive, by name or class.
+    pub survives: Vec<String>,
+    /// The classes of faults that this host can't inject. `all` leaves them out.
+    pub unavailable: Vec<String>,
 }
 
 /// A command that an operator runs on one node.
@@ -125,6 +130,22 @@ impl Setting {
     /// Whether it is a real system: only a description states the patience.
     pub(crate) fn is_real(&self) -> bool {
         self.patience_us.is_some()
+    }
+
+    /// Whether its nodes may keep anything on their disks.
+    pub(crate) fn stores(&self) -> bool {
+        self.durable || self.is_real()
+    }
+
+    /// Whether its description claims that it survives the fault with this name.
+    pub fn claims(&self, name: &str) -> bool {
+        let class = find(name).map(|fault| fault.class);
+        self.features.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
+    }
+
+    /// How many nodes may lose synced data: a minority, or one where there is none.
+    pub(crate) fn damaged_max(&self) -> usize {
+        (self.nodes.len().saturating_sub(1) / 2).max(1)
     }
 
     /// Whether a fault can find the leader. The user's own nodes may elect one and never report it.

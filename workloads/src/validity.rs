@@ -99,6 +99,7 @@ pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     // A node that is cut off for good counts as crashed.
     let mut victims: BTreeSet<(&str, Result<usize, u32>)> =
         plan.faulty.iter().map(|node| (node.as_str(), Ok(0))).collect();
+    let mut damaged = BTreeSet::new();
     for (at, fault) in plan.faults.iter().enumerate() {
         if !is_within(&fault.fault, setting) {
             let (name, system) = (name_of(&fault.fault), &setting.algorithm);
@@ -106,9 +107,15 @@ pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
                 format!("{name} is outside the model of {system} (set \"beyond_model\": true or use --beyond-model)");
             return Err(Place::Fault(at).flaw(what));
         }
-        if let Some(node) = fault.fault.victim() {
+        for node in fault.fault.victims() {
             // The leader may be a different node each time, and so may any name in another scene.
-            victims.insert((node, plan.renamings(&fault.when).filter(|_| node != LEADER).ok_or(fault.id)));
+            let victim = (node, plan.renamings(&fault.when).filter(|_| node != LEADER).ok_or(fault.id));
+            victims.insert(victim);
+            damaged.extend(fault.fault.damages().then_some(victim));
+        }
+        if damaged.len() > setting.damaged_max() {
+            let (count, most) = (damaged.len(), setting.damaged_max());
+            return Err(Place::Fault(at).flaw(format!("the plan damages the files of {count} nodes, but the model allows {most}")));
         }
         // If all nodes may crash and restart, they may do so any number of times.
         let limited = (setting.faulty_max as usize) < plan.nodes.len();
@@ -202,6 +209,7 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
             return Err(Place::Whole("requested").flaw(format!("unknown fault or fault class {name}")));
         }
     }
+    within_a_year(plan.surroundings.disk.map_or(0, |disk| disk.sync_us), Place::Whole("surroundings"))?;
     within_a_year(plan.length_us, Place::Whole("length_us"))
 }
 
@@ -325,15 +333,11 @@ impl<'a> Names<'a> {
                 peer.iter().try_for_each(|peer| self.node(peer, place))?;
                 self.target(node, place)
             }
-            kind @ Kind::Stutter { node, .. } => {
-                kind.check_numbers().map_err(|what| place.flaw(what))?;
-                self.target(node, place)
-            }
             Kind::Bites { frames, silent } => self.bites(frames, silent, place),
             Kind::Partition { cut, around_leader, .. } => self.partition(cut, around_leader.as_ref(), place),
             kind => {
                 kind.check_numbers().map_err(|what| place.flaw(what))?;
-                self.links(kind.links(), place)
+                kind.target().map_or_else(|| self.links(kind.links(), place), |node| self.target(node, place))
             }
         }
     }
@@ -345,6 +349,10 @@ impl<'a> Names<'a> {
             let name = name_of(kind);
             return Err(place.flaw(format!("{name} can't have for_us, because it restarts its nodes itself")));
         }
+        kind.check_numbers().map_err(|what| place.flaw(what))?;
+        if let Some(part @ 1_000_001..) = kind.keep_ppm() {
+            return Err(place.flaw(format!("{part} millionths are more than 100 %")));
+        }
         match kind {
             Kind::CrashLoop { kills: 0, .. } => {
                 return Err(place.flaw("kills is 0, but a crash loop needs at least one"));
@@ -352,10 +360,10 @@ impl<'a> Names<'a> {
             Kind::TornWrite { bytes: 0, .. } | Kind::TruncateTail { bytes: 0, .. } => {
                 return Err(place.flaw("with 0 bytes nothing would be damaged"));
             }
-            Kind::LoseUnsynced { keep_ppm: part, .. } | Kind::Bitflip { at_ppm: part, .. } if *part > 1_000_000 => {
+            Kind::Bitflip { at_ppm: part, .. } if *part > 1_000_000 => {
                 return Err(place.flaw(format!("{part} millionths are more than 100 %")));
             }
-            Kind::LoseUnsynced { wait_us, .. } => {
+            Kind::LoseUnsynced { wait_us, .. } | Kind::PowerFailure { wait_us, .. } => {
                 within_a_year(*wait_us, place)?;
                 if let Some(for_us) = fault.for_us.filter(|for_us| for_us <= wait_us) {
                     let what = format!("the fault lasts {for_us} us but waits {wait_us} us for a write");
@@ -370,7 +378,7 @@ impl<'a> Names<'a> {
             }
             _ => {}
         }
-        kind.victim().map_or(Ok(()), |node| self.target(node, place))
+        kind.victims().into_iter().try_for_each(|node| self.target(node, place))
     }
 
     fn bites(&self, frames: &[Bite], silent: &[String], place: Place) -> Result<(), Flaw> {

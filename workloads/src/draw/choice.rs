@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{DrawError, Wishes};
-use crate::faults::{ACTION, ADMIN, BITES, FAULTS, FaultEntry, matters};
+use crate::faults::{ACTION, ADMIN, BITES, FAULTS, FaultEntry, find, matters};
 use crate::plan::Ask;
 use crate::setting::{Action, Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
@@ -57,11 +57,12 @@ pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workloa
 fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static FaultEntry>, DrawError> {
     let possible = |fault: &FaultEntry| {
         let enough = setting.nodes.len() > 1 || works_alone(fault, setting);
-        enough && (fault.name == "kill" || !fault.ends_lives() || comes_back(fault, setting))
+        let has_files = !matches!(fault.class, "disk" | "io") || setting.stores();
+        enough && has_files && (fault.name == "kill" || !fault.ends_lives() || setting.crashes == Crashes::Recover)
     };
     let name = if setting.features.action(name).is_some() { ACTION } else { name };
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES);
-    let meant = drawn.filter(|fault| name == "all" || fault.name == name || fault.class == name);
+    let meant = drawn.filter(|fault| fault.name == name || is_among(fault, name, setting));
     let meant: Vec<&'static FaultEntry> = meant.collect();
     if meant.is_empty() {
         return Err(unknown("fault", name, &nameable(setting)));
@@ -84,13 +85,26 @@ fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static 
     let is_any_possible = meant.iter().copied().any(possible);
     let alone = setting.nodes.len() < 2 && needs_peers(name, setting);
     Err(match alone {
-        true if meant.iter().all(|fault| fault.ends_lives() && fault.class != "disk") => {
+        true if meant.iter().all(|fault| fault.ends_lives() && (fault.class != "disk" || setting.is_real())) => {
             DrawError(format!("{name} needs at least two nodes, or a model in which all nodes may crash and recover"))
         }
         true => DrawError(format!("{name} needs at least two nodes")),
         false if is_any_possible => outside(name, setting),
         false => impossible(name, setting),
     })
+}
+
+/// Whether a class or `all` includes a fault. A real system gets what it claims to survive, and any other what every executor has.
+fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
+    let is_basic = !fault.needs_machines() && fault.name != "power-failure";
+    match (name, setting.is_real()) {
+        ("all", true) if fault.is_of_machines() => {
+            setting.claims(fault.name) && !setting.features.unavailable.iter().any(|class| class == fault.class)
+        }
+        ("all", _) => is_basic,
+        ("disk", false) => fault.class == name && is_basic,
+        _ => fault.class == name,
+    }
 }
 
 /// Whether this is the name of a fault or a class that can't happen to a single node of this system.
@@ -103,17 +117,12 @@ pub fn needs_peers(name: &str, setting: &Setting) -> bool {
 fn works_alone(fault: &FaultEntry, setting: &Setting) -> bool {
     match fault.ends_lives() {
         true => setting.crashes == Crashes::Recover && setting.faulty_max > 0,
-        false => matches!(fault.class, "pause" | ADMIN),
+        false => matches!(fault.class, "pause" | ADMIN) || fault.is_of_machines(),
     }
 }
 
 fn is_of_processes(fault: &FaultEntry) -> bool {
-    matches!(fault.class, "kill" | "pause" | ADMIN)
-}
-
-/// Where nobody comes back there is nothing to restart, and where nothing is stored no disk to damage.
-fn comes_back(fault: &FaultEntry, setting: &Setting) -> bool {
-    setting.crashes == Crashes::Recover && (fault.class != "disk" || setting.durable)
+    matches!(fault.class, "kill" | "pause" | "clock" | ADMIN)
 }
 
 /// Everything that `--nemesis` takes, in alphabetical order.
@@ -129,19 +138,21 @@ fn nameable(setting: &Setting) -> Vec<&str> {
 
 fn outside(name: &str, setting: &Setting) -> DrawError {
     let over = setting.over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
+    let is_claim = setting.is_real() && find(name).is_some_and(FaultEntry::damages);
+    let claim = if is_claim { format!(", or \"{name}\" to `survives` in its [model]") } else { String::new() };
     DrawError(format!(
         "{name} is outside the system model of {}{over}, which does not claim to tolerate it; \
-         add --beyond-model to inject it anyway",
+         add --beyond-model to inject it anyway{claim}",
         setting.algorithm
     ))
 }
 
 fn impossible(name: &str, setting: &Setting) -> DrawError {
-    let (system, is_real) = (&setting.algorithm, setting.is_real());
-    DrawError(match setting.crashes {
-        Crashes::Recover if is_real => format!("{name} is impossible: temblor can't damage the disks of real systems"),
-        Crashes::Recover => format!("{name} would have no effect: nodes of {system} store nothing"),
-        _ => format!("{name} is impossible: nodes of {system} don't come back after a crash"),
+    let system = &setting.algorithm;
+    let lasts = find(name).is_some_and(|fault| !fault.ends_lives());
+    DrawError(match setting.crashes == Crashes::Recover || lasts {
+        true => format!("{name} would have no effect: nodes of {system} store nothing"),
+        false => format!("{name} is impossible: nodes of {system} don't come back after a crash"),
     })
 }
 

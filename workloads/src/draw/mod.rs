@@ -19,6 +19,7 @@ mod ending;
 mod heirs;
 mod kinds;
 mod lanes;
+mod machines;
 mod maelstrom;
 mod objects;
 mod operations;
@@ -142,6 +143,8 @@ struct Draft<'a> {
     pace_us: u64,
     /// Nodes that the plan kills, and when at the earliest, us.
     victims: Vec<(String, u64)>,
+    /// The nodes of a real system whose files the plan damages.
+    damaged: Vec<String>,
     /// How many broadcasts belong to the steady rate: the messages 1 to this one.
     steady: u64,
     /// This many of these belong together, and go to the same node: 1, or the size of a burst.
@@ -174,10 +177,10 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         requested,
         ..Plan::default()
     };
-    let (victims, steady, unit, broadcasts, links) = (Vec::new(), 0, 1, 0, 0);
+    let (victims, damaged, steady, unit, broadcasts, links) = (Vec::new(), Vec::new(), 0, 1, 0, 0);
     let (actions, pace_us) = (choice::actions(setting, wishes), setting.patience_us.unwrap_or_default());
     let mut draft =
-        Draft { setting, wishes, chance, plan, faults, actions, pace_us, victims, steady, unit, broadcasts, links };
+        Draft { setting, wishes, chance, plan, faults, actions, pace_us, victims, damaged, steady, unit, broadcasts, links };
     draft.draw_operations(workload.pattern);
     if draft.decides_once() {
         draft.draw_duel();
@@ -195,6 +198,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     }
     draft.shape_data();
     draft.surround();
+    draft.draw_disk();
     Ok(draft.plan)
 }
 

@@ -43,7 +43,7 @@ pub fn to_points(plan: &mut Plan) {
         let When::AtUs(at_us) = fault.when else { continue };
         let (node, moves) = match &fault.fault {
             // It chooses its moment by itself.
-            Kind::LoseUnsynced { wait_us: 1.., .. } => continue,
+            Kind::LoseUnsynced { wait_us: 1.., .. } | Kind::PowerFailure { wait_us: 1.., .. } => continue,
             Kind::Pause { node } => (node.as_str(), draw(0).is_multiple_of(4)),
             kind => match kind.victim() {
                 Some(node) => (node, !draw(0).is_multiple_of(4)),

@@ -66,8 +66,11 @@ impl Draft<'_> {
 
     /// A fault of this name that hits one node.
     pub(super) fn crash(&mut self, name: &str, node: String, down_us: u64, up_us: u64, lasts_us: u64) -> Kind {
+        let node = if find(name).is_some_and(FaultEntry::damages) { self.damaged(node) } else { node };
         match name {
             "lose-unsynced" => self.lose_unsynced(node, lasts_us),
+            "power-failure" => self.power_failure(node, lasts_us),
+            "crash-at-io" => self.crash_at_io(node),
             "restart" => Kind::Restart { node },
             "crash-loop" => {
                 let kills = self.chance.random_range(2..=5);
@@ -130,7 +133,10 @@ impl Draft<'_> {
 
     /// The same, whatever becomes of it by the fault of this id.
     pub(super) fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
-        let hits = |kind: &Kind| kind.ends_lives() && kind.victim().is_none_or(|victim| victim == node);
+        let hits = |kind: &Kind| {
+            let victims = kind.victims();
+            kind.ends_lives() && (victims.is_empty() || victims.contains(&node))
+        };
         let mut others = self.plan.faults.iter().filter(|fault| fault.id != id && hits(&fault.fault));
         others.any(|fault| self.has_down(fault, node, time.clone()))
     }
@@ -180,17 +186,21 @@ impl Draft<'_> {
 
     /// A fault of this name that finds somebody up.
     pub(super) fn reboot_surely(&mut self, name: &str) {
-        if name == "lose-unsynced" {
+        if matches!(name, "lose-unsynced" | "power-failure" | "crash-at-io") {
             // A node that stores little does so at the start: a first vote, a first proposal.
             let lasts = (self.plan.length_us / 2).max(4);
-            let node = self.any_node_up(0..lasts);
+            let mut node = self.any_node_up(0..lasts);
+            if let Some((victim, _)) = self.victims.first().filter(|_| !self.may_crash(&node)) {
+                node = victim.clone();
+            }
             self.comes_back(&node);
-            let kind = match self.lose_unsynced(node.clone(), lasts) {
+            let mut kind = match self.crash(name, node.clone(), 0, 0, lasts) {
                 Kind::LoseUnsynced { node, keep_ppm, wait_us, .. } => {
                     Kind::LoseUnsynced { node, keep_ppm, wait_us, new_file: false }
                 }
                 other => other,
             };
+            self.make_sure(&mut kind, lasts);
             self.add(When::AtUs(0), Some(lasts), kind);
             if self.wishes.rate > 0 {
                 // So that there is something to be stored.

@@ -84,7 +84,8 @@ impl Draft<'_> {
         }
         let end = begin.saturating_add(fault.for_us.unwrap_or(u64::MAX)).min(self.plan.length_us);
         match &fault.fault {
-            Kind::LoseUnsynced { .. } => begin == 0,
+            Kind::LoseUnsynced { .. } | Kind::PowerFailure { .. } => begin == 0,
+            kind if kind.needs_disk() => false,
             kind if kind.ends_lives() => {
                 let is_up = |node: &String| !self.is_down_besides(node, begin..begin + 1, fault.id);
                 let mut hit = self.plan.nodes.iter().filter(|node| kind.victim().is_none_or(|victim| victim == *node));
@@ -124,6 +125,15 @@ impl Draft<'_> {
     fn add_surely(&mut self, name: &str) {
         if self.reboots(name) {
             return self.reboot_surely(name);
+        }
+        if self.degrades(name) {
+            let (node, begin, lasts) = self.stage_of_pause();
+            if self.wishes.rate > 0 {
+                self.broadcast(&node, When::AtUs(begin + lasts / 8));
+            }
+            let kind = self.degradation(name, node, lasts, true);
+            let id = self.add_for(When::AtUs(begin), lasts, kind);
+            return self.add_restart_for(id);
         }
         if name == "kill" {
             // Late, so that it spoils no story.

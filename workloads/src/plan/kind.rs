@@ -1,13 +1,17 @@
 //! The kinds of faults, as written in a plan.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AroundLeader, Bite, Link, PartitionMode, PlannedFate};
+use super::disk::check_pattern;
+use super::{AroundLeader, Bite, Crash, IoPoint, Link, PartitionMode, PlannedFate};
 
 /// The longest time in a plan, us: a year.
 pub const TIME_MAX_US: u64 = 366 * 24 * 3_600 * 1_000_000;
+/// From a clock that stands still to one that is a thousand times too fast.
+const DRIFT_PPM: RangeInclusive<i64> = -1_000_000..=1_000_000_000;
 
 /// A kind of fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -212,6 +216,103 @@ pub enum Kind {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         peer: Option<String>,
     },
+    /// Nodes lose their power at once: `{"power-failure":{"nodes":["n1","n2"]}}`. They restart as after a kill.
+    PowerFailure {
+        /// Their names, or `leader`. Absent: all.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        nodes: Vec<String>,
+        /// How much of their unsynced data survives, in millionths.
+        #[serde(default)]
+        keep_ppm: u32,
+        /// The longest wait for a write of the first node, us.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        wait_us: u64,
+    },
+    /// Writes that need more room fail with ENOSPC: `{"disk-full":{"node":"n2"}}`.
+    DiskFull {
+        /// A node's name, or `leader`.
+        node: String,
+        /// The room that is left at first.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        free_bytes: u64,
+    },
+    /// Each sync takes longer: `{"disk-slow":{"node":"n2","delay_us":50000}}`.
+    DiskSlow {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How much, us.
+        delay_us: u64,
+        /// Whether each write does too.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        writes: bool,
+    },
+    /// A sync that has data to write fails with EIO, and drops that data.
+    FsyncError {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How many calls fail. Absent: all.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        count: Option<u32>,
+        /// A pattern for their files, as in an [`IoPoint`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        file: Option<String>,
+    },
+    /// A read fails with EIO.
+    ReadError {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How many calls fail. Absent: all.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        count: Option<u32>,
+        /// A pattern for their files, as in an [`IoPoint`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        file: Option<String>,
+    },
+    /// The node crashes at a call on its disk: `{"crash-at-io":{"node":"n2","at":{"call":"rename"}}}`. It restarts as after a kill.
+    CrashAtIo {
+        /// A node's name, or `leader`.
+        node: String,
+        /// The call. The fault waits for it until it is lifted.
+        at: IoPoint,
+        /// How it crashes.
+        #[serde(default)]
+        crash: Crash,
+    },
+    /// One call on the node's disk takes long, while its other threads go on.
+    StallAtIo {
+        /// A node's name, or `leader`.
+        node: String,
+        /// The call. The fault waits for it until it is lifted.
+        at: IoPoint,
+        /// How long it is held at most, us.
+        stall_us: u64,
+        /// How the node crashes at the end of that time, if it does.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        crash: Option<Crash>,
+    },
+    /// The node's wall clock is ahead until the fault is lifted: `{"clock-jump":{"node":"n2","offset_us":5000000}}`.
+    ClockJump {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How far, us; negative if it is behind.
+        offset_us: i64,
+    },
+    /// The node's wall clock runs too fast until the fault is lifted.
+    ClockDrift {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How many millionths it gains; negative if it is too slow.
+        rate_ppm: i64,
+    },
+    /// The node's wall clock is ahead and right in turns.
+    ClockStrobe {
+        /// A node's name, or `leader`.
+        node: String,
+        /// How far it is ahead, us; negative if it is behind.
+        offset_us: i64,
+        /// How long each turn lasts, us, from 1.
+        period_us: u64,
+    },
 }
 
 /// A number that a random disturbance of links needs.
@@ -283,7 +384,7 @@ impl Kind {
         links_of!(self)
     }
 
-    /// Checks the numbers of a fault that ends no lives.
+    /// Checks the numbers of a fault of links, disks or clocks, or of a stutter.
     ///
     /// # Errors
     /// What is wrong with them, in words.
@@ -301,6 +402,24 @@ impl Kind {
             Kind::Flap { up_us, down_us, .. } => check_turns([("up_us", *up_us), ("down_us", *down_us)]),
             Kind::Stutter { stopped_us, running_us, .. } => {
                 check_turns([("stopped_us", *stopped_us), ("running_us", *running_us)])
+            }
+            Kind::DiskSlow { delay_us: 0, .. } => Err("with a delay of 0 the disk is not slow".to_owned()),
+            Kind::DiskSlow { delay_us: time_us, .. } | Kind::PowerFailure { wait_us: time_us, .. } => {
+                check_time(*time_us)
+            }
+            Kind::FsyncError { count: Some(0), .. } | Kind::ReadError { count: Some(0), .. } => {
+                Err("count is 0; leave it out if all calls are to fail".to_owned())
+            }
+            Kind::FsyncError { file, .. } | Kind::ReadError { file, .. } => check_pattern(file.as_deref()),
+            Kind::CrashAtIo { at, .. } => at.check(),
+            Kind::StallAtIo { stall_us: 0, .. } => Err("stall_us is 0; use crash-at-io for a crash alone".to_owned()),
+            Kind::StallAtIo { at, stall_us, .. } => at.check().and(check_time(*stall_us)),
+            Kind::ClockJump { offset_us, .. } => check_offset(*offset_us),
+            Kind::ClockDrift { rate_ppm, .. } if *rate_ppm == 0 || !DRIFT_PPM.contains(rate_ppm) => {
+                Err(format!("rate_ppm must be from {} to {}, and not 0", DRIFT_PPM.start(), DRIFT_PPM.end()))
+            }
+            Kind::ClockStrobe { offset_us, period_us, .. } => {
+                check_offset(*offset_us).and(check_turns([("period_us", *period_us)]))
             }
             _ => Ok(()),
         }
@@ -332,6 +451,16 @@ impl Kind {
                 (*keep_ppm, *new_file) = (0, false);
                 *wait_us = round(*wait_us);
             }
+            Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, round(*wait_us)),
+            Kind::DiskFull { free_bytes, .. } => *free_bytes = 0,
+            Kind::DiskSlow { delay_us: time_us, .. } | Kind::StallAtIo { stall_us: time_us, .. } => {
+                *time_us = round(*time_us);
+            }
+            Kind::ClockJump { offset_us: number, .. }
+            | Kind::ClockDrift { rate_ppm: number, .. }
+            | Kind::ClockStrobe { offset_us: number, .. } => {
+                *number = number.signum() * round(number.unsigned_abs()).cast_signed();
+            }
             _ => {}
         }
     }
@@ -348,54 +477,6 @@ impl Kind {
     pub fn needs_virtual_time(&self) -> bool {
         matches!(self, Kind::Bites { frames, .. } if frames.iter().any(|bite| matches!(bite.fate, PlannedFate::AtUs(_))))
     }
-
-    /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
-    pub fn is_instant(&self) -> bool {
-        self.ends_lives() || matches!(self, Kind::ResetConnections { .. } | Kind::Action { .. })
-    }
-
-    /// Whether it kills nodes.
-    pub fn ends_lives(&self) -> bool {
-        matches!(self, Kind::KillAll {} | Kind::RollingRestart { .. }) || self.victim().is_some()
-    }
-
-    /// The single node that it kills, or `leader`.
-    pub fn victim(&self) -> Option<&str> {
-        match self {
-            Kind::Kill { node }
-            | Kind::Restart { node }
-            | Kind::CrashLoop { node, .. }
-            | Kind::CrashDuringRecovery { node, .. }
-            | Kind::LoseUnsynced { node, .. }
-            | Kind::TornWrite { node, .. }
-            | Kind::TruncateTail { node, .. }
-            | Kind::Bitflip { node, .. }
-            | Kind::Wipe { node }
-            | Kind::Shutdown { node } => Some(node),
-            _ => None,
-        }
-    }
-
-    /// The single node that it affects, or `leader`.
-    pub fn target(&self) -> Option<&str> {
-        match self {
-            Kind::Pause { node } | Kind::Stutter { node, .. } | Kind::Action { node, .. } => Some(node),
-            other => other.victim(),
-        }
-    }
-
-    /// Whether its nodes stay down until it is lifted, after `for_us` or at the heal. Other faults restart their nodes
-    /// themselves.
-    pub fn leaves_down(&self) -> bool {
-        self.ends_lives()
-            && !matches!(
-                self,
-                Kind::Restart { .. }
-                    | Kind::RollingRestart { .. }
-                    | Kind::CrashLoop { .. }
-                    | Kind::CrashDuringRecovery { .. }
-            )
-    }
 }
 
 /// Checks that a probability is one.
@@ -406,8 +487,12 @@ fn check_chance(chance_ppm: u32) -> Result<(), String> {
     Err(format!("a probability of {chance_ppm} millionths is more than 100 %"))
 }
 
-/// Checks that each of two alternating states lasts some time.
-fn check_turns(states: [(&str, u64); 2]) -> Result<(), String> {
+fn check_offset(offset_us: i64) -> Result<(), String> {
+    if offset_us == 0 { Err("with an offset of 0 the clock is right".to_owned()) } else { check_time(offset_us.unsigned_abs()) }
+}
+
+/// Checks that each of the alternating states lasts some time.
+fn check_turns<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> {
     for (name, lasts_us) in states {
         if lasts_us == 0 {
             return Err(format!("{name} is 0, but each turn must last some time"));

@@ -1,8 +1,8 @@
-//! The surroundings of the nodes: how clients and services treat them.
+//! The surroundings of the nodes: how clients and services treat them, and their disks.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Kind, Link};
+use super::{Disk, Kind, Link};
 
 /// How clients and services treat the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,9 @@ pub struct Surroundings {
     /// A request that has waited for a client for longer is not sent, us. Absent: it waits until the heal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queued_max_us: Option<u64>,
+    /// The disks of the nodes, if temblor serves them. Absent: it serves the usual ones if a fault needs them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<Disk>,
 }
 
 /// How the time varies that a frame takes.

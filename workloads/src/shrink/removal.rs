@@ -122,6 +122,10 @@ fn keep_off(fault: &mut Fault, gone: &BTreeSet<String>) -> bool {
             peer.take_if(|peer| gone.contains(peer));
             !gone.contains(node)
         }
+        Kind::PowerFailure { nodes, .. } if !nodes.is_empty() => {
+            nodes.retain(|node| !gone.contains(node));
+            !nodes.is_empty()
+        }
         kind => kind.target().is_none_or(|node| !gone.contains(node)),
     }
 }

@@ -53,6 +53,7 @@ impl Draft<'_> {
         let node = if hits_leader { LEADER } else { &cast.focus };
         let name =
             self.any_of(&["kill", "kill", "restart", "shutdown", "lose-unsynced", "pause", "partition", "partition"]);
+        let name = if self.has("crash-at-io") && self.one_in(4) { "crash-at-io" } else { name };
         let lasts_us = if self.one_in(2) { self.between(SHORT) } else { self.between(CLOSE) };
         let kind = match name {
             name if !self.has(name) => return time.end,

@@ -48,6 +48,9 @@ impl Draft<'_> {
         if fault.ends_lives() && self.recovers() && !self.enlists(&focus) {
             focus = self.victims.first()?.0.clone();
         }
+        if fault.damages() {
+            focus = self.damaged(focus);
+        }
         if self.setting.is_real() || self.elects() && self.may_rename() {
             let wait_us = if self.setting.is_real() {
                 self.setting.bound_ms.saturating_mul(1_000)
@@ -75,7 +78,7 @@ impl Draft<'_> {
     }
 
     /// Counts a node among those that crash and come back, if the model allows it.
-    pub(super) fn enlists(&mut self, node: &str) -> bool {
+    pub(in crate::draw) fn enlists(&mut self, node: &str) -> bool {
         let may_crash = self.recovers() && (!self.limits_crashes() || self.may_crash(node));
         if may_crash && self.limits_crashes() {
             self.comes_back(node);
@@ -83,10 +86,10 @@ impl Draft<'_> {
         may_crash
     }
 
-    /// Whether a name may stand for the leader. Where crashes are counted, a victim has to keep its name.
+    /// Whether a name may stand for the leader. Where crashes or damage are counted, a victim has to keep its name.
     fn may_rename(&self) -> bool {
         match self.setting.is_real() {
-            true => self.setting.leader && (!self.limits_crashes() || self.victims.is_empty()),
+            true => self.setting.leader && self.damaged.is_empty() && (!self.limits_crashes() || self.victims.is_empty()),
             false => self.elects() && self.setting.reports_leader() && !self.limits_crashes(),
         }
     }

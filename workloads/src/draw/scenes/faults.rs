@@ -19,6 +19,12 @@ const STEP: RangeInclusive<u64> = 5..=100;
 
 impl Draft<'_> {
     pub(super) fn add_prelude(&mut self, cast: &Cast, time: Range<u64>) {
+        if self.has("disk-slow") && self.one_in(4) {
+            let lasts_us = time.end - time.start + self.percent(AFTER);
+            let kind = self.degradation("disk-slow", cast.focus.clone(), lasts_us / 8, false);
+            self.add(When::AtUs(time.start), Some(lasts_us), kind);
+            return;
+        }
         let name = if self.one_in(6) { self.any_of(&["jitter", "loss", "flap"]) } else { "delay" };
         if let Some(peer) = cast.peers.get(..1).filter(|_| self.has(name)) {
             let direction = self.direction(Direction::Out);
@@ -66,7 +72,8 @@ impl Draft<'_> {
     pub(super) fn add_main(&mut self, scene: &Sketch<'_>, when: When, requested: Option<&str>) -> u32 {
         let Sketch { cast, fault, time, is_requested, swarm, .. } = scene;
         let lasts_us = time.end - time.start;
-        let kind = match fault.name {
+        let mut kind = match fault.name {
+            name if self.degrades(name) => self.degradation(name, cast.focus.clone(), lasts_us, *is_requested),
             ACTION => self.action(requested, Some(&cast.focus)),
             "partition" => self.main_partition(scene),
             "kill-all" | "rolling-restart" => self.reboot(fault.name, time.clone()).expect("they need no victim"),
@@ -79,7 +86,14 @@ impl Draft<'_> {
         if fault.ends_lives() && !self.recovers() {
             self.victims.push((cast.focus.clone(), time.start));
         }
+        if *is_requested {
+            self.make_sure(&mut kind, lasts_us);
+        }
         let id = self.add_for(when, lasts_us, kind);
+        self.add_restart_for(id);
+        if fault.class == "io" {
+            self.provoke_io(scene);
+        }
         if !is_requested && !self.actions.is_empty() && self.in_four(swarm.action) {
             // So the main fault hits the node in the middle of it.
             let lead_us = self.log_uniform(self.percent(1), self.percent(*LATE.end()));
@@ -89,6 +103,18 @@ impl Draft<'_> {
             self.add_companions(scene);
         }
         id
+    }
+
+    /// Snapshots, renames and removals come with many writes, or with maintenance.
+    fn provoke_io(&mut self, scene: &Sketch<'_>) {
+        let Sketch { cast, time, .. } = scene;
+        if self.one_in(2) {
+            self.add_burst(scene, time.clone());
+        }
+        if !self.actions.is_empty() && !self.one_in(4) {
+            let at_us = time.start + self.between(LATE);
+            self.add_action_at(&cast.focus, at_us);
+        }
     }
 
     /// The fault of this name that stops or crashes one node.
@@ -132,6 +158,9 @@ impl Draft<'_> {
             let kind = match fault.name {
                 "partition" => cut("", self.mode(), links(node, &cast.peers[at + 1..], Direction::Both)),
                 "pause" => self.stop(fault.name, node, lasts_us),
+                name if fault.class == "clock" || name == "disk-slow" => {
+                    self.degradation(name, node.clone(), lasts_us, false)
+                }
                 "kill" | "shutdown" | "lose-unsynced" if self.enlists(node) => self.stop(fault.name, node, lasts_us),
                 _ => continue,
             };

@@ -3,7 +3,7 @@
 //! ```text
 //! scene = who [prelude] [frame] main [meanwhile] [aftermath] requests
 //! who        the leader, the former leader, or a follower; the main fault may take a majority or all nodes with it
-//! prelude    the link to or from one peer is slow or unreliable, so that requests are repeated; or an action begins
+//! prelude    the link to or from one peer is slow or unreliable, so that requests are repeated; or its disk is slow
 //! frame      its links are cut, mostly in one direction, from before the main fault until after it; old packets arrive late
 //! main       any fault, mostly for so long that the others react; due by the clock, or at an event
 //! meanwhile  the others get a burst of writes, restart, or run an action
@@ -78,7 +78,7 @@ impl Draft<'_> {
         self.fill_scenes(self.plan.length_us, requested);
         // A backlog would delay the requests of a scene until it is over. Where there are few, each one counts.
         self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
-        if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.one_in(4) {
+        if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.damaged.is_empty() && self.one_in(4) {
             self.plan.faulty = vec![self.any_node()];
         }
     }
@@ -123,15 +123,21 @@ impl Draft<'_> {
         };
         let has_room = at_us + self.percent(SCENE_MAX) <= room.end;
         // A fault of links would find nothing to disturb within a frame.
-        let stops = fault.ends_lives() || fault.class == "pause";
+        // One that waits for a call on the disk needs the node to work until then.
+        let awaits_io = fault.class == "io" || is_requested && fault.class == "disk";
+        let stops = (fault.ends_lives() || fault.class == "pause") && !awaits_io;
         let has_frame =
             has_room && stops && !cast.peers.is_empty() && self.has("partition") && self.in_four(swarm.frame);
         let has_prelude = has_room && self.in_four(swarm.prelude);
-        let has_trigger = has_room && !has_frame && !is_requested && self.in_four(swarm.trigger);
+        // Just after an acknowledgement, a loss of power shows whether it came too early.
+        let trigger = if fault.name == "power-failure" { swarm.trigger.max(2) } else { swarm.trigger };
+        let has_trigger = has_room && !has_frame && !is_requested && self.in_four(trigger);
         let begin_us = at_us + self.percent(BEFORE + if has_frame || has_prelude || has_trigger { PRELUDE } else { 0 });
         let lengths = match self.chance.random_range(0..12) {
             _ if !has_room || fault.name == ACTION => SHORT,
             _ if is_requested => LONG,
+            // What counts is the moment, and nobody may be left to react.
+            4.. if fault.name == "power-failure" => SHORT,
             0 => SHORT,
             1 => CLOSE,
             2 if begin_us + self.percent(*VERY_LONG.end() + AFTER) <= room.end => VERY_LONG,
@@ -156,7 +162,7 @@ impl Draft<'_> {
             at_us,
             (is_uncertain && scene.time.end + self.percent(SCENE_MIN) < self.plan.length_us).then_some(id),
         );
-        if has_room && !is_requested {
+        if has_room && !is_requested && fault.name != "power-failure" {
             self.add_meanwhile(&scene, has_frame);
         }
         self.add_aftermath(&scene) + self.percent(AFTER)

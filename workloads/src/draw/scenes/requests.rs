@@ -53,7 +53,9 @@ impl Draft<'_> {
         let steady = scene.swarm.steady;
         let usual = (self.first_from(time.end, steady) - self.first_from(time.start, steady)) as u64;
         let count = self.log_uniform(BURST.0.max(usual / 2), BURST.1.max(BURST_TIMES * usual));
-        for (nth, peer) in (0..count).zip(scene.cast.peers.iter().cycle()) {
+        let alone = scene.cast.peers.is_empty() && scene.fault.class == "io";
+        let nodes = if alone { std::slice::from_ref(&scene.cast.focus) } else { &scene.cast.peers };
+        for (nth, peer) in (0..count).zip(nodes.iter().cycle()) {
             let at_us = time.start + (u128::from(time.end - time.start) * u128::from(nth) / u128::from(count)) as u64;
             // The keys of the moment, so that no register gets more requests than the judge can order.
             self.request_for(self.key_at(at_us, steady), When::AtUs(at_us), peer, self.setting.asks);

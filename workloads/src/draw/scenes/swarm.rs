@@ -43,6 +43,12 @@ impl Draft<'_> {
                 faults.retain(|fault| fault.class != class);
             }
         }
+        // Disks and clocks have runs of their own, so that they don't thin out the faults of the network.
+        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
+        let has_both = self.setting.is_real() && faults.iter().any(|fault| is_optional(fault));
+        if has_both && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
+            faults.retain(|fault| !is_optional(fault));
+        }
         // What an operator does to a leader may replace it, and then a scene would miss it.
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
@@ -72,7 +78,9 @@ impl Draft<'_> {
         let weight = |fault: &FaultEntry| match fault.name {
             "pause" => 32,
             "partition" => 28,
-            "kill" | "lose-unsynced" => 10,
+            "kill" | "lose-unsynced" | "power-failure" => 10,
+            "crash-at-io" | "stall-at-io" => 5,
+            _ if fault.is_of_machines() => 2,
             "shutdown" | ACTION => 4,
             _ if fault.ends_lives() => 2,
             _ => 1,

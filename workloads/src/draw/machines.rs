@@ -1,0 +1,163 @@
+//! The faults of a machine: power failures, disks that fail or are slow, crash points and wrong clocks.
+
+use rand::seq::SliceRandom;
+
+use super::Draft;
+use crate::faults::find;
+use crate::plan::{Call, Crash, Disk, IoPoint, Kind, When};
+
+/// The shortest and the longest sync, us: from a fast SSD to a spinning disk.
+const SYNC_US: (u64, u64) = (100, 5_000);
+/// The largest jump of a clock, us: a wrong date.
+const JUMP_MAX_US: u64 = 48 * 3_600 * 1_000_000;
+/// The time between a fault of a disk and the restart that goes with it, us.
+const RESTART_US: u64 = 1_000;
+
+impl Draft<'_> {
+    /// Whether the fault of this name lasts for a while on one machine.
+    pub(super) fn degrades(&self, name: &str) -> bool {
+        find(name).is_some_and(|fault| fault.is_of_machines() && !fault.ends_lives())
+    }
+
+    /// Such a fault. One that is `sure` takes the first chance to have an effect.
+    pub(super) fn degradation(&mut self, name: &str, node: String, lasts_us: u64, is_sure: bool) -> Kind {
+        let patience_us = self.patience_us();
+        let count = (!is_sure && self.one_in(3)).then_some(1);
+        match name {
+            "disk-full" => {
+                let free_bytes = if is_sure || self.one_in(2) { 0 } else { self.log_uniform(4 << 10, 256 << 10) };
+                Kind::DiskFull { node, free_bytes }
+            }
+            "disk-slow" => {
+                let delay_us = self.log_uniform(2_000, (2 * patience_us).min(lasts_us / 2));
+                Kind::DiskSlow { node, delay_us, writes: is_sure || self.one_in(2) }
+            }
+            "fsync-error" => Kind::FsyncError { node, count, file: None },
+            "read-error" => Kind::ReadError { node, count, file: None },
+            "stall-at-io" => {
+                let crashes = !self.one_in(3) && self.setting.stores() && self.enlists(&node);
+                // A short stall ends before anybody has replaced the node.
+                let stall_us = self.log_uniform(lasts_us / 64, if crashes { lasts_us / 2 } else { lasts_us });
+                let (at, crash) = (self.io_point(is_sure), crashes.then(|| self.io_crash()));
+                Kind::StallAtIo { node, at, stall_us, crash }
+            }
+            "clock-jump" => Kind::ClockJump { node, offset_us: self.offset_us() },
+            "clock-drift" => {
+                let rate_ppm = self.log_uniform(10_000, 20_000_000).cast_signed();
+                Kind::ClockDrift { node, rate_ppm: if self.one_in(3) { -rate_ppm.min(1_000_000) } else { rate_ppm } }
+            }
+            "clock-strobe" => {
+                Kind::ClockStrobe { node, offset_us: self.offset_us(), period_us: self.log_uniform(1_000, lasts_us / 8) }
+            }
+            _ => unreachable!("{name} is no lasting fault of a machine"),
+        }
+    }
+
+    /// Adds such a fault on any node.
+    pub(super) fn begin_degradation(&mut self, name: &str, at_us: u64, lasts_us: u64, is_sure: bool) {
+        if let Some(node) = self.target(at_us..at_us + lasts_us) {
+            let kind = self.degradation(name, node, lasts_us, is_sure);
+            let id = self.add_for(When::AtUs(at_us), lasts_us, kind);
+            self.add_restart_for(id);
+        }
+    }
+
+    /// Restarts the node of a fault that shows only then. Programs read their files when they start, and the data that a failed
+    /// sync has dropped stays in memory until then.
+    pub(super) fn add_restart_for(&mut self, id: u32) {
+        let fault = self.plan.faults.iter().find(|fault| fault.id == id).expect("it was just added").clone();
+        let (When::AtUs(begin_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target()) else {
+            return;
+        };
+        let at_us = match fault.fault {
+            Kind::ReadError { .. } => begin_us + RESTART_US,
+            Kind::FsyncError { .. } => (begin_us + for_us).saturating_sub(RESTART_US),
+            // The calls of a recovery are the least tested.
+            Kind::CrashAtIo { .. } if self.has("restart") && self.one_in(6) => begin_us + RESTART_US,
+            _ => return,
+        };
+        if at_us < self.plan.length_us && self.enlists(node) {
+            self.add(When::AtUs(at_us), None, Kind::Restart { node: node.to_owned() });
+        }
+    }
+
+    /// The power fails at this node alone, at a majority, or at all nodes: among replicas, the loss of one is repaired.
+    pub(super) fn power_failure(&mut self, node: String, lasts_us: u64) -> Kind {
+        let mut others: Vec<String> = self.plan.nodes.iter().filter(|other| **other != node).cloned().collect();
+        others.shuffle(&mut self.chance);
+        let is_named = self.plan.nodes.contains(&node);
+        let count = self.any_of(&[0, 0, self.plan.nodes.len() / 2, usize::MAX, usize::MAX, usize::MAX]);
+        let others = others.into_iter().take(if is_named { count } else { 0 });
+        let others: Vec<String> = others.filter(|other| self.enlists(other)).collect();
+        let wait_us = if self.one_in(3) { lasts_us / 2 } else { 0 };
+        Kind::PowerFailure { nodes: [vec![node], others].concat(), keep_ppm: self.keep_ppm(), wait_us }
+    }
+
+    pub(super) fn crash_at_io(&mut self, node: String) -> Kind {
+        Kind::CrashAtIo { node, at: self.io_point(false), crash: self.io_crash() }
+    }
+
+    /// Changes a crash so that it has an effect on any node that writes.
+    pub(super) fn make_sure(&self, kind: &mut Kind, lasts_us: u64) {
+        match kind {
+            Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, lasts_us / 2),
+            Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } if self.setting.is_real() => {
+                (*keep_ppm, *wait_us, *new_file) = (0, lasts_us / 2, false);
+            }
+            Kind::CrashAtIo { at, .. } => (at.call, at.nth_file, at.nth) = (Call::Write, None, 1),
+            _ => {}
+        }
+    }
+
+    /// The node whose files a fault damages: this one, or one that has lost data before. A majority has to keep its data.
+    pub(super) fn damaged(&mut self, node: String) -> String {
+        if !self.setting.is_real() || self.damaged.contains(&node) {
+            return node;
+        }
+        if self.damaged.len() < self.setting.damaged_max() {
+            self.damaged.push(node.clone());
+            return node;
+        }
+        self.any_of(&self.damaged.clone())
+    }
+
+    /// Gives the nodes of a real system their disks, if the plan needs them.
+    pub(super) fn draw_disk(&mut self) {
+        let needs = |kind: &Kind| kind.needs_disk() || self.setting.is_real() && kind.is_of_disk();
+        if self.plan.faults.iter().any(|fault| needs(&fault.fault)) {
+            self.plan.surroundings.disk =
+                Some(Disk { sync_us: self.log_uniform(SYNC_US.0, SYNC_US.1), ..Disk::default() });
+        }
+    }
+
+    /// Each kind of call is as likely as any other, and so are the first few files that get it, however busy they are.
+    fn io_point(&mut self, is_sure: bool) -> IoPoint {
+        let after = self.one_in(2);
+        if is_sure {
+            return IoPoint { after, ..IoPoint::after(Call::Write) };
+        }
+        let call = self.any_of(&[Call::Write, Call::Sync, Call::Rename, Call::Unlink]);
+        let is_common = matches!(call, Call::Write | Call::Sync);
+        let nth_file = self.any_of(if is_common { &[1, 1, 2, 3] } else { &[1, 1, 1, 2] });
+        let nth = if is_common && nth_file == 1 { self.log_uniform(1, 16) as u32 } else { self.any_of(&[1, 1, 1, 2]) };
+        IoPoint { call, file: None, nth_file: Some(nth_file), nth, after }
+    }
+
+    /// Only a system that claims to survive a loss of power gets one.
+    fn io_crash(&mut self) -> Crash {
+        let claims = ["power-failure", "lose-unsynced"].iter().any(|name| self.has(name) || self.setting.claims(name));
+        if claims && self.one_in(2) { Crash::PowerFailure { keep_ppm: self.keep_ppm() } } else { Crash::Kill }
+    }
+
+    fn keep_ppm(&mut self) -> u32 {
+        if self.one_in(2) { 0 } else { self.chance.random_range(0..1_000_000) }
+    }
+
+    /// From less than any time-out to more than all of them, forwards or backwards.
+    fn offset_us(&mut self) -> i64 {
+        let patience_us = self.patience_us();
+        let most_us = if self.one_in(2) { 16 * patience_us } else { JUMP_MAX_US };
+        let offset_us = self.log_uniform(patience_us / 4, most_us).min(JUMP_MAX_US).cast_signed();
+        if self.one_in(3) { -offset_us } else { offset_us }
+    }
+}

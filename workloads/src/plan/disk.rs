@@ -1,0 +1,140 @@
+//! The disks that temblor serves, and the calls on them at which a fault can strike.
+
+use serde::{Deserialize, Serialize};
+
+use super::Plan;
+
+/// The disk of each node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Disk {
+    /// What a power failure may take.
+    pub profile: Profile,
+    /// How long a sync takes, us. In memory it would take no time, and hide the gap between a write and its sync.
+    pub sync_us: u64,
+    /// The most memory for the files of one node, bytes. Absent: the limit of the description, or the usual one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub limit_bytes: Option<u64>,
+}
+
+/// The guarantees of a file system.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Profile {
+    /// Those of ext4: names change in the order of one journal, and Linux writes old data back by itself.
+    #[default]
+    Ext4,
+    /// Only those of POSIX: a name is durable once its directory is synced.
+    Posix,
+}
+
+/// A call on a disk: `{"call":"rename","file":"*.snap","nth":2,"after":true}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct IoPoint {
+    /// Its kind.
+    pub call: Call,
+    /// A pattern for its file, with `*` and `?`. One without a slash is for the file's name, any other for its path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file: Option<String>,
+    /// Only the n-th file to get such a call counts; files whose paths differ only in numbers are one. So a plan that knows no
+    /// names can pass over the busy log, and hit the rare snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nth_file: Option<u32>,
+    /// Which of these calls, from 1.
+    #[serde(default = "first")]
+    pub nth: u32,
+    /// Whether the call takes effect first. Its caller does not learn that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub after: bool,
+}
+
+/// The calls that change a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Call {
+    /// A write to a file.
+    Write,
+    /// A sync of a file, a directory or the whole disk.
+    Sync,
+    /// A rename; either name may match.
+    Rename,
+    /// The removal of a file or a directory.
+    Unlink,
+    /// The creation of a file.
+    Create,
+}
+
+/// How a node crashes at a call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum Crash {
+    /// SIGKILL; all that it has written stays.
+    #[default]
+    Kill,
+    /// It loses its power.
+    PowerFailure {
+        /// How much of its unsynced data survives, in millionths.
+        #[serde(default)]
+        keep_ppm: u32,
+    },
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self { profile: Profile::default(), sync_us: 100, limit_bytes: None }
+    }
+}
+
+impl Profile {
+    /// All of them.
+    pub const ALL: [Self; 2] = [Self::Ext4, Self::Posix];
+
+    /// Its name in plans and on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ext4 => "ext4",
+            Self::Posix => "posix",
+        }
+    }
+}
+
+impl IoPoint {
+    /// Just after the next such call, on any file.
+    pub fn after(call: Call) -> Self {
+        Self { call, file: None, nth_file: None, nth: 1, after: true }
+    }
+
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.nth == 0 || self.nth_file == Some(0) {
+            return Err("counts begin at 1".to_owned());
+        }
+        check_pattern(self.file.as_deref())
+    }
+}
+
+impl Plan {
+    /// Whether its machines need clocks of their own.
+    pub fn has_clock_faults(&self) -> bool {
+        self.faults.iter().any(|fault| fault.fault.is_of_clock())
+    }
+}
+
+pub(super) fn check_pattern(pattern: Option<&str>) -> Result<(), String> {
+    match pattern {
+        Some(pattern) if pattern.is_empty() || pattern.starts_with('/') => {
+            Err(format!("no file matches {pattern:?}; write a name or a path within the data directory, like \"*.wal\""))
+        }
+        Some(pattern) if pattern.len() > 1_000 => Err("a pattern for files has at most 1000 bytes".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+fn first() -> u32 {
+    1
+}

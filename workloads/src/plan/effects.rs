@@ -1,0 +1,114 @@
+//! What a kind of fault does to nodes: whom it hits, and what becomes of their processes and files.
+
+use super::{Crash, Kind};
+
+impl Kind {
+    /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
+    pub fn is_instant(&self) -> bool {
+        self.ends_lives() || matches!(self, Kind::ResetConnections { .. } | Kind::Action { .. })
+    }
+
+    /// Whether it kills nodes.
+    pub fn ends_lives(&self) -> bool {
+        matches!(self, Kind::KillAll {} | Kind::RollingRestart { .. } | Kind::PowerFailure { .. })
+            || self.victim().is_some()
+    }
+
+    /// The single node that it kills, or `leader`.
+    pub fn victim(&self) -> Option<&str> {
+        match self {
+            Kind::Kill { node }
+            | Kind::Restart { node }
+            | Kind::CrashLoop { node, .. }
+            | Kind::CrashDuringRecovery { node, .. }
+            | Kind::LoseUnsynced { node, .. }
+            | Kind::TornWrite { node, .. }
+            | Kind::TruncateTail { node, .. }
+            | Kind::Bitflip { node, .. }
+            | Kind::Wipe { node }
+            | Kind::Shutdown { node }
+            | Kind::CrashAtIo { node, .. }
+            | Kind::StallAtIo { node, crash: Some(_), .. } => Some(node),
+            Kind::PowerFailure { nodes, .. } if nodes.len() == 1 => Some(&nodes[0]),
+            _ => None,
+        }
+    }
+
+    /// The nodes that it kills by name. Empty if it kills none, or all.
+    pub fn victims(&self) -> Vec<&str> {
+        match self {
+            Kind::PowerFailure { nodes, .. } => nodes.iter().map(String::as_str).collect(),
+            kind => kind.victim().into_iter().collect(),
+        }
+    }
+
+    /// The single node that it affects, or `leader`.
+    pub fn target(&self) -> Option<&str> {
+        match self {
+            Kind::Pause { node }
+            | Kind::Stutter { node, .. }
+            | Kind::Action { node, .. }
+            | Kind::DiskFull { node, .. }
+            | Kind::DiskSlow { node, .. }
+            | Kind::FsyncError { node, .. }
+            | Kind::ReadError { node, .. }
+            | Kind::StallAtIo { node, .. }
+            | Kind::ClockJump { node, .. }
+            | Kind::ClockDrift { node, .. }
+            | Kind::ClockStrobe { node, .. } => Some(node),
+            other => other.victim(),
+        }
+    }
+
+    /// Whether its nodes stay down until it is lifted, after `for_us` or at the heal. Other faults restart their nodes
+    /// themselves.
+    pub fn leaves_down(&self) -> bool {
+        self.ends_lives()
+            && !matches!(
+                self,
+                Kind::Restart { .. }
+                    | Kind::RollingRestart { .. }
+                    | Kind::CrashLoop { .. }
+                    | Kind::CrashDuringRecovery { .. }
+            )
+    }
+
+    /// How much of its nodes' unsynced data survives, in millionths; `None` if it takes none.
+    pub fn keep_ppm(&self) -> Option<u32> {
+        match self {
+            Kind::LoseUnsynced { keep_ppm, .. }
+            | Kind::PowerFailure { keep_ppm, .. }
+            | Kind::CrashAtIo { crash: Crash::PowerFailure { keep_ppm }, .. }
+            | Kind::StallAtIo { crash: Some(Crash::PowerFailure { keep_ppm }), .. } => Some(*keep_ppm),
+            _ => None,
+        }
+    }
+
+    /// Whether it damages data that was synced.
+    pub fn damages(&self) -> bool {
+        matches!(self, Kind::TornWrite { .. } | Kind::TruncateTail { .. } | Kind::Bitflip { .. } | Kind::Wipe { .. })
+    }
+
+    /// Whether it needs a disk that temblor serves, whatever the nodes report.
+    pub fn needs_disk(&self) -> bool {
+        matches!(
+            self,
+            Kind::DiskFull { .. }
+                | Kind::DiskSlow { .. }
+                | Kind::FsyncError { .. }
+                | Kind::ReadError { .. }
+                | Kind::CrashAtIo { .. }
+                | Kind::StallAtIo { .. }
+        )
+    }
+
+    /// Whether it does anything to files.
+    pub fn is_of_disk(&self) -> bool {
+        self.needs_disk() || self.damages() || self.keep_ppm().is_some()
+    }
+
+    /// Whether it changes a wall clock.
+    pub fn is_of_clock(&self) -> bool {
+        matches!(self, Kind::ClockJump { .. } | Kind::ClockDrift { .. } | Kind::ClockStrobe { .. })
+    }
+}
