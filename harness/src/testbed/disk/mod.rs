@@ -1,5 +1,11 @@
 //! The files of a node, and the faults that damage them.
+//!
+//! Nodes that report their syncs keep their files in an ordinary [`directory`]. All others get a disk that temblor serves: it sees
+//! every call, and so knows what is durable.
 
 pub mod directory;
 pub mod faults;
+mod model;
 pub(crate) mod mount;
+pub(crate) mod served;
+mod survival;

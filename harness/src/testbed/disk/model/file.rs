@@ -1,0 +1,156 @@
+//! A file, twice: as programs see it, and as a power failure leaves it at the least.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use temblor_workloads::plan::Profile;
+
+use super::contents::{Contents, Meter, PAGE, pieces, within};
+use crate::testbed::disk::survival::{Survival, appended};
+
+/// The most sizes to remember between two syncs.
+const SIZES_MAX: usize = 1024;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct File {
+    pub live: Contents,
+    durable: Contents,
+    /// The pages that wait to be written.
+    dirty: BTreeSet<u64>,
+    /// The pages of failed syncs. Linux takes them for clean, so they never get to the disk.
+    dropped: BTreeSet<u64>,
+    /// Its sizes since it was last synced or cut.
+    sizes: Vec<u64>,
+    /// The pages from the beginning that `fallocate` has reserved.
+    reserved: u64,
+    /// The room that it takes on the disk, in pages.
+    pub blocks: u64,
+}
+
+impl File {
+    /// Writes as much as fits into `room` more pages. Returns the number of bytes, and whether the file got a new size or page.
+    pub(super) fn write(&mut self, from: u64, bytes: &[u8], mut room: u64, meter: &Meter) -> (usize, bool) {
+        let (mut written, mut has_grown) = (0, false);
+        for (number, within) in pieces(from..from + bytes.len() as u64) {
+            let is_new = !self.live.has(number);
+            if is_new && number >= self.reserved {
+                let Some(left) = room.checked_sub(1) else { break };
+                (room, self.blocks) = (left, self.blocks + 1);
+            }
+            let piece = &bytes[written..written + within.len()];
+            self.change(number, meter)[within].copy_from_slice(piece);
+            (written, has_grown) = (written + piece.len(), has_grown || is_new);
+        }
+        let has_grown = written > 0 && self.extend(from + written as u64) || has_grown;
+        (written, has_grown)
+    }
+
+    /// Makes it at least so long. Returns whether it was shorter.
+    pub(super) fn extend(&mut self, size: u64) -> bool {
+        if size <= self.live.size {
+            return false;
+        }
+        if self.sizes.len() == SIZES_MAX {
+            self.sizes = self.sizes.iter().copied().step_by(2).collect();
+        }
+        self.live.size = size;
+        self.sizes.push(size);
+        true
+    }
+
+    /// Makes it shorter. The durable version follows with [`File::commit_cut`].
+    pub(super) fn cut(&mut self, size: u64) {
+        let pages = size.div_ceil(PAGE);
+        self.live.resize(size);
+        self.dirty.split_off(&pages);
+        self.dropped.split_off(&pages);
+        self.sizes = vec![size];
+        self.reserved = self.reserved.min(pages);
+        self.count_blocks();
+    }
+
+    pub(super) fn commit_cut(&mut self, size: u64) {
+        self.durable.resize(size.min(self.durable.size));
+    }
+
+    /// The room that it would take if its bytes up to this size were reserved, in pages.
+    pub(super) fn blocks_with(&self, size: u64) -> u64 {
+        let reserved = self.reserved.max(size.div_ceil(PAGE));
+        reserved + self.live.numbers(reserved..u64::MAX).count() as u64
+    }
+
+    pub(super) fn reserve(&mut self, size: u64) {
+        self.reserved = self.reserved.max(size.div_ceil(PAGE));
+        self.count_blocks();
+    }
+
+    pub(super) fn zero(&mut self, bytes: Range<u64>, meter: &Meter) {
+        let numbers: Vec<u64> = self.live.numbers(bytes.start / PAGE..bytes.end.div_ceil(PAGE)).collect();
+        numbers.into_iter().for_each(|number| self.change(number, meter)[within(number, &bytes)].fill(0));
+    }
+
+    pub fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
+    /// Writes it back. Its cuts have to be committed.
+    pub(super) fn flush(&mut self) {
+        std::mem::take(&mut self.dirty).into_iter().for_each(|number| self.durable.share(number, &self.live));
+        self.durable.size = self.live.size;
+        self.sizes.clear();
+    }
+
+    /// A failed attempt at that: programs go on to read the new data, while the disk has the old.
+    pub(super) fn drop_dirty(&mut self) {
+        self.dropped.append(&mut self.dirty);
+    }
+
+    /// Forgets the pages that only memory has.
+    pub(super) fn evict(&mut self) {
+        if !self.dropped.is_empty() {
+            std::mem::take(&mut self.dropped).into_iter().for_each(|number| self.live.share(number, &self.durable));
+            self.live.resize(self.live.size);
+            self.count_blocks();
+        }
+    }
+
+    /// What a power failure leaves of it. Without `survival` that is the durable version alone.
+    pub(super) fn survivor(&self, survival: Option<Survival>, profile: Profile, meter: &Meter) -> Self {
+        let mut left = self.durable.clone();
+        if let Some(survival) = survival {
+            let size = self.surviving_size(survival);
+            for number in self.dirty.range(..size.div_ceil(PAGE)).copied() {
+                // ext4 commits a size only after the data below it.
+                let is_appended = size > self.durable.size && (number + 1) * PAGE > self.durable.size;
+                let new = survival.of(number).sectors(PAGE as usize);
+                if is_appended && profile == Profile::Ext4 || new.len() == PAGE as usize {
+                    left.share(number, &self.live);
+                } else if !new.is_empty() {
+                    left.page_mut(number, meter)[new.clone()].copy_from_slice(&self.live.page(number)[new]);
+                }
+            }
+            left.resize(size);
+        }
+        let reserved = self.reserved.min(left.size.div_ceil(PAGE));
+        let mut file = Self { live: left.clone(), durable: left, reserved, ..Self::default() };
+        file.count_blocks();
+        file
+    }
+
+    /// A size that it had, or a whole number of pages.
+    fn surviving_size(&self, survival: Survival) -> u64 {
+        let most = appended(self.durable.size, self.live.size, survival.share_ppm());
+        let sizes = self.sizes.iter().copied().chain([self.durable.size, most / PAGE * PAGE]);
+        sizes.filter(|size| *size <= most).max().unwrap_or(most)
+    }
+
+    fn change(&mut self, number: u64, meter: &Meter) -> &mut [u8] {
+        self.dropped.remove(&number);
+        self.dirty.insert(number);
+        self.live.page_mut(number, meter)
+    }
+
+    fn count_blocks(&mut self) {
+        self.blocks = self.blocks_with(0);
+    }
+}

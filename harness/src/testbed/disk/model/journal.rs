@@ -1,0 +1,195 @@
+//! How changes become durable.
+//!
+//! On ext4, names and cuts are one journal, and a sync commits it up to the last change of that file. POSIX promises no order: a
+//! name is durable once its directory is synced, and a cut once its file is.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::time::Duration;
+
+use temblor_workloads::plan::Profile;
+
+use super::names::bind;
+use super::{Ino, Volume};
+
+/// Linux commits the journal of ext4 after this time, and writes a file back after this one.
+const COMMIT: Duration = Duration::from_secs(5);
+const EXPIRE: Duration = Duration::from_secs(30);
+/// How often it looks for such files.
+const LOOK: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug)]
+pub(super) struct Entry {
+    pub number: u64,
+    time: Duration,
+    pub change: Change,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Change {
+    /// In each directory, the name now leads to the inode, or to nothing.
+    Names(Vec<(Ino, OsString, Option<Ino>)>),
+    /// A file was cut to this size.
+    Cut(Ino, u64),
+}
+
+/// What a sync covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// `fdatasync`: what is needed to read the data.
+    Data,
+    /// `fsync`.
+    All,
+}
+
+impl Volume {
+    pub fn sync(&mut self, ino: Ino, extent: Extent) {
+        let Ok(inode) = self.get(ino) else { return };
+        match self.profile {
+            Profile::Ext4 if extent == Extent::Data && !inode.is_directory() => self.commit_through(inode.grown),
+            Profile::Ext4 => self.commit_through(inode.changed),
+            _ if inode.is_directory() => self.commit_chosen(|entry| entry.change.names().any(|(of, _)| of == ino)),
+            _ => {}
+        }
+        self.flush(ino);
+    }
+
+    /// `sync` and `syncfs`.
+    pub fn sync_all(&mut self) {
+        self.commit_through(u64::MAX);
+        self.flush_all(|_| true);
+    }
+
+    /// A sync that fails, as on Linux: a second one succeeds, and writes nothing.
+    pub fn fail_sync(&mut self, ino: Ino) {
+        self.commit_cuts(ino);
+        self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
+    }
+
+    /// ext4 writes a file back that was emptied, written anew and closed.
+    pub fn close(&mut self, ino: Ino) {
+        if self.profile == Profile::Ext4 && self.get(ino).is_ok_and(|inode| inode.is_emptied) {
+            self.flush(ino);
+        }
+    }
+
+    /// The node's processes have ended, but its machine runs on.
+    pub fn unmount(&mut self) {
+        for ino in Vec::from_iter(self.inodes.keys().copied()) {
+            self.close(ino);
+            self.inodes.entry(ino).and_modify(|inode| inode.file.evict());
+            self.forget(ino, u64::MAX);
+        }
+    }
+
+    /// Lets time pass, in which Linux writes old changes back.
+    pub fn advance(&mut self, now: Duration) {
+        self.now = now;
+        if self.profile != Profile::Ext4 {
+            return;
+        }
+        if self.journal.front().is_some_and(|oldest| now >= oldest.time + COMMIT) {
+            self.commit_through(u64::MAX);
+        }
+        if now >= self.write_back_at {
+            self.write_back_at = now + LOOK;
+            self.flush_all(|since| now >= since + EXPIRE);
+        }
+    }
+
+    /// Adds a change to the journal, and returns its number.
+    pub(super) fn record(&mut self, change: Change) -> u64 {
+        for ino in change.inodes() {
+            self.inodes.entry(ino).and_modify(|inode| inode.references += 1);
+        }
+        self.latest += 1;
+        self.journal.push_back(Entry { number: self.latest, time: self.now, change });
+        self.latest
+    }
+
+    /// Makes the data of a file durable.
+    pub(super) fn flush(&mut self, ino: Ino) {
+        self.commit_cuts(ino);
+        if let Some(inode) = self.inodes.get_mut(&ino) {
+            inode.file.flush();
+            (inode.dirty_since, inode.is_emptied) = (None, false);
+        }
+    }
+
+    pub(super) fn commit_through(&mut self, number: u64) {
+        while self.journal.front().is_some_and(|entry| entry.number <= number) {
+            let entry = self.journal.pop_front().expect("it has a front");
+            self.apply(&entry.change);
+        }
+    }
+
+    /// Commits some changes, and with them the earlier ones of the same names or file.
+    pub(super) fn commit_chosen(&mut self, is_chosen: impl Fn(&Entry) -> bool) {
+        let (mut names, mut files, mut chosen) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for entry in std::mem::take(&mut self.journal).into_iter().rev() {
+            let is_needed = match &entry.change {
+                Change::Cut(ino, _) => files.contains(ino),
+                change => change.names().any(|(directory, name)| names.contains(&(directory, name.clone()))),
+            };
+            if !is_needed && !is_chosen(&entry) {
+                self.journal.push_front(entry);
+                continue;
+            }
+            names.extend(entry.change.names().map(|(directory, name)| (directory, name.clone())));
+            if let Change::Cut(ino, _) = entry.change {
+                files.insert(ino);
+            }
+            chosen.push(entry.change);
+        }
+        chosen.iter().rev().for_each(|change| self.apply(change));
+    }
+
+    fn flush_all(&mut self, is_due: impl Fn(Duration) -> bool) {
+        let due = self.inodes.iter().filter(|(_, inode)| inode.dirty_since.is_some_and(&is_due));
+        Vec::from_iter(due.map(|(ino, _)| *ino)).into_iter().for_each(|ino| self.flush(ino));
+    }
+
+    fn commit_cuts(&mut self, ino: Ino) {
+        match (self.inodes.get_mut(&ino).map_or(0, |inode| std::mem::take(&mut inode.cut)), self.profile) {
+            (0, _) => {}
+            (number, Profile::Ext4) => self.commit_through(number),
+            (number, _) => self.commit_chosen(|entry| entry.number == number),
+        }
+    }
+
+    fn apply(&mut self, change: &Change) {
+        let mut released: Vec<Ino> = change.inodes().collect();
+        match change {
+            Change::Cut(ino, size) => drop(self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size))),
+            Change::Names(names) => {
+                for (directory, name, ino) in names {
+                    if let Some(inode) = ino.and_then(|ino| self.inodes.get_mut(&ino)) {
+                        inode.references += 1;
+                    }
+                    let directory = self.inodes.get_mut(directory).expect("the journal refers to it");
+                    released.extend(bind(&mut directory.durable_entries, name, *ino));
+                }
+            }
+        }
+        for ino in released {
+            self.inodes.entry(ino).and_modify(|inode| inode.references -= 1);
+            self.collect(ino);
+        }
+    }
+}
+
+impl Change {
+    fn names(&self) -> impl Iterator<Item = (Ino, &OsString)> {
+        let names = if let Change::Names(names) = self { &names[..] } else { &[] };
+        names.iter().map(|(directory, name, _)| (*directory, name))
+    }
+
+    /// The inodes that have to exist until it is committed.
+    fn inodes(&self) -> impl Iterator<Item = Ino> {
+        let (names, file) = match self {
+            Change::Names(names) => (&names[..], None),
+            Change::Cut(ino, _) => (&[][..], Some(*ino)),
+        };
+        names.iter().flat_map(|(directory, _, ino)| [Some(*directory), *ino]).chain([file]).flatten()
+    }
+}

@@ -1,0 +1,69 @@
+//! What survives a loss of power, on every kind of disk. Synced data always does. Of the rest:
+//!
+//! - of data that was appended to a file, a prefix;
+//! - of a page that was overwritten, nothing, all, or some sectors at one end;
+//! - of the changes in a journal, a prefix; of changes without a journal, any.
+//!
+//! Each choice is a pure function of a seed and of the thing that is chosen.
+
+use std::ops::Range;
+
+use temblor_workloads::chance::{happens, mix};
+
+/// The unit that a disk writes whole or not at all, in bytes.
+const SECTOR: usize = 512;
+const WHOLE_PPM: u32 = 1_000_000;
+
+/// The choices of one failure on one disk, or for one thing on it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Survival {
+    seed: u64,
+    /// How much survives on average, in millionths.
+    keep_ppm: u32,
+}
+
+/// The length of a file whose unsynced end survives to this part.
+pub(super) fn appended(durable: u64, length: u64, keep_ppm: u32) -> u64 {
+    durable + part(length - durable, keep_ppm)
+}
+
+/// This many millionths of a number.
+pub(super) fn part(whole: u64, ppm: u32) -> u64 {
+    u64::try_from(u128::from(whole) * u128::from(ppm) / u128::from(WHOLE_PPM)).expect("a part is less than the whole")
+}
+
+impl Survival {
+    pub fn new(seed: u64, keep_ppm: u32) -> Self {
+        Self { seed, keep_ppm }
+    }
+
+    /// The independent choices for the thing with this number.
+    pub(super) fn of(self, thing: u64) -> Self {
+        Self { seed: mix(self.seed, &[thing]), ..self }
+    }
+
+    /// Whether a single change survives.
+    pub(super) fn keeps(self) -> bool {
+        happens(mix(self.seed, &[]), self.keep_ppm)
+    }
+
+    /// The part of a sequence that survives, in millionths. Often that is all or nothing, since Linux writes back file by file.
+    pub(super) fn share_ppm(self) -> u32 {
+        let (hash, spread) = (mix(self.seed, &[1]), self.keep_ppm.min(WHOLE_PPM - self.keep_ppm));
+        match hash % 2 {
+            0 => WHOLE_PPM * u32::from(self.keeps()),
+            _ => self.keep_ppm - spread + (hash / 2 % (2 * u64::from(spread) + 1)) as u32,
+        }
+    }
+
+    /// How many changes of a journal survive.
+    pub(super) fn prefix(self, changes: usize) -> usize {
+        (part(changes as u64 + 1, self.share_ppm()) as usize).min(changes)
+    }
+
+    /// The bytes of an overwritten page that are new.
+    pub(super) fn sectors(self, page: usize) -> Range<usize> {
+        let written = self.prefix(page / SECTOR) * SECTOR;
+        if mix(self.seed, &[2]).is_multiple_of(2) { 0..written } else { page - written..page }
+    }
+}
