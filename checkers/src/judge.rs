@@ -79,7 +79,7 @@ pub struct Judge {
     close: Option<Close>,
     last: Moment,
     interrupted: Option<String>,
-    /// Whether the harness ended the run because the machine was too busy. Then missing events prove nothing.
+    /// Whether the harness ended the run because the machine was too busy, or at a limit of its own. Then missing events prove nothing.
     starved: bool,
     /// Whether temblor conducted the run: it heals every cluster. Histories of others only say what clients saw.
     conducted: bool,
@@ -312,7 +312,7 @@ impl Judge {
             ("interrupted", _) => {
                 let reason = other.value.get("reason").and_then(Value::as_str).unwrap_or("unknown reason");
                 self.interrupted = Some(reason.to_owned());
-                self.starved |= other.value.get("late_us").is_some();
+                self.starved |= other.value.get("late_us").is_some() || other.value["harness"] == true;
                 if other.value["unstarted"] == true && self.requests.asked == 0 {
                     self.ledger.service.unstarted = Some(reason.to_owned());
                 }
@@ -324,6 +324,13 @@ impl Judge {
                     (Some(node), Kind::Ok | Kind::Fail) => drop(self.ledger.service.unready.remove(&node)),
                     _ => {}
                 }
+            }
+            ("impaired", Kind::Info) => {
+                let node = other.value["node"].as_str().and_then(|name| names.find(name));
+                return node
+                    .filter(|node| node.at() < MAX_NODES)
+                    .into_iter()
+                    .for_each(|node| self.ledger.nodes.get_mut(node).impaired = true);
             }
             ("part", _) => return self.part(other),
             (_, Kind::Invoke) => self.ledger.service.disturbed(),

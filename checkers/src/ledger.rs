@@ -208,9 +208,12 @@ impl Ledger {
     }
 
     /// Whether a node is faulty: the heal did not reach it, or a fault killed it and, in mode `recover`, it was not restarted.
+    /// After a fault of its disk, it also is if it runs but does not serve.
     pub fn faulty(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
-        if state.unhealed {
+        let is_idle =
+            || self.service.unready.contains_key(&node) || self.service.read_after_heal.get(&node) == Some(&false);
+        if state.unhealed || state.impaired && is_idle() {
             return true;
         }
         match self.crashes {

@@ -260,7 +260,7 @@ impl Proof {
 impl RecordedFault {
     /// Whether it hit one of these nodes, or a link between two of them.
     fn concerns(&self, nodes: &[Node]) -> bool {
-        let hit = self.node.is_some_and(|node| nodes.contains(&node));
+        let hit = self.node.iter().chain(&self.nodes).any(|node| nodes.contains(node));
         hit || self.links.iter().any(|(from, to)| nodes.contains(from) && nodes.contains(to))
     }
 
@@ -271,11 +271,15 @@ impl RecordedFault {
     fn step(&self, names: &Names) -> Step {
         let what = match (self.node, self.links.as_slice()) {
             (Some(node), _) => format!("{} {}", self.f, names.name(node)),
+            _ if !self.nodes.is_empty() => {
+                format!("{} {}", self.f, self.nodes.iter().map(|node| names.name(*node)).collect::<Vec<_>>().join(", "))
+            }
             (None, [(from, to)]) => format!("{} {} → {}", self.f, names.name(*from), names.name(*to)),
             (None, links) => format!("{} on {} links", self.f, links.len()),
         };
         let fact = match self.ended {
             _ if self.f == "shutdown" => "it shuts down here".to_owned(),
+            _ if self.f == "power-failure" => "the power fails here".to_owned(),
             _ if self.f == "kill" => "it crashes here".to_owned(),
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),

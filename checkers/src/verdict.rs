@@ -149,7 +149,17 @@ pub(crate) const HARDLY_TESTED: &str = "the run tested almost nothing";
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 
+/// The name of a system in a verdict, with the profile of its disks: `etcd (ext4 disks)`.
+pub(crate) fn with_disk(system: String, profile: Option<String>) -> String {
+    profile.map_or(system.clone(), |profile| format!("{system} ({profile} disks)"))
+}
+
 impl Verdict {
+    /// The profile of the disks that temblor served, if it did.
+    pub fn disk_profile(&self) -> Option<&str> {
+        Some(self.system.strip_suffix(" disks)")?.rsplit_once(" (")?.1)
+    }
+
     /// Whether the run is inconclusive only because too few requests were answered.
     pub fn is_hardly_tested(&self) -> bool {
         matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(|reason| reason.starts_with(HARDLY_TESTED)))

@@ -26,17 +26,20 @@ create() {
   rm -rf "$db.new"
   initdb -D "$db.new" -U temblor -A trust --no-sync --wal-segsize=1 || exit
   echo 'CREATE TABLE registers (key bigint PRIMARY KEY, value text)' | postgres --single -D "$db.new" postgres || exit
+  initdb --sync-only -D "$db.new" || exit
   mv "$db.new" "$db"
+  sync "$data"
 }
 
 clone() {
   rm -rf "$db.new"
-  until pg_basebackup --host="$other" --pgdata="$db.new" --write-recovery-conf --checkpoint=fast --no-sync; do
+  until pg_basebackup --host="$other" --pgdata="$db.new" --write-recovery-conf --checkpoint=fast; do
     sleep 0.2
   done
   rm -rf "$db.old"
   if test -e "$db"; then mv "$db" "$db.old"; fi
   mv "$db.new" "$db"
+  sync "$data"
   rm -rf "$db.old"
   echo "copied the database of $other"
 }
@@ -81,6 +84,7 @@ while sleep 0.5 && kill -0 $server 2>/dev/null; do
     if pg_isready --quiet --host="$other"; then silent=0; else silent=$((silent + 1)); fi
     if test $silent -ge 2; then
       echo "synchronous_standby_names = ''" >>"$db/postgresql.auto.conf"
+      sync "$db/postgresql.auto.conf"
       pg_ctl reload -D "$db"
       pg_ctl promote -D "$db"
     fi

@@ -115,7 +115,8 @@ pub fn check_against(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         }
         if damaged.len() > setting.damaged_max() {
             let (count, most) = (damaged.len(), setting.damaged_max());
-            return Err(Place::Fault(at).flaw(format!("the plan damages the files of {count} nodes, but the model allows {most}")));
+            return Err(Place::Fault(at)
+                .flaw(format!("the plan damages the files of {count} nodes, but the model allows {most}")));
         }
         // If all nodes may crash and restart, they may do so any number of times.
         let limited = (setting.faulty_max as usize) < plan.nodes.len();

@@ -112,6 +112,7 @@ impl ObjectReader {
             fifo_gaps: None,
             availability_ppm: None,
             settle_us: None,
+            disk: None,
             checksum: None,
         };
         let value = serde_json::to_value(header.sealed()).expect("a header is plain data");

@@ -11,7 +11,7 @@ use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
 use crate::property::{Ending, Finding};
 use crate::table::CHECKERS;
-use crate::verdict::{Counts, FORMAT, NEVER_STARTED, NO_EFFECT, Outcome, Standing, Verdict};
+use crate::verdict::{Counts, FORMAT, NEVER_STARTED, NO_EFFECT, Outcome, Standing, Verdict, with_disk};
 
 /// The result of one reading of a history.
 pub struct Findings {
@@ -104,7 +104,7 @@ pub(super) fn weigh(judge: Judge, group: &[Node], names: &Names) -> Findings {
         }
         outcome => outcome,
     };
-    let system = header.map(|header| header.system).unwrap_or_default();
+    let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let statistics = statistics(&ledger, names);
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };

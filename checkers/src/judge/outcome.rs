@@ -210,6 +210,13 @@ fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
         let (who, allowed) = (listed(faulty), header.faulty_max);
         return Some(format!("outside the model: {who} crashed, but at most {allowed} nodes may"));
     }
+    let has_stopped = |node: &Node| end.ledger.nodes.get(*node).impaired && end.ledger.faulty(*node);
+    if end.group.iter().any(has_stopped) && 2 * faulty.len() >= end.group.len() {
+        return Some(format!(
+            "outside the model: without {}, no majority is left after the faults of disks",
+            listed(faulty)
+        ));
+    }
     let bitten = header.beyond.iter().find(|class| end.ledger.faults.bit(class))?;
     Some(format!("outside the model: {bitten}"))
 }

@@ -31,6 +31,7 @@ impl Judge {
                 let line = text("line").unwrap_or_default();
                 misbehaved(Misbehaviour::Nonsense, format!("printed a line that is not a message: {line:?}"))
             }
+            "silent" if self.ledger.nodes.get(node).impaired => None,
             "silent" => {
                 let reason = text("reason").unwrap_or("unknown reason");
                 misbehaved(Misbehaviour::Silent, format!("did not reply: {reason}"))
@@ -49,7 +50,7 @@ impl Judge {
 
     fn exit(&mut self, node: Node, status: Option<&str>, names: &Names) -> ReportContent {
         let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
-        let cause = if by_kill { ExitCause::Kill } else { ExitCause::Itself };
+        let cause = if by_kill || self.ledger.nodes.get(node).impaired { ExitCause::Kill } else { ExitCause::Itself };
         self.ledger.exited(node, cause);
         self.ledger.faults.exited(self.last);
         if self.held.holds(node) {

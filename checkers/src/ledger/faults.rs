@@ -37,6 +37,8 @@ pub struct RecordedFault {
     pub ended: Option<Moment>,
     /// The node that it hit, if it hit a single one.
     pub node: Option<Node>,
+    /// The nodes that it hit, if it names several.
+    pub nodes: Vec<Node>,
     /// The directed links that it hit.
     pub links: Vec<(Node, Node)>,
 }
@@ -147,7 +149,8 @@ impl FaultLedger {
         let node = node.and_then(|name| names.find(name));
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
         let f = action(&other.f, &other.value).map_or(other.f.clone(), |name| format!("action {name} on"));
-        let fault = RecordedFault { f, began: Moment::of(op), ended: None, node, links };
+        let nodes = other.value["nodes"].as_array().into_iter().flatten().filter_map(|name| names.find(name.as_str()?));
+        let fault = RecordedFault { f, began: Moment::of(op), ended: None, node, nodes: nodes.collect(), links };
         self.open.insert(id, fault);
     }
 

@@ -11,7 +11,7 @@ pub const MAX_NODES: usize = 1024;
 /// Why a life ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCause {
-    /// The nemesis killed it.
+    /// The nemesis killed it, or gave it a reason to stop.
     Kill,
     /// No fault caused it: the node exited by itself.
     Itself,
@@ -38,6 +38,8 @@ pub struct NodeState {
     pub down: Option<ExitCause>,
     /// Whether the heal did not reach it: it is down, or cut off, for good.
     pub unhealed: bool,
+    /// Whether its disk has reported an error or damaged a file. From then on it may stop.
+    pub impaired: bool,
     /// Whether its last life with obligations is over, in its own order. In mode `recover`: whether it installed a snapshot of
     /// deliveries that no node reported.
     pub gone: bool,

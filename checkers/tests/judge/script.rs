@@ -43,6 +43,7 @@ pub fn header(n: usize, promises: &[&str]) -> Header {
         fifo_gaps: None,
         availability_ppm: None,
         settle_us: None,
+        disk: None,
         checksum: None,
     }
 }

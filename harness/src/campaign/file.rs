@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
 
-use super::quota::{DISK, parse_size};
+use super::quota::DISK;
 pub use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
+use crate::host::size::parse_size;
 
 #[doc(hidden)]
 pub use crate::compat::nested::Keep;

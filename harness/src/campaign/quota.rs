@@ -18,13 +18,11 @@ use super::journal::Journal;
 use super::record::{Line, RunLine, TriageLine};
 use super::status::RunMark;
 use crate::host::files::read_within;
+use crate::host::size::shown;
 use crate::host::text::counted;
 
 /// The default bound, in bytes.
 pub(super) const DISK: u64 = 2_000_000_000;
-/// The units of a size, and their bytes.
-const UNITS: [(&str, u64); 5] =
-    [("TB", 1_000_000_000_000), ("GB", 1_000_000_000), ("MB", 1_000_000), ("kB", 1_000), ("B", 1)];
 
 /// The removal of a run's files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,21 +193,6 @@ pub(super) fn in_words(dropped: &[DroppedLine]) -> Option<String> {
         shown(last.bound_bytes),
         parts.join(" and ")
     ))
-}
-
-/// `1.5 GB`
-fn shown(bytes: u64) -> String {
-    let (unit, of) = UNITS.into_iter().find(|(_, of)| bytes >= *of).unwrap_or(("B", 1));
-    format!("{} {unit}", format!("{:.1}", bytes as f64 / of as f64).trim_end_matches(".0"))
-}
-
-/// Parses a size such as `500MB`, `1.5 GB` or `2GiB`, in bytes.
-pub(super) fn parse_size(text: &str) -> Option<u64> {
-    let text = text.trim();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-    let binary = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    let (_, of) = UNITS.into_iter().chain(binary).find(|(name, _)| name.eq_ignore_ascii_case(unit.trim()))?;
-    Some((number.parse::<f64>().ok()? * of as f64) as u64)
 }
 
 #[cfg(test)]

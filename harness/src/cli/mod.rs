@@ -142,6 +142,7 @@ pub fn command() -> clap::Command {
 /// # Errors
 /// Something is wrong with it; or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
+    crate::host::info::play_temblor();
     let words: Vec<OsString> = std::env::args_os().collect();
     if let Some(node) = node(&words) {
         return Ok(Cli { verb: Verb::Node(node) });

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::Latency;
+use temblor_workloads::plan::Profile;
 use temblor_workloads::topology::Topology;
 use temblor_workloads::workloads::WORKLOADS;
 
@@ -83,6 +84,10 @@ pub struct WishArgs {
     /// bound of the algorithm's model]
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub settle: Option<u64>,
+    /// Put the nodes' files on disks that temblor serves, with the guarantees of
+    /// ext4 or only those of posix [default: ext4, if a fault needs it]
+    #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
+    pub disk: Option<Profile>,
     /// The seed of everything random [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -233,4 +238,9 @@ pub(crate) fn transactions(workload: &str) -> Option<String> {
 pub(crate) fn parse_topology(text: &str) -> std::result::Result<Topology, String> {
     let names: Vec<&str> = Topology::ALL.iter().map(|topology| topology.name()).collect();
     Topology::find(text).ok_or_else(|| format!("unknown topology\n\n  tip: use one of {}", names.join(", ")))
+}
+
+fn parse_profile(text: &str) -> std::result::Result<Profile, String> {
+    let found = Profile::ALL.into_iter().find(|profile| profile.name() == text);
+    found.ok_or_else(|| format!("unknown profile\n\n  tip: use {}", Profile::ALL.map(Profile::name).join(" or ")))
 }

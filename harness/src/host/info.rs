@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use memchr::memmem::find;
@@ -15,6 +16,8 @@ use crate::host::text::counted;
 const HEAD: u64 = 4096;
 /// The type and the owner of the ELF note that holds a build ID.
 const BUILD_ID: &[u8] = b"\x03\0\0\0GNU\0";
+
+static IS_TEMBLOR: AtomicBool = AtomicBool::new(false);
 
 /// A program's file: its path and a hash, so that a later replay can detect changes.
 pub fn program(path: &Path) -> Result<Value> {
@@ -62,6 +65,34 @@ pub fn in_words(machine: &Value) -> String {
     let memory = kilobytes.map(|kilobytes| format!("{} GB of memory", (kilobytes + (1 << 19)) >> 20));
     let words: Vec<String> = [text("processor"), cores, memory, kernel].into_iter().flatten().collect();
     words.join(", ")
+}
+
+/// Declares that this program takes temblor's command lines, so that it can start itself as a machine.
+pub(crate) fn play_temblor() {
+    IS_TEMBLOR.store(true, Ordering::Relaxed);
+}
+
+/// Whether it does. A program that only uses the library does not.
+pub(crate) fn is_temblor() -> bool {
+    IS_TEMBLOR.load(Ordering::Relaxed)
+}
+
+/// The memory that this process can still get, in bytes, within the limits of the host and of its control groups.
+pub(crate) fn available_memory() -> Option<u64> {
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
+    let field = |text: &str, name: &str| {
+        text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok())
+    };
+    let own = read(Path::new("/proc/self/cgroup"));
+    let own =
+        Path::new("/sys/fs/cgroup").join(own.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default());
+    let of_groups = own.ancestors().filter_map(|group| {
+        let most = field(&read(&group.join("memory.max")), "")?;
+        // The kernel can drop the rest, which are copies of files.
+        let used = ["anon ", "shmem "].map(|name| field(&read(&group.join("memory.stat")), name).unwrap_or(0));
+        Some(most.saturating_sub(used.iter().sum()))
+    });
+    of_groups.chain(field(&read(Path::new("/proc/meminfo")), "MemAvailable:").map(|kilobytes| kilobytes << 10)).min()
 }
 
 /// Kernel, processor and memory, if known.

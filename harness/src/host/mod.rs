@@ -6,5 +6,6 @@ pub mod exit;
 pub mod files;
 pub mod info;
 pub mod paths;
+pub(crate) mod size;
 pub mod terminal;
 pub mod text;

@@ -168,6 +168,10 @@ impl<'a> Conductor<'a> {
                 self.damaged(fault, node, files);
             }
             Event::Wrote(fault) => self.wrote(fault),
+            Event::Caught { fault, evidence } => self.caught(fault, evidence),
+            Event::Restored { fault, evidence, has_bitten } => self.restored(fault, evidence, has_bitten),
+            Event::Impaired { fault, node } => self.impair(fault, node),
+            Event::Overflowed { node, what } => self.overflowed(node, &what),
             Event::Forgotten(fault) => self.forgotten(fault),
             Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
@@ -342,7 +346,7 @@ impl<'a> Conductor<'a> {
         let is_unstarted = self.is_unstarted(node);
         self.nodes[node].stage = Stage::Down;
         let killed_by = self.nodes[node].killed_by.take();
-        if killed_by.is_none() {
+        if killed_by.is_none() && self.nodes[node].impaired_by.is_none() {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             self.explain(node, format!("exited by itself ({status}){why}"));
         }
@@ -359,6 +363,9 @@ impl<'a> Conductor<'a> {
         self.end_pauses_of(node);
         self.end_actions_of(node);
         self.end_shutdown_of(node);
+        if killed_by.is_none() {
+            self.stopped_itself(node, status);
+        }
         if is_unstarted {
             self.never_started(node, &format!("exited during the start ({status})"));
         }

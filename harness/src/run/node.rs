@@ -17,6 +17,10 @@ pub struct ClusterNode {
     pub killed_by: Option<u32>,
     /// The fault that stops it.
     pub stopped_by: Option<u32>,
+    /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
+    pub impaired_by: Option<u32>,
+    /// The last such fault after which it stopped.
+    pub stopped_after: Option<u32>,
     /// The durable bytes of each file, as the node reported them.
     pub synced: BTreeMap<String, u64>,
     /// Whether it reports its syncs; if so, all other data is not durable.

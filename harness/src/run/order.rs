@@ -102,8 +102,33 @@ pub enum Order {
         /// The time limit, in us.
         wait_us: u64,
     },
-    /// Stop waiting for that.
+    /// Stop a node's disk at the call that a fault names, and report that.
+    AwaitIo {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+        /// What it does.
+        kind: Kind,
+    },
+    /// Stop waiting for a write or a call.
     Forget(u32),
+    /// Begin a lasting fault of a machine's disk or clock.
+    Degrade {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+        /// What it does.
+        kind: Kind,
+    },
+    /// End it, and report its evidence.
+    Restore {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+    },
     /// Do what an operator does on the machine of a node, and report the outcome.
     Administer {
         /// The fault.
@@ -285,6 +310,36 @@ pub enum Event {
     },
     /// The node that this fault waits for has written, and is being killed.
     Wrote(u32),
+    /// The call that this fault waits for has come, and the node's disk stands still until the node is killed.
+    Caught {
+        /// The fault.
+        fault: u32,
+        /// An object that names the call.
+        evidence: Value,
+    },
+    /// A lasting fault of a machine has ended.
+    Restored {
+        /// The fault.
+        fault: u32,
+        /// An object with its effects.
+        evidence: Value,
+        /// Whether it had any.
+        has_bitten: bool,
+    },
+    /// A fault has made a call of a node fail, for the first time.
+    Impaired {
+        /// The fault.
+        fault: u32,
+        /// The node.
+        node: usize,
+    },
+    /// The disk of a node takes too much memory, and serves no more.
+    Overflowed {
+        /// The node.
+        node: usize,
+        /// The details, in words that follow the disk's name.
+        what: String,
+    },
     /// The wait for a write ended before there was one.
     Forgotten(u32),
     /// The outcome of what an operator did.

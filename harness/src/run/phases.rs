@@ -2,7 +2,7 @@
 //! nothing is owed (the drain); the nodes' content is read. Each phase ends by a condition, and has a time limit.
 
 use serde_json::json;
-use temblor_workloads::plan::{Ask, Plan};
+use temblor_workloads::plan::{Ask, Fault, Plan};
 
 use super::clients::Pending;
 use super::conductor::Conductor;
@@ -264,7 +264,8 @@ impl Conductor<'_> {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
         }
         let mut span_ns = HEAL_TIMEOUT_NS;
-        if self.awaits_recovery() && self.task.plan.faults.iter().any(|fault| fault.fault.ends_lives()) {
+        let may_restart = |fault: &Fault| fault.fault.ends_lives() || fault.fault.needs_disk();
+        if self.awaits_recovery() && self.task.plan.faults.iter().any(may_restart) {
             self.orders.push(Order::Watch);
             span_ns = self.ready_ns();
         }

@@ -350,6 +350,7 @@ mod tests {
             fifo_gaps: None,
             availability_ppm: None,
             settle_us: None,
+            disk: None,
             checksum: None,
         }
     }

@@ -73,7 +73,8 @@ impl Conductor<'_> {
             wait.since = self.clients.latest();
         }
         let works = is_ready && (self.recovery.last_write > wait.since || plan.operations.is_empty());
-        if works || self.now_ns >= wait.until_ns {
+        let is_gone = is_calm && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        if works || is_gone || self.now_ns >= wait.until_ns {
             let scene = &plan.scenes[self.scenes.begun];
             if let Some((name, (_, leader))) = scene.leader.as_ref().zip(self.leader) {
                 self.scenes.swapped = (position(plan, name), leader);

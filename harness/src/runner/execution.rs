@@ -96,6 +96,7 @@ pub fn open(order: &RunSpec<'_>) -> Result<RunFolder> {
 /// # Errors
 /// As with [`open`].
 pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
+    order.system.check_needs(order.plan, order.executor)?;
     if order.executor == Executor::Processes {
         // This comes before anything that would need to be cleaned up.
         provide_descriptors(order.plan.nodes.len(), 1)?;
@@ -110,6 +111,16 @@ pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) ->
 /// # Errors
 /// It could not be begun, or left no history that can be judged.
 pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
+    let RunSpec { system, launch, plan, executor, .. } = *order;
+    if !system.needs_machines(plan, executor) {
+        return execute_as_is(order, folder, interrupts).await;
+    }
+    let (launch, mut plan) = (Launch { in_machines: true, ..launch.clone() }, plan.clone());
+    plan.surroundings.disk = system.disk(&plan, executor);
+    execute_as_is(&RunSpec { launch: &launch, plan: &plan, ..*order }, folder, interrupts).await
+}
+
+async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
     let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
     let record = record(order)?;
     if order.foreign.is_some() || launch.is_described() {

@@ -22,6 +22,7 @@ use crate::host::text::suggested;
 use crate::runner::trial::Trials;
 use crate::systems::System;
 use crate::systems::daemons::bundled;
+use crate::systems::needs::leave_out_impossible;
 
 /// The most plans that are drawn for one run.
 const DRAWS: u64 = 8;
@@ -42,7 +43,12 @@ const SHORT_FRAMES: usize = 200_000;
 /// The system's model does not allow what is wished for.
 pub fn draw_for(executor: Executor, system: &System, nodes: Vec<String>, wishes: &Wishes, seed: u64) -> Result<Plan> {
     system.check_size(nodes.len())?;
-    let mut plan = draw(&system.setting(nodes), wishes, seed).map_err(|error| usage(error.to_string()))?;
+    let mut setting = system.setting(nodes);
+    if wishes.nemesis.iter().any(|name| name.trim() == "all") {
+        leave_out_impossible(&mut setting);
+    }
+    let mut plan = draw(&setting, wishes, seed).map_err(|error| usage(error.to_string()))?;
+    plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
     if executor != Executor::Processes {
         to_points(&mut plan);
     }
@@ -84,6 +90,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         plan.topology = args.topology;
         plan.limit_clients(args.concurrency.map(|clients| clients.of(count)));
         plan.settle_us = args.settle.or(plan.settle_us);
+        choose_disk(&mut plan, args);
         if args.may_miss {
             plan.maelstrom = true;
             plan.requested.clear();
@@ -91,17 +98,25 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         Ok(plan)
     };
     let plan = finished(seed)?;
-    let Some(sound) = system.sound().filter(|_| !plan.requested.is_empty() && is_short(&plan)) else { return Ok(plan) };
+    let is_tried = |plan: &Plan| !plan.requested.is_empty() && is_short(plan) && !system.needs_machines(plan, executor);
+    let Some(sound) = system.sound().filter(|_| is_tried(&plan)) else { return Ok(plan) };
     // Where a requested fault has nothing to disturb, another plan is drawn.
     let draws = if plan.operations.len() <= SPARSE_OPERATIONS { DRAWS_SPARSE } else { DRAWS };
     let others = (1..draws).map(|nth| finished(mix(seed, &[nth])));
     for plan in std::iter::once(Ok(plan.clone())).chain(others) {
         let plan = plan?;
-        if !Trials::simulated(&sound).run(&plan)?.verdict.misses_a_fault() {
+        if system.needs_machines(&plan, executor) || !Trials::simulated(&sound).run(&plan)?.verdict.misses_a_fault() {
             return Ok(plan);
         }
     }
     Ok(plan)
+}
+
+/// Gives a plan the disks of `--disk`.
+fn choose_disk(plan: &mut Plan, args: &WishArgs) {
+    if let Some(profile) = args.disk {
+        plan.surroundings.disk.get_or_insert_default().profile = profile;
+    }
 }
 
 /// Whether a plan is tried in a moment. Longer ones have room for every fault.
@@ -145,6 +160,7 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
     }
     plan.beyond_model |= wishes.beyond_model;
     plan.http |= system.speaks_http();
+    choose_disk(&mut plan, wishes);
     plan.settle_us = wishes.settle.or(plan.settle_us).or(system.settle_us());
     plan.validate(&text, &system.setting(plan.nodes.clone())).map_err(place)?;
     Ok(plan)
@@ -201,6 +217,7 @@ mod tests {
             nemesis_interval: None,
             latency: 0,
             concurrency: None,
+            disk: None,
             seed: None,
             names: Vec::new(),
             latency_dist: Latency::Constant,

@@ -169,6 +169,7 @@ impl<'a> Trials<'a> {
 
     /// Runs a plan in virtual time. Also returns what it reached, as in `run.json`.
     pub(crate) fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<(Trial, Value)> {
+        self.system.check_needs(plan, Executor::Sim)?;
         let header = self.system.header(plan)?.judged_by(&self.options);
         let bound_ms = self.system.bound_ms(plan);
         let facts = match &self.ground {

@@ -5,6 +5,7 @@
 pub mod daemons;
 pub mod launch;
 mod layers;
+pub(crate) mod needs;
 pub(crate) mod program;
 mod real;
 pub mod trust;
@@ -20,7 +21,7 @@ use temblor_node::layer::Layer;
 use temblor_node::model;
 use temblor_workloads::faults::{class_of, is_within};
 use temblor_workloads::lectures;
-use temblor_workloads::plan::{Ask, Kind, Plan};
+use temblor_workloads::plan::{Ask, Plan};
 use temblor_workloads::setting::{Crashes, Links, Setting};
 use temblor_workloads::workloads::{self, Workload};
 
@@ -150,7 +151,7 @@ impl System {
                 model::Crashes::Stop => Crashes::Stop,
                 model::Crashes::Recover | model::Crashes::RecoverAfresh => Crashes::Recover,
             },
-            // A real system does not report its syncs, so the data that a disk could lose is unknown.
+            // The planner of a real system counts its crashes, whatever it stores.
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader: self.reports_leaders(),
             consensus: model.timing == model::Timing::PartiallySynchronous,
@@ -220,6 +221,7 @@ impl System {
             fifo_gaps: None,
             availability_ppm: None,
             settle_us: self.has_to_come_back().then(|| self.bound_ms(plan) * 1_000),
+            disk: plan.surroundings.disk.map(|disk| disk.profile.name().to_owned()),
             checksum: None,
         })
     }
@@ -227,9 +229,8 @@ impl System {
     /// Whether a plan crashes too many nodes that lose their state.
     fn loses_all(&self, plan: &Plan) -> bool {
         let (model, nodes) = (&self.model, plan.nodes.len());
-        let victims: BTreeSet<&str> = plan.faults.iter().filter_map(|fault| fault.fault.victim()).collect();
-        let has_all =
-            plan.faults.iter().any(|fault| matches!(fault.fault, Kind::KillAll {} | Kind::RollingRestart { .. }));
+        let victims: BTreeSet<&str> = plan.faults.iter().flat_map(|fault| fault.fault.victims()).collect();
+        let has_all = plan.faults.iter().any(|fault| fault.fault.ends_lives() && fault.fault.victims().is_empty());
         let crashed = if has_all { nodes } else { victims.len() };
         let may_forget = model.crashes == model::Crashes::RecoverAfresh || self.real().is_some() && plan.beyond_model;
         may_forget && crashed > model.faulty.max(nodes)

@@ -139,7 +139,7 @@ fn nameable(setting: &Setting) -> Vec<&str> {
 fn outside(name: &str, setting: &Setting) -> DrawError {
     let over = setting.over.as_ref().map_or(String::new(), |over| format!(" over {over}"));
     let is_claim = setting.is_real() && find(name).is_some_and(FaultEntry::damages);
-    let claim = if is_claim { format!(", or \"{name}\" to `survives` in its [model]") } else { String::new() };
+    let claim = if is_claim { format!(", or \"{name}\" to `survives` in its description") } else { String::new() };
     DrawError(format!(
         "{name} is outside the system model of {}{over}, which does not claim to tolerate it; \
          add --beyond-model to inject it anyway{claim}",

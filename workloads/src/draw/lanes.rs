@@ -35,7 +35,10 @@ impl Draft<'_> {
         let comes_back = self.recovers();
         for name in on.into_iter().filter(|name| comes_back || *name != "kill") {
             // Two nodes have no more than one link each way.
-            let room = !matches!(name, "pause" | "stutter") && !self.reboots(name) && !self.degrades(name) && self.plan.nodes.len() > 2;
+            let room = !matches!(name, "pause" | "stutter")
+                && !self.reboots(name)
+                && !self.degrades(name)
+                && self.plan.nodes.len() > 2;
             let lanes = if room && self.one_in(4) { 2 } else { 1 };
             (0..lanes).for_each(|_| self.fill_lane(name));
         }

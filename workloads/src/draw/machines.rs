@@ -46,9 +46,11 @@ impl Draft<'_> {
                 let rate_ppm = self.log_uniform(10_000, 20_000_000).cast_signed();
                 Kind::ClockDrift { node, rate_ppm: if self.one_in(3) { -rate_ppm.min(1_000_000) } else { rate_ppm } }
             }
-            "clock-strobe" => {
-                Kind::ClockStrobe { node, offset_us: self.offset_us(), period_us: self.log_uniform(1_000, lasts_us / 8) }
-            }
+            "clock-strobe" => Kind::ClockStrobe {
+                node,
+                offset_us: self.offset_us(),
+                period_us: self.log_uniform(1_000, lasts_us / 8),
+            },
             _ => unreachable!("{name} is no lasting fault of a machine"),
         }
     }

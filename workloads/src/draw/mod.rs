@@ -179,8 +179,21 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     };
     let (victims, damaged, steady, unit, broadcasts, links) = (Vec::new(), Vec::new(), 0, 1, 0, 0);
     let (actions, pace_us) = (choice::actions(setting, wishes), setting.patience_us.unwrap_or_default());
-    let mut draft =
-        Draft { setting, wishes, chance, plan, faults, actions, pace_us, victims, damaged, steady, unit, broadcasts, links };
+    let mut draft = Draft {
+        setting,
+        wishes,
+        chance,
+        plan,
+        faults,
+        actions,
+        pace_us,
+        victims,
+        damaged,
+        steady,
+        unit,
+        broadcasts,
+        links,
+    };
     draft.draw_operations(workload.pattern);
     if draft.decides_once() {
         draft.draw_duel();

@@ -127,9 +127,9 @@ impl Plan {
 
 pub(super) fn check_pattern(pattern: Option<&str>) -> Result<(), String> {
     match pattern {
-        Some(pattern) if pattern.is_empty() || pattern.starts_with('/') => {
-            Err(format!("no file matches {pattern:?}; write a name or a path within the data directory, like \"*.wal\""))
-        }
+        Some(pattern) if pattern.is_empty() || pattern.starts_with('/') => Err(format!(
+            "no file matches {pattern:?}; write a name or a path within the data directory, like \"*.wal\""
+        )),
         Some(pattern) if pattern.len() > 1_000 => Err("a pattern for files has at most 1000 bytes".to_owned()),
         _ => Ok(()),
     }

@@ -488,7 +488,11 @@ fn check_chance(chance_ppm: u32) -> Result<(), String> {
 }
 
 fn check_offset(offset_us: i64) -> Result<(), String> {
-    if offset_us == 0 { Err("with an offset of 0 the clock is right".to_owned()) } else { check_time(offset_us.unsigned_abs()) }
+    if offset_us == 0 {
+        Err("with an offset of 0 the clock is right".to_owned())
+    } else {
+        check_time(offset_us.unsigned_abs())
+    }
 }
 
 /// Checks that each of the alternating states lasts some time.

@@ -2,6 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::campaign::journal;
+use crate::host::size::parse_size;
 
 /// A campaign with this bound. Each run has 1,000 bytes of history and 10,000 of data; runs 0, 2 and 3 break the same promise, run 4
 /// another one, and run 1 holds. Returns what is left of each run, and the sentence.

@@ -5,6 +5,7 @@
 
 mod clocks;
 mod cores;
+mod disks;
 mod kernel;
 mod limits;
 mod machines;
@@ -21,6 +22,7 @@ use crate::executor::processes::Rehearsal;
 use crate::host::containment::Probe;
 
 pub(crate) use clocks::clocks;
+pub(crate) use disks::disks;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 

@@ -10,30 +10,38 @@ use tokio::process::Command;
 use super::Setup;
 use super::network::Network;
 use crate::systems::daemons::Membership;
+use crate::testbed::disk::served::ServedDisk;
 use crate::testbed::machines::{self, Blueprint, Namespace, Program, address};
 
 /// The berth of a machine.
-#[derive(Debug)]
-pub struct Berth {
+pub struct Berth<'a> {
     network: Namespace,
     blueprint: PathBuf,
     /// The variables of the user that must not reach it.
     unset: Vec<OsString>,
+    disk: Option<&'a ServedDisk>,
 }
 
-impl Berth {
+impl<'a> Berth<'a> {
     /// Connects the machine of a node, and writes its description; `None` if nodes are not machines.
-    pub fn prepare(network: &Network, setup: &Setup<'_>, node: usize) -> io::Result<Option<Self>> {
+    pub fn prepare(
+        network: &Network,
+        disk: Option<&'a ServedDisk>,
+        setup: &Setup<'_>,
+        node: usize,
+    ) -> io::Result<Option<Self>> {
         let Network::Packets(network) = network else { return Ok(None) };
         let Setup { launch, plan, folder, .. } = *setup;
         let name = &plan.nodes[node];
         let data = absolute(folder.data(name))?;
         let logs = data.parent().unwrap_or(Path::new("/")).to_owned();
         if let Some(real) = &launch.real {
-            let is_new = std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none());
+            let is_empty = || std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none());
+            let is_new = disk.map_or_else(is_empty, ServedDisk::is_empty);
             std::fs::create_dir_all(&data)?;
             let blueprint = real.blueprint(Membership { names: &plan.nodes, node, is_new }, data, logs)?;
-            return Ok(Some(Self { unset: real.unset(), ..Self::begin(network, node, &blueprint)? }));
+            disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&blueprint.data))?;
+            return Ok(Some(Self { unset: real.unset(), disk, ..Self::begin(network, node, &blueprint)? }));
         }
         let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
         let blueprint = Blueprint {
@@ -45,13 +53,13 @@ impl Berth {
             adapter: Program { name: "node".to_owned(), command, environment: launch.environment.clone() },
             logs,
         };
-        Self::begin(network, node, &blueprint).map(Some)
+        Ok(Some(Self { disk, ..Self::begin(network, node, &blueprint)? }))
     }
 
     fn begin(network: &machines::MachineNetwork, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
         let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
         std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
-        Ok(Self { network: network.begin_life(node)?, blueprint: path, unset: Vec::new() })
+        Ok(Self { network: network.begin_life(node)?, blueprint: path, unset: Vec::new(), disk: None })
     }
 
     /// The command that starts the machine.
@@ -61,6 +69,7 @@ impl Berth {
         for name in self.unset {
             command.env_remove(name);
         }
+        self.disk.map(|disk| disk.connect(command.as_std_mut())).transpose()?;
         self.network.enclose(command.as_std_mut());
         Ok(command)
     }

@@ -71,7 +71,7 @@ impl NodeProcess {
     pub fn start(
         launch: &Launch,
         place: &LifeSetup,
-        berth: Option<Berth>,
+        berth: Option<Berth<'_>>,
         events: mpsc::Sender<ControllerEvent>,
     ) -> io::Result<Self> {
         std::fs::create_dir_all(&place.data)?;

@@ -44,6 +44,9 @@ impl Machine<'_> {
                 for fault in self.traps.take_all(node) {
                     self.notify(order::Event::Wrote(fault));
                 }
+                // An error of its disk may be why it ended.
+                self.heed_disks();
+                self.disks.of(node).inspect(|disk| disk.end_life());
                 (self.seats[node].life, self.seats[node].shim) = (None, None);
                 self.network.down(node);
                 self.notify(order::Event::Exited { node, status: status_text(status), why: None });
@@ -77,6 +80,7 @@ impl Machine<'_> {
                 self.notify(order::Event::Said { node, said: Said::Indication(indication) });
             }
             ControllerEvent::Responded { node, response } => self.responded(node, response),
+            ControllerEvent::Disk => self.heed_disks(),
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),
         }

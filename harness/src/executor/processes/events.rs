@@ -78,6 +78,8 @@ pub enum ControllerEvent {
         /// Its response.
         response: crate::testbed::machines::control::Response,
     },
+    /// A served disk has something to report.
+    Disk,
     /// Something has suspended the harness, and it continues.
     Woken,
     /// The proxy has seen the frame for the frame anchor at this position.

@@ -7,6 +7,7 @@ mod admin;
 mod berth;
 mod child;
 mod descriptors;
+mod disks;
 mod dispatch;
 mod events;
 mod interrupts;
@@ -28,7 +29,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
-use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
@@ -52,6 +52,7 @@ use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::logs::{first_error, last_lines};
 use crate::testbed::machines::ended_daemon;
+use disks::Disks;
 use events::ControllerEvent;
 use network::Network;
 use output::Still;
@@ -105,6 +106,7 @@ struct Machine<'a> {
     conductor: Conductor<'a>,
     /// The network between the nodes.
     network: Network,
+    disks: Disks,
     /// The state of each node.
     seats: Vec<Seat>,
     /// The queue for events from the tasks around the run.
@@ -150,6 +152,7 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
         ),
         traps: Traps::new(network.clone()),
         network,
+        disks: Disks::open(plan, &sender).context("failed to make the disks")?,
         seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
         sender,
         events,
@@ -229,7 +232,8 @@ impl Machine<'_> {
         self.end_processes().await;
         let traced = self.network.trace_failure();
         let unmatched = self.unmatched_leader_texts();
-        let mut troubles = [self.describe_troubles(), self.network.shortcoming().into_iter().collect()].concat();
+        let mut troubles =
+            [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), self.keep_files()].concat();
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
@@ -252,12 +256,7 @@ impl Machine<'_> {
     }
 
     async fn end_processes(&mut self) {
-        for seat in &self.seats {
-            if let Some(life) = &seat.life {
-                // This also waits for a process that has just ended by itself.
-                let _ = signals::send(life.pid, Signal::SIGKILL);
-            }
-        }
+        (0..self.seats.len()).for_each(|node| self.kill(node));
         let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
         while self.seats.iter().any(|seat| seat.life.is_some()) {
             match tokio::time::timeout_at(deadline, self.events.recv()).await {
@@ -335,6 +334,9 @@ impl Machine<'_> {
             .collect();
         let features = self.setup.launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
         let mut facts = json!({ "nodes": nodes, "network": self.network.facts(), "served": self.services.served() });
+        if let Some(disks) = self.disks.facts(self.setup.plan) {
+            facts["disks"] = disks;
+        }
         self.conductor.add_reached(&features, &mut facts);
         facts
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
+use temblor_workloads::plan::Kind;
 use temblor_workloads::reboot::Write;
 
 use super::berth::Berth;
@@ -33,7 +34,10 @@ impl Machine<'_> {
         match order {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.ask(node, request),
-            Order::CutPower(node) => self.network.unplug(node),
+            Order::CutPower(node) => {
+                self.network.unplug(node);
+                self.disks.of(node).inspect(|disk| disk.cut_power());
+            }
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
@@ -51,11 +55,20 @@ impl Machine<'_> {
                 self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Damage { fault, node, kind, mut synced } => {
-                let mut disk = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
-                let files = inflict(&kind, &mut disk, &mut synced);
+                let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
+                let files = match self.disks.of(node) {
+                    Some(disk) => disk.damage(fault, &kind),
+                    None => inflict(&kind, &mut directory, &mut synced),
+                };
                 self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
             }
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
+            Order::AwaitIo { fault, node, kind } => {
+                _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind))
+            }
+            Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind),
+            Order::Restore { fault, node } => self.restore(fault, node),
+            Order::Forget(fault) if self.end_wait_on_disk(fault) => {}
             Order::Forget(fault) => {
                 let has_sprung = self.traps.take(fault);
                 let event = if has_sprung { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) };
@@ -93,7 +106,7 @@ impl Machine<'_> {
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
         // Before the start, or a daemon's first lines would count as old ones.
         let logs = self.setup.launch.real.as_ref().map(|real| real.claims(&folder.file("nodes"), name));
-        let berth = Berth::prepare(&self.network, self.setup, node);
+        let berth = Berth::prepare(&self.network, self.disks.of(node), self.setup, node);
         match berth.and_then(|berth| child::NodeProcess::start(self.setup.launch, &place, berth, self.sender.clone())) {
             Ok(process) => {
                 // The pid outside, which is different in a PID namespace.
@@ -166,12 +179,26 @@ impl Machine<'_> {
         }
     }
 
-    fn kill(&mut self, node: usize) {
+    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) {
+        if kind.needs_disk() {
+            self.disks.of(node).inspect(|disk| disk.begin(fault, kind));
+        }
+    }
+
+    fn restore(&mut self, fault: u32, node: usize) {
+        self.heed_disks();
+        let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
+        let has_bitten = evidence.is_some();
+        self.notify(order::Event::Restored { fault, evidence: evidence.unwrap_or_default(), has_bitten });
+    }
+
+    pub(super) fn kill(&mut self, node: usize) {
         let seat = &mut self.seats[node];
         if let Some(life) = &seat.life {
             seat.is_killed = true;
             // The exit status shows whether a process had just ended by itself.
             let _ = signals::send(life.pid, Signal::SIGKILL);
+            self.disks.release(node, life.pid);
         }
     }
 
@@ -204,6 +231,9 @@ impl Machine<'_> {
     }
 
     fn await_write(&mut self, fault: u32, node: usize, write: Write, wait_us: u64) {
+        if let Some(disk) = self.disks.awaiting(fault, node) {
+            return disk.await_write(fault, write);
+        }
         let watch = Watch::begin(&self.setup.folder.data(&self.setup.plan.nodes[node]), write);
         if let (Ok(watch), Some(life)) = (watch, &self.seats[node].life) {
             let wait = Duration::from_micros(wait_us);

@@ -202,7 +202,9 @@ impl<'a, C: Cluster> World<'a, C> {
                 self.traps.retain(|trap| trap.fault != fault);
                 self.notify(order::Event::Forgotten(fault));
             }
-            Order::Administer { .. } => unreachable!("a valid plan has such faults for real systems only"),
+            Order::Administer { .. } | Order::AwaitIo { .. } | Order::Degrade { .. } | Order::Restore { .. } => {
+                unreachable!("a plan with such faults is refused in virtual time")
+            }
             Order::LookOut(anchors) => self.watches = anchors.into_iter().enumerate().collect(),
             Order::Explain { node, what } => {
                 self.notes.push(format!("{} {what}", self.plan.nodes[node]));

@@ -6,6 +6,7 @@
 
 mod actions;
 mod links;
+mod machines;
 mod pauses;
 mod reboots;
 
@@ -21,6 +22,7 @@ use super::schedule::ScheduleEntry;
 use crate::host::text::counted;
 use actions::Action;
 use links::Flap;
+use machines::Degradation;
 use pauses::{Pause, Stutter};
 use reboots::Reboot;
 
@@ -44,6 +46,7 @@ enum What {
     Flap(Flap),
     Reboot(Reboot),
     Action(Action),
+    Machine(Degradation),
 }
 
 /// The interval at which a fault checks for a restarting node, in ns.
@@ -64,6 +67,7 @@ impl Conductor<'_> {
             Kind::Pause { node } => self.pause(id, node),
             Kind::Stutter { node, stopped_us, running_us } => self.stutter(id, node, *stopped_us, *running_us),
             Kind::Action { .. } => self.act_on(fault),
+            kind if kind.needs_disk() || kind.is_of_clock() => self.degrade(id, kind),
             kind => self.disturb(id, kind),
         };
         match (begun, fault.for_us) {
@@ -117,6 +121,7 @@ impl Conductor<'_> {
             Some(What::Flap(_)) => self.lift_flap(id),
             Some(What::Reboot(_)) => self.lift_reboot(id),
             Some(What::Action(_)) => self.lift_action(id),
+            Some(What::Machine(_)) => self.lift_degradation(id),
             None => {}
         }
     }

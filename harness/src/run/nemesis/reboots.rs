@@ -11,6 +11,7 @@ use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::{Kind, READY};
 use temblor_workloads::reboot::{RebootStep, steps};
 
+use super::machines::merge;
 use super::{Active, What};
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
@@ -29,6 +30,8 @@ pub(super) struct Reboot {
     dying: BTreeSet<usize>,
     /// The killed nodes that have not restarted.
     down: BTreeSet<usize>,
+    /// The nodes that lose their power while another fault has them down.
+    were_down: BTreeSet<usize>,
     /// The restarted nodes that are not ready yet.
     starting: BTreeSet<usize>,
     kills: u64,
@@ -57,24 +60,50 @@ impl Conductor<'_> {
         if let Some(node) = stopping.filter(|node| self.stopped_by(*node).is_some()) {
             return Err(format!("{} is shutting down", self.name(node)));
         }
+        let nodes = self.hit_by(kind)?;
+        let first_up = nodes.iter().find(|node| self.nodes[**node].is_up()).map(|node| self.name(*node));
+        let nodes: Vec<String> = nodes.into_iter().map(|node| self.name(node).to_owned()).collect();
+        if matches!(kind, Kind::PowerFailure { .. }) {
+            value["nodes"] = json!(nodes);
+        }
         let target = match victim {
             Some(victim) => {
                 let name = self.name(victim);
                 value["node"] = json!(name);
                 name
             }
-            None if self.nodes.iter().any(|node| node.is_up()) => "",
-            None => return Err("every node is down".to_owned()),
+            None => first_up.ok_or("every node is down")?,
         };
         self.recorder.nemesis(Type::Invoke, f, &value);
         let comes_back = for_us.is_some() || self.task.header.crashes == Crashes::Recover;
         let returns = comes_back || !matches!(kind, Kind::Kill { .. });
-        let mut reboot = Reboot::new(kind, steps(kind, target, &self.task.plan.nodes), returns);
+        let mut reboot = Reboot::new(kind, steps(kind, target, &nodes), returns);
         reboot.stopping = stopping.map(|node| (node, self.now_ns));
         self.orders.extend(stopping.map(|node| Order::Administer { fault: id, node, admin: Admin::Terminate }));
+        if let Some(node) = victim.filter(|_| kind.needs_disk()) {
+            reboot.awaits_since_ns = Some(self.now_ns);
+            self.orders.push(Order::AwaitIo { fault: id, node, kind: kind.clone() });
+        }
         self.faults.insert(id, Active { f, value, what: What::Reboot(reboot) });
         self.go_on(id);
         Ok(())
+    }
+
+    /// The nodes that a fault names, each once, or else all.
+    fn hit_by(&self, kind: &Kind) -> Result<Vec<usize>, String> {
+        let mut nodes = Vec::new();
+        for name in kind.victims() {
+            nodes.extend(Some(self.named(name)?).filter(|node| !nodes.contains(node)));
+        }
+        Ok(if nodes.is_empty() { (0..self.nodes.len()).collect() } else { nodes })
+    }
+
+    /// Restarts a node that has stopped because of a fault, whose op has ended.
+    pub(super) fn restart_stopped(&mut self, id: u32, f: &'static str, node: usize) {
+        let mut reboot = Reboot::new(&Kind::Kill { node: self.name(node).to_owned() }, VecDeque::new(), true);
+        (reboot.down, reboot.is_lifted, reboot.is_told) = ([node].into(), true, true);
+        self.faults.entry(id).or_insert(Active { f, value: Value::Null, what: What::Reboot(reboot) });
+        self.go_on(id);
     }
 
     /// Whether a fault is still killing and restarting nodes.
@@ -111,6 +140,11 @@ impl Conductor<'_> {
 
     /// Continues after a pause, or after the longest wait for a write.
     pub(super) fn turn_reboot(&mut self, id: u32) {
+        let awaits = |active: &Active| matches!(&active.what, What::Reboot(of) if of.awaits_since_ns.is_some());
+        if self.task.header.disk.is_some() && self.faults.get(&id).is_some_and(awaits) {
+            // Otherwise the disk would stop at a later write, and nobody would kill its node.
+            return self.orders.push(Order::Forget(id));
+        }
         self.stop_waiting(id);
         self.go_on(id);
     }
@@ -136,11 +170,22 @@ impl Conductor<'_> {
         }
     }
 
-    /// The node had not written when the fault ended.
+    /// Handles the call that this fault waits for.
+    pub(in crate::run) fn caught(&mut self, id: u32, evidence: Value) {
+        self.faults.entry(id).and_modify(|active| merge(&mut active.value, evidence));
+        self.wrote(id);
+    }
+
+    /// The node had not written when the wait ended.
     pub(in crate::run) fn forgotten(&mut self, id: u32) {
         self.stop_waiting(id);
-        if let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id) {
-            reboot.steps.clear();
+        if let Some(Active { what: What::Reboot(reboot), value, .. }) = self.faults.get_mut(&id) {
+            if reboot.is_lifted {
+                reboot.steps.clear();
+            }
+            if reboot.kind.needs_disk() {
+                value["reason"] = json!("no such call came");
+            }
             self.go_on(id);
         }
     }
@@ -155,10 +200,11 @@ impl Conductor<'_> {
             let value = json!({ "of": id, "class": "kill", "node": name, "status": status });
             self.recorder.nemesis(Type::Ok, "kill", &value);
         }
-        if class_of(&reboot.kind) != "disk" {
-            return self.damaged(id, node, Vec::new());
-        }
         let kind = reboot.kind.clone();
+        if cuts_power(&kind) { self.damage(id, node, kind) } else { self.damaged(id, node, Vec::new()) }
+    }
+
+    fn damage(&mut self, id: u32, node: usize, kind: Kind) {
         let state = &self.nodes[node];
         let (bytes, is_complete) = (state.synced.clone(), state.reports_syncs);
         let synced = Synced { bytes, reported: self.reported_files(), is_complete };
@@ -166,11 +212,19 @@ impl Conductor<'_> {
     }
 
     /// Handles the damage to a killed node's files.
-    pub(in crate::run) fn damaged(&mut self, id: u32, node: usize, files: Vec<Value>) {
+    pub(in crate::run) fn damaged(&mut self, id: u32, node: usize, mut files: Vec<Value>) {
+        let name = self.name(node);
         let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id) else { return };
+        if matches!(reboot.kind, Kind::PowerFailure { .. }) {
+            files.iter_mut().for_each(|file| file["node"] = json!(name));
+        }
+        let impairs = reboot.kind.damages() && !files.is_empty() && self.task.header.disk.is_some();
         reboot.damage.extend(files);
         reboot.dying.remove(&node);
-        reboot.down.insert(node);
+        reboot.down.extend((!reboot.were_down.contains(&node)).then_some(node));
+        if impairs {
+            self.impair(id, node);
+        }
         self.go_on(id);
     }
 
@@ -310,6 +364,13 @@ impl Conductor<'_> {
     }
 
     fn kill_for(&mut self, id: u32, f: &str, node: usize, reboot: &mut Reboot) {
+        // What a crashed process has written is in the memory of its machine until the power fails.
+        if self.nodes[node].stage == Stage::Down && matches!(reboot.kind, Kind::PowerFailure { .. }) {
+            reboot.dying.insert(node);
+            reboot.were_down.insert(node);
+            self.orders.push(Order::CutPower(node));
+            self.damage(id, node, reboot.kind.clone());
+        }
         if !self.nodes[node].is_up() {
             return;
         }
@@ -320,7 +381,7 @@ impl Conductor<'_> {
         self.nodes[node].killed_by = Some(id);
         reboot.kills += 1;
         reboot.dying.insert(node);
-        if class_of(&reboot.kind) == "disk" {
+        if cuts_power(&reboot.kind) {
             self.orders.push(Order::CutPower(node));
         }
         self.orders.push(Order::Kill(node));
@@ -346,6 +407,7 @@ impl Reboot {
             returns,
             dying: BTreeSet::new(),
             down: BTreeSet::new(),
+            were_down: BTreeSet::new(),
             starting: BTreeSet::new(),
             kills: 0,
             starts: 0,
@@ -374,9 +436,14 @@ impl Reboot {
             value["starts"] = json!(self.starts);
             value["before_ready"] = json!(self.before_ready);
         }
-        if damages {
+        if cuts_power(&self.kind) {
             value["files"] = json!(self.damage);
         }
         self.kills > 0 && (!damages || !self.damage.is_empty()) && value.get("reason").is_none()
     }
+}
+
+/// Whether a fault takes its nodes off the network at once, and then changes their files.
+fn cuts_power(kind: &Kind) -> bool {
+    kind.damages() || kind.keep_ppm().is_some()
 }

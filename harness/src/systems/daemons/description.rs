@@ -10,7 +10,7 @@ use temblor_workloads::setting::Role;
 use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
-use super::features::{Rate, Support};
+use super::features::{Disk, Rate, Support};
 use super::words::misspelt;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
@@ -77,6 +77,12 @@ pub struct Description {
     /// The system's model.
     #[serde(default)]
     pub model: Model,
+    /// The faults of disks and clocks that it claims to survive.
+    #[serde(default)]
+    pub(crate) survives: Vec<Spanned<String>>,
+    /// The disks of its machines, where temblor serves them.
+    #[serde(default)]
+    pub(crate) disk: Disk,
     /// The promised properties of each workload.
     pub promises: BTreeMap<Spanned<String>, Vec<Spanned<String>>>,
     /// The same system with other settings.

@@ -1,16 +1,18 @@
-//! The optional parts of a description that shape its plans: the rate, the adapter's abilities, actions and events.
+//! The optional parts of a description that shape its plans: the rate, the adapter's abilities, actions, events and disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer};
 use temblor_workloads::faults::FAULTS;
-use temblor_workloads::plan::EVENTS;
+use temblor_workloads::plan::{EVENTS, Profile};
 use temblor_workloads::setting::{Action, Features, Role};
 use temblor_workloads::workloads;
 use toml::{Spanned, Value};
 
 use super::Description;
 use crate::config::diagnostic::Mistake;
+use crate::host::size::parse_size;
+use crate::host::text::suggested;
 
 /// The most requests a second, as for `--rate`.
 const RATE_MAX: u32 = 100_000;
@@ -26,6 +28,16 @@ pub(crate) enum Rate {
     All(u32),
     /// For these workloads.
     ByWorkload(BTreeMap<String, u32>),
+}
+
+/// The table `[disk]`.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Disk {
+    pub profile: Profile,
+    /// The most memory for the files of one node, in bytes.
+    #[serde(deserialize_with = "limit")]
+    pub limit: Option<u64>,
 }
 
 /// An optional ability of an adapter.
@@ -56,7 +68,22 @@ impl Description {
         (features.renewals, features.updates) = (supports(Support::Renew), supports(Support::Update));
         features.actions = self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)).collect();
         features.events = events.into_iter().cloned().collect();
+        features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features
+    }
+
+    fn check_claims(&self) -> Result<(), Mistake> {
+        let faults = FAULTS.iter().filter(|fault| fault.is_of_machines());
+        let known: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
+        let Some(claim) = self.survives.iter().find(|claim| !known.contains(claim.get_ref().as_str())) else {
+            return Ok(());
+        };
+        let (name, known) = (claim.get_ref(), Vec::from_iter(known));
+        let meant = suggested(name, known.iter().copied());
+        Err(Mistake::at(
+            claim,
+            format!("{name} is not a fault of disks or clocks{meant} (known: {})", known.join(", ")),
+        ))
     }
 
     pub(super) fn check_features(&self, text: &str) -> Result<(), Mistake> {
@@ -66,7 +93,10 @@ impl Description {
             let message = "only the command of an action has a peer; use [each] for lists of nodes".to_owned();
             return Err(Mistake { message, span: text.find(PEER).map(|at| at..at + PEER.len()) });
         }
-        let mut taken: BTreeSet<&str> = FAULTS.iter().flat_map(|fault| [fault.name, fault.class]).collect();
+        self.check_claims()?;
+        // Descriptions may be older than the faults of machines; then such a name means the action.
+        let faults = FAULTS.iter().filter(|fault| !fault.needs_machines() && fault.name != "power-failure");
+        let mut taken: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         taken.extend(["all", "none"]);
         for action in &self.action {
             let name = check_name(&action.name)?;
@@ -111,6 +141,11 @@ fn check_name(name: &Spanned<String>) -> Result<&str, Mistake> {
     }
     let rule = format!("begin with a letter, and use at most {NAME_MAX} letters, digits, - and _");
     Err(Mistake::at(name, format!("{text:?} can't be a name: {rule}")))
+}
+
+fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    let size = String::deserialize(deserializer).ok().as_deref().and_then(parse_size);
+    size.map(Some).ok_or_else(|| serde::de::Error::custom("this is not a size; write \"500MB\" or \"2GB\""))
 }
 
 impl<'de> Deserialize<'de> for Rate {

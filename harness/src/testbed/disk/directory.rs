@@ -106,7 +106,10 @@ pub(crate) fn entries(root: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
         };
         for entry in entries {
             let entry = entry?;
-            let facts = entry.metadata()?;
+            let facts = match entry.metadata() {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                facts => facts?,
+            };
             folders.extend(facts.is_dir().then(|| entry.path()));
             found.push((entry.path(), facts));
         }

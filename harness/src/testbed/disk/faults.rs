@@ -13,15 +13,25 @@ use temblor_node::journal::Files;
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Kind;
 
+use super::survival::{appended, part};
+
 /// The number of bytes to read or write at once, and the most changed bytes to hash.
 const PIECE: usize = 64 << 10;
 /// The most files to name in the evidence; the others are only counted.
-const NAMED_MAX: usize = 100;
+pub(super) const NAMED_MAX: usize = 100;
 
 /// The files of a node that is down. Every access may fail.
 pub trait Disk {
     /// The length of each file, by name.
     fn lengths(&self) -> io::Result<BTreeMap<String, u64>>;
+    /// Where the data of a file of this length ends, if only zeros follow.
+    fn end_of_data(&self, _file: &str, length: u64) -> u64 {
+        length
+    }
+    /// The next position in a file at which it has data.
+    fn next_data(&self, _file: &str, from: u64) -> u64 {
+        from
+    }
     /// Fills `bytes` from a position in a file.
     fn read(&self, file: &str, from: u64, bytes: &mut [u8]) -> io::Result<()>;
     /// Overwrites a file with `bytes` from a position on.
@@ -63,11 +73,11 @@ pub fn inflict(kind: &Kind, disk: &mut dyn Disk, syncs: Syncs<'_>) -> Vec<Value>
         Ok(lengths) => lengths,
         Err(error) => return vec![json!({ "error": error.to_string() })],
     };
-    let (mut evidence, mut unnamed) = (Vec::new(), 0_u64);
+    let mut evidence = Vec::new();
     for (file, length) in lengths {
         let known = syncs.durable.contains_key(&file) || (syncs.is_reported)(&file);
         let synced = known.then(|| syncs.durable.get(&file).copied().unwrap_or(0));
-        let Some(harm) = harm(kind, length, synced) else { continue };
+        let Some(harm) = harm(kind, disk.end_of_data(&file, length), synced) else { continue };
         let shown = strike(disk, &file, length, harm);
         // Unsynced data that survives is on the disk afterwards.
         let left = match harm {
@@ -75,31 +85,34 @@ pub fn inflict(kind: &Kind, disk: &mut dyn Disk, syncs: Syncs<'_>) -> Vec<Value>
             Harm::Removal if shown.is_ok() => 0,
             _ => length,
         };
-        if matches!(kind, Kind::LoseUnsynced { .. }) {
+        if kind.keep_ppm().is_some() {
             syncs.durable.insert(file.clone(), left);
         } else {
             syncs.durable.entry(file.clone()).and_modify(|durable| *durable = left.min(*durable));
         }
-        let shown = shown.unwrap_or_else(|error| Some(json!({ "file": file, "error": error.to_string() })));
-        match shown {
-            Some(_) if evidence.len() == NAMED_MAX => unnamed += 1,
-            shown => evidence.extend(shown),
-        }
+        evidence.extend(shown.unwrap_or_else(|error| Some(json!({ "file": file, "error": error.to_string() }))));
     }
-    evidence.extend((unnamed > 0).then(|| json!({ "more": unnamed })));
+    let mut evidence = at_most_named(evidence);
     if matches!(kind, Kind::Wipe { .. }) {
         evidence.extend(disk.clear().err().map(|error| json!({ "error": error.to_string() })));
     }
     evidence
 }
 
+/// The evidence for the first files, and the number of the others.
+pub(super) fn at_most_named(mut evidence: Vec<Value>) -> Vec<Value> {
+    let unnamed = evidence.len().saturating_sub(NAMED_MAX);
+    evidence.truncate(NAMED_MAX);
+    evidence.extend((unnamed > 0).then(|| json!({ "more": unnamed })));
+    evidence
+}
+
 /// The damage of a fault to a file of this length, with its durable part; `synced` is `None` if that is unknown.
 fn harm(kind: &Kind, length: u64, synced: Option<u64>) -> Option<Harm> {
+    if let Some(keep_ppm) = kind.keep_ppm() {
+        return Some(Harm::Cut(appended(synced?.min(length), length, keep_ppm)));
+    }
     Some(match kind {
-        Kind::LoseUnsynced { keep_ppm, .. } => {
-            let durable = synced?.min(length);
-            Harm::Cut(durable + part(length - durable, *keep_ppm))
-        }
         Kind::TruncateTail { bytes, .. } => Harm::Cut(length.saturating_sub(*bytes)),
         Kind::TornWrite { bytes, .. } => Harm::Zeroes(length.saturating_sub(*bytes)),
         Kind::Bitflip { at_ppm, .. } if length > 0 => Harm::Flip(part(length - 1, *at_ppm)),
@@ -122,7 +135,7 @@ fn strike(disk: &mut dyn Disk, file: &str, length: u64, harm: Harm) -> io::Resul
         }
         Harm::Zeroes(from) => return zero(disk, file, length, from),
         Harm::Flip(at) => {
-            let mut byte = [0];
+            let (at, mut byte) = (disk.next_data(file, at), [0]);
             disk.read(file, at, &mut byte)?;
             let flipped = [byte[0] ^ (1 << (at % 8))];
             disk.write(file, at, &flipped)?;
@@ -134,9 +147,9 @@ fn strike(disk: &mut dyn Disk, file: &str, length: u64, harm: Harm) -> io::Resul
 
 /// Overwrites the end of a file with zeros; no evidence if it already had only zeros there.
 fn zero(disk: &mut dyn Disk, file: &str, length: u64, from: u64) -> io::Result<Option<Value>> {
-    let (mut from, mut shown) = (from, None);
-    while from < length {
-        let size = usize::try_from(length - from).unwrap_or(usize::MAX).min(PIECE);
+    let (mut from, end, mut shown) = (from, disk.end_of_data(file, length), None);
+    while from < end {
+        let size = usize::try_from(end - from).unwrap_or(usize::MAX).min(PIECE);
         let (mut before, after) = (vec![0; size], vec![0; size]);
         disk.read(file, from, &mut before)?;
         if let Some(first) = before.iter().position(|byte| *byte != 0) {
@@ -153,11 +166,6 @@ fn zero(disk: &mut dyn Disk, file: &str, length: u64, from: u64) -> io::Result<O
 fn changed(file: &str, length: u64, at: u64, pieces: [&[u8]; 2]) -> Value {
     let hash = pieces.map(|piece| format!("{:016x}", of_bytes(piece)));
     json!({ "file": file, "bytes": [length, length], "at": at, "hash": hash })
-}
-
-/// This many millionths of a number.
-fn part(whole: u64, ppm: u32) -> u64 {
-    u64::try_from(u128::from(whole) * u128::from(ppm) / 1_000_000).expect("a part is less than the whole")
 }
 
 /// The files of a simulated disk.

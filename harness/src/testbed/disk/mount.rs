@@ -1,18 +1,62 @@
 //! The machine's side of a served disk.
+//!
+//! The kernel wants /dev/fuse opened and mounted in one user namespace, but anybody may serve it. So the machine mounts its disk, and
+//! sends the descriptor to the harness. The mount exists only in the machine's namespace, and ends with its last process.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-/// Makes everything below the data directory durable. It must not call `sync` or `syncfs`, which lead here.
+use nix::libc::{O_APPEND, O_NOFOLLOW, O_NONBLOCK, O_SYNC};
+use nix::mount::MsFlags;
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use nix::unistd::{close, getegid, geteuid};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+
+use super::directory::entries;
+use crate::testbed::machines::interception::DISK_VARIABLE;
+
+/// The device through which the kernel asks a server.
+pub(super) const DEVICE: &str = "/dev/fuse";
+/// A sync of a directory that was opened with these flags, which no program has a use for, stands for `sync`.
+pub(super) const WHOLE_DISK: i32 = O_APPEND | O_SYNC;
+
+/// Mounts the disk on the data directory, if this machine has one.
+pub(crate) fn mount(data: &Path) -> io::Result<()> {
+    let Some(socket) = std::env::var_os(DISK_VARIABLE) else { return Ok(()) };
+    let socket: RawFd = socket.to_string_lossy().parse().map_err(io::Error::other)?;
+    let device = File::options().read(true).write(true).open(DEVICE)?;
+    let (descriptor, user, group) = (device.as_raw_fd(), geteuid(), getegid());
+    let options = format!("fd={descriptor},rootmode=40000,user_id={user},group_id={group},default_permissions");
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    nix::mount::mount(Some("temblor"), data, Some("fuse"), flags, Some(options.as_str()))?;
+    let (bytes, rights) = ([IoSlice::new(b"!")], [ControlMessage::ScmRights(&[descriptor])]);
+    sendmsg::<()>(socket, &bytes, &rights, MsgFlags::empty(), None)?;
+    // Only the harness may keep the device open: when it dies, every call on the disk has to end.
+    Ok(close(socket)?)
+}
+
+/// The harness's side of that; `None` if the machine has ended before.
+pub(super) fn receive(socket: &UnixStream) -> Option<OwnedFd> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut rights = RecvAncillaryBuffer::new(&mut space);
+    let call = || recvmsg(socket, &mut [IoSliceMut::new(&mut [0])], &mut rights, RecvFlags::CMSG_CLOEXEC);
+    rustix::io::retry_on_intr(call).ok()?;
+    rights.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
+        _ => None,
+    })
+}
+
+/// Makes everything on the disk durable. It must not call `sync` or `syncfs`, which lead here.
 pub(crate) fn sync_all(data: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(data)? {
-        let entry = entry?;
-        match entry.file_type()? {
-            kind if kind.is_dir() => sync_all(&entry.path())?,
-            kind if kind.is_file() => File::open(entry.path())?.sync_all()?,
-            _ => {}
-        }
+    // The kernel keeps what was written to a mapped file until somebody closes that file. Files may vanish meanwhile.
+    for (path, _) in entries(data)?.into_iter().filter(|(_, facts)| facts.is_file()) {
+        drop(File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(path));
     }
-    File::open(data)?.sync_all()
+    fs::OpenOptions::new().read(true).custom_flags(WHOLE_DISK).open(data)?.sync_all()
 }

@@ -34,7 +34,7 @@ pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
 /// Moves this process into new namespaces: user, mounts, host name, shared memory and, for its children, processes. It already
 /// has its network.
 pub fn part() -> Result<(), Refusal> {
-    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    let ((uid, gid), inside) = ((geteuid().as_raw(), getegid().as_raw()), user_inside());
     let namespaces = CloneFlags::CLONE_NEWUSER
         | CloneFlags::CLONE_NEWPID
         | CloneFlags::CLONE_NEWNS
@@ -46,14 +46,19 @@ pub fn part() -> Result<(), Refusal> {
         fs::write(&path, text).map_err(|error| Refusal::of(&format!("write {path}"), error))
     };
     write("setgroups", "deny".to_owned())?;
-    write("uid_map", format!("{} {uid} 1", ordinary(uid)))?;
-    write("gid_map", format!("{} {gid} 1", ordinary(gid)))
+    write("uid_map", format!("{} {uid} 1", inside.0))?;
+    write("gid_map", format!("{} {gid} 1", inside.1))
 }
 
 /// Gives the machine its name and its own files. Its first process calls this.
 pub fn furnish(blueprint: &Blueprint) -> Result<(), Refusal> {
     sethostname(&blueprint.name).map_err(|error| Refusal::of("set the host name", error))?;
     own_files(blueprint).map_err(|(path, error)| Refusal::of(&format!("mount {}", path.display()), error))
+}
+
+/// The user and the group of a machine's programs.
+pub(crate) fn user_inside() -> (u32, u32) {
+    (ordinary(geteuid().as_raw()), ordinary(getegid().as_raw()))
 }
 
 fn ordinary(id: u32) -> u32 {

@@ -32,6 +32,7 @@ use crate::host::containment::{ANY, Wait, fork, reap};
 use crate::host::terminal::note;
 use crate::store::logs::last_lines;
 use crate::testbed::clock::{CLOCK_VARIABLE, TRIAL_COMMAND, has_own_clock, keep_true_clock};
+use crate::testbed::disk::mount::mount;
 
 /// The exit code of a machine that could not be set up.
 pub const UNFURNISHED: u8 = 125;
@@ -71,6 +72,7 @@ fn failed(why: &str) -> u8 {
 /// The main function of the process that the harness knows.
 fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
+    mount(&blueprint.data).map_err(|error| Refusal::of("mount a disk", error))?;
     let unintercepted = |error| Refusal::of("intercept system calls", error);
     let interceptor = Interceptor::install(&blueprint.data).map_err(unintercepted)?;
     let failed = |error| Refusal::of("start the first process", error);

@@ -42,5 +42,5 @@ pub use refusal::Refusal;
 pub use switchboard::{Losses, SwitchboardSettings};
 pub use trial::{examine, examine_contained};
 
-pub(crate) use furnish::seen_inside;
+pub(crate) use furnish::{seen_inside, user_inside};
 pub(crate) use init::ended_daemon;

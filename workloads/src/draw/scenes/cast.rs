@@ -89,7 +89,9 @@ impl Draft<'_> {
     /// Whether a name may stand for the leader. Where crashes or damage are counted, a victim has to keep its name.
     fn may_rename(&self) -> bool {
         match self.setting.is_real() {
-            true => self.setting.leader && self.damaged.is_empty() && (!self.limits_crashes() || self.victims.is_empty()),
+            true => {
+                self.setting.leader && self.damaged.is_empty() && (!self.limits_crashes() || self.victims.is_empty())
+            }
             false => self.elects() && self.setting.reports_leader() && !self.limits_crashes(),
         }
     }

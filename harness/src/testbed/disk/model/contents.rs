@@ -109,7 +109,9 @@ impl Contents {
     /// The position after the last byte that is not zero.
     pub fn end_of_data(&self) -> u64 {
         let last = self.pages().rev().find(|(_, bytes)| **bytes != ZEROS);
-        last.map_or(0, |(number, bytes)| number * PAGE + bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1)
+        last.map_or(0, |(number, bytes)| {
+            number * PAGE + bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) as u64 + 1
+        })
     }
 
     /// The position of the first byte from here on that is not zero.

@@ -54,6 +54,12 @@ impl Volume {
         self.flush(ino);
     }
 
+    /// Whether a sync of a file would have nothing to do.
+    pub fn is_synced(&self, ino: Ino) -> bool {
+        let is_committed = |changed| self.journal.front().is_none_or(|oldest| oldest.number > changed);
+        self.get(ino).is_ok_and(|inode| inode.dirty_since.is_none() && is_committed(inode.changed))
+    }
+
     /// `sync` and `syncfs`.
     pub fn sync_all(&mut self) {
         self.commit_through(u64::MAX);

@@ -23,8 +23,8 @@ use temblor_workloads::plan::Profile;
 use contents::Meter;
 pub(crate) use contents::{Contents, PAGE};
 use file::File;
-use journal::{Change, Entry};
 pub(crate) use journal::Extent;
+use journal::{Change, Entry};
 pub(crate) use names::Replace;
 
 /// The number of an inode. None is used twice.
@@ -188,6 +188,11 @@ impl Volume {
             file.zero(bytes, meter);
             true
         })
+    }
+
+    /// Makes a kernel that checks the times of files drop what it has cached of them.
+    pub fn outdate_caches(&mut self) {
+        self.inodes.values_mut().for_each(|inode| inode.modified += Duration::from_nanos(1));
     }
 
     /// Changes a file. `change` returns whether its size or its set of pages has changed.

@@ -110,7 +110,11 @@ impl Volume {
     }
 
     pub fn path_of(&self, (directory, name): Name<'_>) -> String {
-        if directory == ROOT { name.display().to_string() } else { format!("{}/{}", self.path(directory), name.display()) }
+        if directory == ROOT {
+            name.display().to_string()
+        } else {
+            format!("{}/{}", self.path(directory), name.display())
+        }
     }
 
     /// Everything that has a name, by its path.
@@ -155,7 +159,8 @@ impl Volume {
         let mut left = vec![ino];
         while let Some(ino) = left.pop() {
             if self.get(ino).is_ok_and(|inode| inode.links == 0 && inode.references == 0 && inode.lookups == 0) {
-                for child in self.inodes.remove(&ino).into_iter().flat_map(|inode| inode.durable_entries.into_values()) {
+                for child in self.inodes.remove(&ino).into_iter().flat_map(|inode| inode.durable_entries.into_values())
+                {
                     self.inodes.entry(child).and_modify(|child| child.references -= 1);
                     left.push(child);
                 }

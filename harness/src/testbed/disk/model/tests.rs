@@ -178,7 +178,8 @@ impl Program {
         let (mut volume, naive) = (self.volume.clone(), &self.naive);
         let evidence = volume.lose_power(Survival::new(self.seed, keep_ppm));
         let all = self.directories.into_iter().flat_map(|directory| [(directory, "a"), (directory, "b")]);
-        let names: BTreeMap<Name, Ino> = all.clone().flat_map(|name| volume.find(real(name)).map(|ino| (name, ino))).collect();
+        let names: BTreeMap<Name, Ino> =
+            all.clone().flat_map(|name| volume.find(real(name)).map(|ino| (name, ino))).collect();
         let last = naive.steps.last().unwrap();
         match (keep_ppm, self.profile) {
             (1_000_000, _) => assert_eq!(names, last.names),
@@ -210,7 +211,9 @@ impl Program {
             _ => {}
         }
         let is_a_size = versions.iter().any(|version| version.len() == left.len());
-        assert!(is_a_size || left.len().is_multiple_of(4096) && versions.iter().any(|version| version.len() > left.len()));
+        assert!(
+            is_a_size || left.len().is_multiple_of(4096) && versions.iter().any(|version| version.len() > left.len())
+        );
         assert!(left.len() >= cut_to(usize::MAX).len(), "synced bytes are gone");
         let bases: Vec<&[u8]> = versions.iter().copied().chain(cuts().map(|(step, ..)| cut_to(*step))).collect();
         for (from, sector) in (0..).step_by(512).zip(left.chunks(512)) {
@@ -310,7 +313,10 @@ fn a_sync_after_a_failed_one_writes_nothing() {
     let (mut volume, ino) = with_file(Profile::Ext4, b"data");
     volume.fail_sync(ino);
     volume.sync(ino, Extent::All);
-    assert_eq!((volume.get(ino).unwrap().file.live.read(0, 9), least(&volume)), (b"data".to_vec(), Some("\0".repeat(4))));
+    assert_eq!(
+        (volume.get(ino).unwrap().file.live.read(0, 9), least(&volume)),
+        (b"data".to_vec(), Some("\0".repeat(4)))
+    );
     volume.unmount();
     assert_eq!(volume.get(ino).unwrap().file.live.read(0, 9), [0; 4]);
 }

@@ -1,0 +1,108 @@
+//! Faults that last for a while on one machine: its disk is full, slow or failing, or its clock is wrong.
+//!
+//! A node may stop when its disk reports an error or has damaged a file. The history says from when on (`impaired`). If it stops during
+//! such an error, it is restarted when the fault is lifted, as its operator would do.
+
+use serde_json::{Value, json};
+use temblor_checkers::header::Crashes;
+use temblor_workloads::faults::{class_of, name_of};
+use temblor_workloads::plan::Kind;
+
+use super::{Active, What};
+use crate::run::conductor::Conductor;
+use crate::run::order::Order;
+use crate::run::recorder::Type;
+
+/// Such a fault in force.
+#[derive(Clone, Debug)]
+pub(super) struct Degradation {
+    node: usize,
+    /// Whether it has made a call fail.
+    has_failed: bool,
+    /// Whether the node has stopped since.
+    has_stopped: bool,
+}
+
+impl Conductor<'_> {
+    /// Begins such a fault. Disk and clock are there while the node is down, too.
+    pub(super) fn degrade(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
+        let (f, node) = (name_of(kind), self.named(kind.target().expect("it is a fault of one machine"))?);
+        let mut value = json!({ "id": id, "class": class_of(kind), "node": self.name(node) });
+        if let Value::Object(mut numbers) = json!(kind)[f].take() {
+            // The evidence has the call that was met.
+            numbers.retain(|key, _| key != "node" && key != "at");
+            merge(&mut value, Value::Object(numbers));
+        }
+        self.recorder.nemesis(Type::Invoke, f, &value);
+        let what = What::Machine(Degradation { node, has_failed: false, has_stopped: false });
+        self.faults.insert(id, Active { f, value, what });
+        self.orders.push(Order::Degrade { fault: id, node, kind: kind.clone() });
+        Ok(())
+    }
+
+    pub(super) fn lift_degradation(&mut self, id: u32) {
+        if let Some(Active { what: What::Machine(Degradation { node, .. }), .. }) = self.faults.get(&id) {
+            self.orders.push(Order::Restore { fault: id, node: *node });
+        }
+    }
+
+    /// Handles the end of such a fault.
+    pub(in crate::run) fn restored(&mut self, id: u32, evidence: Value, has_bitten: bool) {
+        let Some(Active { what: What::Machine(degradation), value, f }) = self.faults.get_mut(&id) else { return };
+        merge(value, evidence);
+        let (f, Degradation { node, has_stopped, .. }) = (*f, degradation.clone());
+        self.conclude(id, has_bitten);
+        if has_stopped && self.task.header.crashes == Crashes::Recover {
+            self.restart_stopped(id, f, node);
+        }
+    }
+
+    /// Records that a fault has given a node a reason to stop.
+    pub(in crate::run) fn impair(&mut self, id: u32, node: usize) {
+        if let Some(Active { what: What::Machine(degradation), .. }) = self.faults.get_mut(&id) {
+            degradation.has_failed = true;
+        }
+        self.nodes[node].impaired_by = Some(id);
+        self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));
+    }
+
+    /// Handles such a node that has exited by itself.
+    pub(in crate::run) fn stopped_itself(&mut self, node: usize, status: &str) {
+        let Some(cause) = self.nodes[node].impaired_by else { return };
+        let fault = self.task.plan.faults.iter().find(|fault| fault.id == cause).map(|fault| &fault.fault);
+        let (name, f) = (self.name(node), fault.map_or("fault", name_of));
+        let note =
+            format!("{name} stopped ({status}) after {f} #{cause}; a node may do so, and is faulty while it is down");
+        if !self.report.notes.contains(&note) {
+            self.report.notes.push(note);
+        }
+        let mut is_awaited = false;
+        for active in self.faults.values_mut() {
+            if let What::Machine(degradation @ Degradation { has_failed: true, .. }) = &mut active.what
+                && degradation.node == node
+            {
+                (degradation.has_stopped, is_awaited) = (true, true);
+            }
+        }
+        // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
+        let is_error = fault.is_some_and(|kind| !kind.damages());
+        let is_first = self.nodes[node].stopped_after.replace(cause) != Some(cause);
+        if is_error && is_first && !is_awaited && !self.heals && self.task.header.crashes == Crashes::Recover {
+            self.restart_stopped(cause, f, node);
+        }
+    }
+
+    /// Ends the run, because a disk has stopped serving.
+    pub(in crate::run) fn overflowed(&mut self, node: usize, what: &str) {
+        let reason = format!("the disk of {} {what}", self.name(node));
+        self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "harness": true }));
+        self.abort();
+    }
+}
+
+/// Adds the keys of one object to another.
+pub(super) fn merge(value: &mut Value, more: Value) {
+    if let (Value::Object(value), Value::Object(more)) = (value, more) {
+        value.extend(more);
+    }
+}

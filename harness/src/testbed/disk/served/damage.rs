@@ -1,0 +1,86 @@
+//! The files of a served disk that a fault damages.
+//!
+//! A real system has many files. Damage to all of them would always hit one that it checks first, so a fault takes just one: mostly
+//! one that was written lately. Many are longer than their data, and damage to the zeros at their end would go unnoticed.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::Kind;
+
+use crate::testbed::disk::faults::Disk;
+use crate::testbed::disk::model::{Contents, Ino, Volume};
+
+/// How many files count as written lately.
+const RECENT: usize = 4;
+
+pub(super) struct Exposed<'a> {
+    volume: &'a mut Volume,
+    files: BTreeMap<String, Ino>,
+}
+
+impl<'a> Exposed<'a> {
+    /// The files for this fault.
+    pub fn to(kind: &Kind, volume: &'a mut Volume, protected: &BTreeSet<String>, seed: u64) -> Self {
+        let is_wipe = matches!(kind, Kind::Wipe { .. });
+        let all = volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
+        let is_exposed = |(path, ino): &(String, Ino)| {
+            let has_data =
+                volume.get(*ino).is_ok_and(|inode| inode.is_file() && (is_wipe || inode.file.live.end_of_data() > 0));
+            has_data && !protected.contains(path)
+        };
+        let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
+        if !is_wipe && !files.is_empty() {
+            files.sort_by_key(|(_, ino)| Reverse(volume.get(*ino).map_or(0, |inode| inode.written)));
+            let among = if mix(seed, &[0]).is_multiple_of(4) { files.len() } else { files.len().min(RECENT) };
+            files = vec![files.swap_remove((mix(seed, &[1]) % among as u64) as usize)];
+        }
+        Self { volume, files: files.into_iter().collect() }
+    }
+
+    fn ino(&self, file: &str) -> io::Result<Ino> {
+        self.files.get(file).copied().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn contents(&self, file: &str) -> io::Result<&Contents> {
+        Ok(&self.volume.get(self.ino(file)?)?.file.live)
+    }
+}
+
+impl Disk for Exposed<'_> {
+    fn lengths(&self) -> io::Result<BTreeMap<String, u64>> {
+        self.files.keys().map(|file| Ok((file.clone(), self.contents(file)?.size))).collect()
+    }
+
+    fn end_of_data(&self, file: &str, length: u64) -> u64 {
+        self.contents(file).map_or(length, Contents::end_of_data)
+    }
+
+    fn next_data(&self, file: &str, from: u64) -> u64 {
+        self.contents(file).ok().and_then(|contents| contents.next_data(from)).unwrap_or(from)
+    }
+
+    fn read(&self, file: &str, from: u64, bytes: &mut [u8]) -> io::Result<()> {
+        io::Read::read_exact(&mut &self.contents(file)?.read(from, bytes.len() as u64)[..], bytes)
+    }
+
+    fn write(&mut self, file: &str, from: u64, bytes: &[u8]) -> io::Result<()> {
+        Ok(self.volume.write_mapped(self.ino(file)?, from, bytes).map(drop)?)
+    }
+
+    fn cut(&mut self, file: &str, length: u64) -> io::Result<()> {
+        Ok(self.volume.truncate(self.ino(file)?, length)?)
+    }
+
+    /// Its name goes with all others.
+    fn remove(&mut self, file: &str) -> io::Result<()> {
+        self.cut(file, 0)
+    }
+
+    fn clear(&mut self) -> io::Result<()> {
+        self.volume.clear();
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! Tests whether disks can be served here by serving one, because no list of settings is complete.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::process::{Command, Stdio};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use temblor_workloads::plan::{Kind, Profile};
+
+use super::{DiskSettings, LIMIT, ServedDisk};
+use crate::testbed::disk::mount::DEVICE;
+use crate::testbed::machines::Blueprint;
+
+/// The command that opens the device to all users, as most distributions do.
+pub(crate) const REMEDY: &str = "sudo modprobe fuse && sudo chmod 666 /dev/fuse";
+
+/// Lets a machine write to a disk, and cuts its power. This takes some ten milliseconds, once. This program must be temblor.
+///
+/// # Errors
+/// Why that is impossible, in words.
+pub(crate) fn examine() -> Result<(), String> {
+    static FOUND: OnceLock<Result<(), String>> = OnceLock::new();
+    let found = FOUND.get_or_init(|| {
+        if let Err(error) = File::options().read(true).write(true).open(DEVICE) {
+            let why = if error.kind() == ErrorKind::NotFound {
+                "does not exist".to_owned()
+            } else {
+                format!("can't be opened: {error}")
+            };
+            return Err(format!("{DEVICE} {why}; a container needs --device {DEVICE}"));
+        }
+        try_one().map_err(|error| format!("a disk could not be served: {error}"))
+    });
+    found.clone()
+}
+
+fn try_one() -> io::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (data, file) = (folder.path().canonicalize()?.join("data"), folder.path().join("machine.json"));
+    fs::create_dir(&data)?;
+    let mut blueprint = Blueprint { data: data.clone(), ..Blueprint::of_nothing() };
+    let script = r#"cd "$0" && echo > kept && sync && echo > lost"#;
+    blueprint.adapter.command = ["/bin/sh", "-c", script, &data.to_string_lossy()].map(str::to_owned).into();
+    fs::write(&file, serde_json::to_vec(&blueprint)?)?;
+    let settings =
+        DiskSettings { profile: Profile::Ext4, sync: Duration::ZERO, limit: LIMIT, seed: 0, revalidates: false };
+    let disk = ServedDisk::new(settings, || {})?;
+    let mut command = Command::new(std::env::current_exe()?);
+    let serving = disk.connect(command.arg("machine").arg(file).env("PATH", "/usr/bin:/bin").stdin(Stdio::null()))?;
+    let output = command.output();
+    drop(command);
+    let _ = serving.join();
+    let output = output?;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: ")));
+    }
+    let lost = disk.damage(0, &Kind::PowerFailure { nodes: Vec::new(), keep_ppm: 0, wait_us: 0 });
+    match lost.iter().any(|lost| lost["file"] == "kept") {
+        true => Err(io::Error::other("a call of `sync` did not reach it")),
+        false => Ok(()),
+    }
+}

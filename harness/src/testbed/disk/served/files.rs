@@ -1,0 +1,52 @@
+//! Copies files between a served disk and a folder of the host.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use crate::testbed::disk::directory::{Directory, entries};
+use crate::testbed::disk::faults::Disk as _;
+use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
+
+/// Moves the files of a folder to an empty volume, where they are durable. Returns their paths.
+pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<String>> {
+    let (mut directories, mut paths) = (BTreeMap::from([(folder.to_owned(), ROOT)]), Vec::new());
+    for (path, facts) in entries(folder)? {
+        let Some((directory, name)) = path.parent().and_then(|parent| directories.get(parent)).zip(path.file_name())
+        else {
+            continue;
+        };
+        let ino = volume.create((*directory, name), facts.mode())?;
+        if facts.is_dir() {
+            directories.insert(path, ino);
+        } else {
+            volume.write_mapped(ino, 0, &fs::read(path)?)?;
+            paths.push(volume.path(ino));
+        }
+    }
+    volume.sync_all();
+    Directory::new(folder).clear().map(|()| paths)
+}
+
+/// Copies files, directories and links to an empty folder. Their owner can read and remove all of them.
+pub(super) fn export(volume: &Volume, folder: &Path) -> io::Result<()> {
+    let mut copied: BTreeMap<Ino, PathBuf> = BTreeMap::new();
+    for (path, ino) in volume.walk() {
+        let (path, inode) = (folder.join(path), volume.get(ino)?);
+        if inode.is_directory() {
+            DirBuilder::new().mode(inode.mode & 0o777 | 0o700).create(path)?;
+        } else if !inode.target.is_empty() {
+            symlink(&inode.target, path)?;
+        } else if let Some(first) = copied.get(&ino) {
+            fs::hard_link(first, path)?;
+        } else if inode.is_file() {
+            let file = File::options().write(true).create_new(true).mode(inode.mode & 0o777 | 0o600).open(&path)?;
+            inode.file.live.pages().try_for_each(|(number, bytes)| file.write_all_at(bytes, number * PAGE))?;
+            file.set_len(inode.file.live.size)?;
+            copied.insert(ino, path);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,258 @@
+//! A fault that is in force on a disk: which calls it meets, and its evidence.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::time::{Duration, Instant};
+
+use regex_lite::Regex;
+use serde_json::{Value, json};
+use temblor_workloads::plan::{Call, IoPoint, Kind};
+use temblor_workloads::reboot::Write;
+
+use crate::testbed::disk::faults::NAMED_MAX;
+use crate::testbed::disk::model::{Ino, PAGE, Volume};
+
+/// A call that a fault can meet.
+pub(super) struct Io {
+    /// `None` for a read.
+    pub call: Option<Call>,
+    pub subject: Subject,
+    /// Whether the kernel makes it for a mapped file.
+    pub is_mapped: bool,
+}
+
+pub(super) enum Subject {
+    Inode(Ino),
+    /// One name, or the two of a rename.
+    Names(Vec<(Ino, OsString)>),
+}
+
+pub(super) struct Injection {
+    pub effect: Effect,
+    pattern: Option<Regex>,
+    /// The calls that it has met, in all and by file.
+    pub calls: u64,
+    files: BTreeMap<String, u64>,
+}
+
+pub(super) enum Effect {
+    /// So many pages are left.
+    Full {
+        room: u64,
+    },
+    Slow {
+        delay: Duration,
+        writes: bool,
+    },
+    /// So many more calls of this kind fail.
+    Error {
+        call: Option<Call>,
+        left: u64,
+    },
+    Trap(Trap),
+}
+
+/// The wait for one call.
+pub(super) struct Trap {
+    point: IoPoint,
+    stall: Duration,
+    crashes: bool,
+    /// The files that have got such a call, in their order, up to the one that counts.
+    seen: Vec<String>,
+    counted: u32,
+    /// The paths of the call, once it has come.
+    paths: Option<Vec<String>>,
+    held_since: Option<Instant>,
+    held: Option<Duration>,
+}
+
+impl Io {
+    fn paths(&self, volume: &Volume) -> Vec<String> {
+        match &self.subject {
+            Subject::Inode(ino) => vec![volume.path(*ino)],
+            Subject::Names(names) => names.iter().map(|(directory, name)| volume.path_of((*directory, name))).collect(),
+        }
+    }
+}
+
+impl Injection {
+    pub fn of(kind: &Kind) -> Self {
+        let error = |call, count: &Option<u32>| Effect::Error { call, left: count.map_or(u64::MAX, u64::from) };
+        let (effect, pattern) = match kind {
+            Kind::DiskFull { free_bytes, .. } => (Effect::Full { room: free_bytes / PAGE }, &None),
+            Kind::DiskSlow { delay_us, writes, .. } => {
+                (Effect::Slow { delay: Duration::from_micros(*delay_us), writes: *writes }, &None)
+            }
+            Kind::FsyncError { count, file, .. } => (error(Some(Call::Sync), count), file),
+            Kind::ReadError { count, file, .. } => (error(None, count), file),
+            Kind::CrashAtIo { at, .. } => (Trap::effect(at.clone(), 0, true), &at.file),
+            Kind::StallAtIo { at, stall_us, crash, .. } => {
+                (Trap::effect(at.clone(), *stall_us, crash.is_some()), &at.file)
+            }
+            _ => unreachable!("this fault does not act on calls"),
+        };
+        Self { effect, pattern: pattern.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
+    }
+
+    /// The wait of a power failure for a write.
+    pub fn at(write: Write) -> Self {
+        let point = IoPoint::after(if write == Write::NewFile { Call::Create } else { Call::Write });
+        Self { effect: Trap::effect(point, 0, true), pattern: None, calls: 0, files: BTreeMap::new() }
+    }
+
+    /// Counts a new call. If it is the awaited one, returns whether it has its effect first.
+    pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<bool> {
+        let Effect::Trap(trap) = &mut self.effect else { return None };
+        if trap.paths.is_some() || io.call != Some(trap.point.call) {
+            return None;
+        }
+        let paths = io.paths(volume);
+        if !matches(self.pattern.as_ref(), &paths) || !trap.is_its_file(paths.last()?) {
+            return None;
+        }
+        trap.counted += 1;
+        trap.paths = (trap.counted >= trap.point.nth).then_some(paths);
+        trap.paths.as_ref().map(|_| trap.point.after)
+    }
+
+    /// Begins to hold that call. Returns for how long.
+    pub fn hold(&mut self) -> Option<Duration> {
+        let Effect::Trap(trap) = &mut self.effect else { return None };
+        trap.held_since = Some(Instant::now());
+        Some(trap.stall)
+    }
+
+    /// Ends that, if it holds one. Returns whether its node crashes now.
+    pub fn stop_holding(&mut self) -> Option<bool> {
+        let Effect::Trap(trap) = &mut self.effect else { return None };
+        trap.held = Some(trap.held_since.take()?.elapsed());
+        Some(trap.crashes)
+    }
+
+    /// Another fault has killed the node meanwhile. A crash waits for the next such call.
+    pub fn let_go(&mut self) {
+        if let (Some(true), Effect::Trap(trap)) = (self.stop_holding(), &mut self.effect) {
+            (trap.paths, trap.held) = (None, None);
+        }
+    }
+
+    /// The time that it adds to a call.
+    pub fn delays(&mut self, io: &Io, volume: &Volume) -> Duration {
+        match (&self.effect, io.call) {
+            (&Effect::Slow { delay, .. }, Some(Call::Sync))
+            | (&Effect::Slow { delay, writes: true }, Some(Call::Write)) => {
+                io.paths(volume).into_iter().for_each(|path| self.count(path));
+                delay
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Whether it makes a call fail. A sync that has nothing to write can't.
+    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> bool {
+        let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
+            return false;
+        };
+        if *call != io.call || call.is_some() && !volume.get(ino).is_ok_and(|inode| inode.file.is_dirty()) {
+            return false;
+        }
+        let path = volume.path(ino);
+        if protected.contains(&path) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
+            return false;
+        }
+        *left -= 1;
+        if call.is_some() {
+            volume.fail_sync(ino);
+        }
+        self.count(path);
+        true
+    }
+
+    pub fn count(&mut self, path: String) {
+        self.calls += 1;
+        if self.files.len() < NAMED_MAX || self.files.contains_key(&path) {
+            *self.files.entry(path).or_default() += 1;
+        }
+    }
+
+    /// What it has done, if anything.
+    pub fn evidence(self) -> Option<Value> {
+        let Effect::Trap(Trap { point, stall, paths, held, .. }) = self.effect else {
+            let files: Vec<Value> =
+                self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
+            return (self.calls > 0).then(|| json!({ "calls": self.calls, "files": files }));
+        };
+        let (paths, held) = paths.zip(held)?;
+        let mut at = json!({ "call": point.call, "file": paths[0], "after": point.after });
+        if let Some(to) = paths.get(1) {
+            at["to"] = json!(to);
+        }
+        Some(if stall.is_zero() {
+            json!({ "at": at })
+        } else {
+            json!({ "at": at, "stalled_us": held.as_micros() as u64 })
+        })
+    }
+}
+
+impl Trap {
+    fn effect(point: IoPoint, stall_us: u64, crashes: bool) -> Effect {
+        let (stall, seen) = (Duration::from_micros(stall_us), Vec::new());
+        Effect::Trap(Self { point, stall, crashes, seen, counted: 0, paths: None, held_since: None, held: None })
+    }
+
+    fn is_its_file(&mut self, path: &str) -> bool {
+        let Some(nth) = self.point.nth_file.map(|nth| nth as usize) else { return true };
+        let family = without_numbers(path);
+        if self.seen.len() < nth && !self.seen.contains(&family) {
+            self.seen.push(family.clone());
+        }
+        self.seen.get(nth - 1) == Some(&family)
+    }
+}
+
+/// A path without its numbers, which may be hexadecimal.
+fn without_numbers(path: &str) -> String {
+    let words = path.split_inclusive(|c: char| !c.is_ascii_hexdigit());
+    let is_number = |word: &str| word.contains(|c: char| c.is_ascii_digit());
+    words
+        .map(|word| if is_number(word) { word.trim_start_matches(|c: char| c.is_ascii_hexdigit()) } else { word })
+        .collect()
+}
+
+fn matches(pattern: Option<&Regex>, paths: &[String]) -> bool {
+    pattern.is_none_or(|pattern| paths.iter().any(|path| pattern.is_match(path)))
+}
+
+fn glob(pattern: &str) -> Regex {
+    let (start, any) = if pattern.contains('/') { ("^", ".") } else { ("(^|/)", "[^/]") };
+    let pieces = pattern.chars().map(|c| match c {
+        '*' => format!("{any}*"),
+        '?' => any.to_owned(),
+        c => regex_lite::escape(&c.to_string()),
+    });
+    Regex::new(&format!("(?s){start}{}$", pieces.collect::<String>())).expect("it is short, and all else is escaped")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{glob, without_numbers};
+
+    #[test]
+    fn a_pattern_is_for_the_name_unless_it_has_a_slash() {
+        let paths = ["a.wal", "db/wal/1.wal", "db/wal.tmp", "db/awal"];
+        for (pattern, matching) in [
+            ("*.wal", [true, true, false, false]),
+            ("db/*", [false, true, true, true]),
+            ("wal*", [false, false, true, false]),
+        ] {
+            assert_eq!(paths.map(|path| glob(pattern).is_match(path)), matching, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn files_that_differ_only_in_numbers_are_one() {
+        assert_eq!(without_numbers("snap/0002-00a3f.snap"), without_numbers("snap/0003-00001.snap"));
+        assert_ne!(without_numbers("snap/db"), without_numbers("snap/1"));
+    }
+}

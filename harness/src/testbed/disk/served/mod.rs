@@ -1,0 +1,168 @@
+//! A disk that temblor serves to a machine through FUSE. It lies in this process's memory, and outlives the node's lives.
+//!
+//! **Why is a power failure a cut, a kill and a choice, in this order?** First the disk answers no call any more. Then every process
+//! gets SIGKILL. Only then do their calls end, with an error that nobody sees; and when all are gone, the disk chooses what is left.
+//!
+//! **Why does the harness never ask the kernel for anything about a mount?** Such a call can wait for a page that waits for this
+//! server. The harness could then not even be killed.
+
+mod damage;
+mod examination;
+mod files;
+mod fuse;
+mod injection;
+mod server;
+
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use fuser::{Config, Session, SessionACL};
+use serde_json::Value;
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::{Kind, Profile};
+use temblor_workloads::reboot::Write;
+
+use super::faults::{Syncs, inflict};
+use super::mount;
+use super::survival::Survival;
+use crate::host::containment::pass_on;
+use crate::testbed::machines::interception::DISK_VARIABLE;
+use damage::Exposed;
+pub(crate) use examination::{REMEDY, examine};
+use fuse::Mount;
+use injection::Injection;
+pub(crate) use server::Notice;
+use server::Server;
+
+/// The most memory for the files of a node, unless its plan or description says otherwise, in bytes.
+pub(crate) const LIMIT: u64 = 1_000_000_000;
+
+/// What a disk is like.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskSettings {
+    pub profile: Profile,
+    /// How long a sync takes.
+    pub sync: Duration,
+    /// The most memory for its files, in bytes.
+    pub limit: u64,
+    /// Its own seed: with a common one, all nodes would lose the same bytes.
+    pub seed: u64,
+    /// Whether the kernel has to ask before it serves a read from its cache. That is slow, but lets a read fail.
+    pub revalidates: bool,
+}
+
+/// The disk of one node.
+pub(crate) struct ServedDisk {
+    server: Arc<Server>,
+    settings: DiskSettings,
+    timer: Option<JoinHandle<()>>,
+}
+
+impl ServedDisk {
+    /// An empty disk. It calls `wake`, from any thread, when it has new [`Notice`]s.
+    pub fn new(settings: DiskSettings, wake: impl Fn() + Send + 'static) -> io::Result<Self> {
+        let server = Arc::new(Server::new(settings, Box::new(wake)));
+        let timed = Arc::clone(&server);
+        let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timed.keep_time())?;
+        Ok(Self { server, settings, timer: Some(timer) })
+    }
+
+    /// Serves the machine that this command starts. The thread ends with the machine.
+    pub fn connect(&self, command: &mut Command) -> io::Result<JoinHandle<()>> {
+        let (here, there) = UnixStream::pair()?;
+        command.env(DISK_VARIABLE, there.as_raw_fd().to_string());
+        pass_on(command, OwnedFd::from(there));
+        let mount = Mount::new(Arc::clone(&self.server), self.server.lock().begin_life(), self.settings.revalidates);
+        thread::Builder::new().name("disk".to_owned()).spawn(move || {
+            // Both fail only if the machine ends meanwhile.
+            let session =
+                mount::receive(&here).map(|device| Session::from_fd(mount, device, SessionACL::All, Config::default()));
+            let _ = session.map(|session| session.and_then(Session::run));
+        })
+    }
+
+    /// Whether it has no files.
+    pub fn is_empty(&self) -> bool {
+        self.server.lock().volume.get(super::model::ROOT).is_ok_and(|root| root.entries.is_empty())
+    }
+
+    /// Moves the files of a folder to the disk. They are durable, and no fault damages them.
+    pub fn import(&self, folder: &Path) -> io::Result<()> {
+        let state = &mut *self.server.lock();
+        state.protected.extend(files::import(folder, &mut state.volume)?);
+        Ok(())
+    }
+
+    /// Copies its files to an empty folder.
+    pub fn export(&self, folder: &Path) -> io::Result<()> {
+        files::export(&self.server.lock().volume, folder)
+    }
+
+    /// The most memory that its files have taken, in bytes.
+    pub fn peak_memory(&self) -> u64 {
+        self.server.lock().peak_memory
+    }
+
+    /// What has happened since the last call.
+    pub fn notices(&self) -> Vec<Notice> {
+        std::mem::take(&mut self.server.lock().notices)
+    }
+
+    /// Begins a fault that acts on calls.
+    pub fn begin(&self, fault: u32, kind: &Kind) {
+        self.server.lock().begin(fault, Injection::of(kind));
+    }
+
+    /// Stops the disk just after the next such write.
+    pub fn await_write(&self, fault: u32, write: Write) {
+        self.server.lock().begin(fault, Injection::at(write));
+    }
+
+    /// Ends a fault. Returns its evidence, if it has met a call. If it was holding that call for a crash, the disk now stands still.
+    pub fn end(&self, fault: u32) -> Option<Value> {
+        self.server.lock().end(fault)
+    }
+
+    /// From now on, nothing gets to the disk.
+    pub fn cut_power(&self) {
+        self.server.lock().cut_power();
+    }
+
+    /// What lets the calls of this life end. Call it when all its processes have got SIGKILL: until then they can't die.
+    pub fn release(&self) -> impl FnOnce() + use<> {
+        let (server, life) = (Arc::clone(&self.server), self.server.lock().life);
+        move || server.lock().release(life)
+    }
+
+    /// All processes of the node have ended.
+    pub fn end_life(&self) {
+        self.server.lock().end_life();
+    }
+
+    /// Does to the files of a node that is down what a fault does. Returns the evidence.
+    pub fn damage(&self, fault: u32, kind: &Kind) -> Vec<Value> {
+        let (state, seed) = (&mut *self.server.lock(), mix(self.settings.seed, &[fault.into()]));
+        if let Some(keep_ppm) = kind.keep_ppm() {
+            return state.volume.lose_power(Survival::new(seed, keep_ppm));
+        }
+        // One fault at a time: it takes nothing but what it damages.
+        state.volume.sync_all();
+        let mut exposed = Exposed::to(kind, &mut state.volume, &state.protected, seed);
+        let evidence = inflict(kind, &mut exposed, Syncs { durable: &mut [].into(), is_reported: &|_| false });
+        state.volume.sync_all();
+        evidence
+    }
+}
+
+impl Drop for ServedDisk {
+    fn drop(&mut self) {
+        self.server.lock().close();
+        let _ = self.timer.take().map(JoinHandle::join);
+    }
+}
