@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{Skew, WallClock};
+use crate::testbed::machines::Refusal;
 
 /// What a machine with its own clock runs if no file describes it.
 pub(crate) const TRIAL_COMMAND: [&str; 2] = ["date", "+%s"];
@@ -30,12 +31,12 @@ fn attempt() -> Result<(), String> {
     if shown.is_ok_and(|shown| shown >= before + JUMP_S / 2) {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.split_whitespace().skip_while(|word| ["error:", "warning:"].contains(word));
-    match said.collect::<Vec<_>>().join(" ") {
-        said if said.is_empty() => Err(format!("`date` did not see a jump ({})", output.status)),
-        said => Err(said),
-    }
+    let said = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    Err(match said.strip_prefix("warning: ") {
+        Some(warning) => warning.to_owned(),
+        None if said.is_empty() => format!("`date` did not see a jump ({})", output.status),
+        None => Refusal::from_output(&said).remedied().to_string(),
+    })
 }
 
 fn run_machine() -> io::Result<Output> {
