@@ -10,6 +10,7 @@ use tokio::process::Command;
 use super::Setup;
 use super::network::Network;
 use crate::systems::daemons::Membership;
+use crate::testbed::clock::WallClock;
 use crate::testbed::disk::served::ServedDisk;
 use crate::testbed::machines::{self, Blueprint, Namespace, Program, address};
 
@@ -20,6 +21,7 @@ pub struct Berth<'a> {
     /// The variables of the user that must not reach it.
     unset: Vec<OsString>,
     disk: Option<&'a ServedDisk>,
+    clock: Option<&'a WallClock>,
 }
 
 impl<'a> Berth<'a> {
@@ -59,7 +61,12 @@ impl<'a> Berth<'a> {
     fn begin(network: &machines::MachineNetwork, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
         let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
         std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
-        Ok(Self { network: network.begin_life(node)?, blueprint: path, unset: Vec::new(), disk: None })
+        Ok(Self { network: network.begin_life(node)?, blueprint: path, unset: Vec::new(), disk: None, clock: None })
+    }
+
+    /// The same, with a clock of its own if there is one.
+    pub fn with_clock(self, clock: Option<&'a WallClock>) -> Self {
+        Self { clock, ..self }
     }
 
     /// The command that starts the machine.
@@ -70,6 +77,7 @@ impl<'a> Berth<'a> {
             command.env_remove(name);
         }
         self.disk.map(|disk| disk.connect(command.as_std_mut())).transpose()?;
+        self.clock.map(|clock| clock.give_to(command.as_std_mut())).transpose()?;
         self.network.enclose(command.as_std_mut());
         Ok(command)
     }

@@ -6,6 +6,7 @@
 mod admin;
 mod berth;
 mod child;
+mod clocks;
 mod descriptors;
 mod disks;
 mod dispatch;
@@ -52,6 +53,7 @@ use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::logs::{first_error, last_lines};
 use crate::testbed::machines::ended_daemon;
+use clocks::Clocks;
 use disks::Disks;
 use events::ControllerEvent;
 use network::Network;
@@ -107,6 +109,7 @@ struct Machine<'a> {
     /// The network between the nodes.
     network: Network,
     disks: Disks,
+    clocks: Clocks,
     /// The state of each node.
     seats: Vec<Seat>,
     /// The queue for events from the tasks around the run.
@@ -153,6 +156,7 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
         traps: Traps::new(network.clone()),
         network,
         disks: Disks::open(plan, &sender).context("failed to make the disks")?,
+        clocks: Clocks::open(plan).context("failed to make the clocks")?,
         seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
         sender,
         events,
@@ -336,6 +340,9 @@ impl Machine<'_> {
         let mut facts = json!({ "nodes": nodes, "network": self.network.facts(), "served": self.services.served() });
         if let Some(disks) = self.disks.facts(self.setup.plan) {
             facts["disks"] = disks;
+        }
+        if let Some(nodes) = self.clocks.facts(self.setup.plan) {
+            facts["wrong_clocks"] = nodes;
         }
         self.conductor.add_reached(&features, &mut facts);
         facts

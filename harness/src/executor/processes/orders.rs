@@ -107,6 +107,7 @@ impl Machine<'_> {
         // Before the start, or a daemon's first lines would count as old ones.
         let logs = self.setup.launch.real.as_ref().map(|real| real.claims(&folder.file("nodes"), name));
         let berth = Berth::prepare(&self.network, self.disks.of(node), self.setup, node);
+        let berth = berth.map(|berth| berth.map(|berth| berth.with_clock(self.clocks.of(node))));
         match berth.and_then(|berth| child::NodeProcess::start(self.setup.launch, &place, berth, self.sender.clone())) {
             Ok(process) => {
                 // The pid outside, which is different in a PID namespace.
@@ -183,9 +184,13 @@ impl Machine<'_> {
         if kind.needs_disk() {
             self.disks.of(node).inspect(|disk| disk.begin(fault, kind));
         }
+        self.clocks.begin(fault, node, kind);
     }
 
     fn restore(&mut self, fault: u32, node: usize) {
+        if let Some(restored) = self.clocks.end(fault, node) {
+            return self.notify(restored);
+        }
         self.heed_disks();
         let evidence = self.disks.of(node).and_then(|disk| disk.end(fault));
         let has_bitten = evidence.is_some();

@@ -1,0 +1,63 @@
+//! The wall clocks of a run's machines, and what the conductor's orders do to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use serde_json::{Value, json};
+use temblor_workloads::plan::{Kind, Plan};
+
+use crate::run::order::Event;
+use crate::testbed::clock::{Skew, WallClock};
+
+/// The clocks of all nodes; none if the plan has no fault for them.
+pub(super) struct Clocks {
+    all: Vec<WallClock>,
+    /// The faults in force, and whether they could begin.
+    faults: BTreeMap<u32, io::Result<()>>,
+    /// The nodes that have had a fault.
+    disturbed: BTreeSet<usize>,
+}
+
+impl Clocks {
+    pub fn open(plan: &Plan) -> io::Result<Self> {
+        let count = if plan.has_clock_faults() { plan.nodes.len() } else { 0 };
+        let all = (0..count).map(|_| WallClock::new()).collect::<io::Result<_>>()?;
+        Ok(Self { all, faults: BTreeMap::new(), disturbed: BTreeSet::new() })
+    }
+
+    pub fn of(&self, node: usize) -> Option<&WallClock> {
+        self.all.get(node)
+    }
+
+    /// Begins a fault, if it is one of a clock.
+    pub fn begin(&mut self, fault: u32, node: usize, kind: &Kind) {
+        let skew = match *kind {
+            Kind::ClockJump { offset_us, .. } => Skew { offset_us, ..Skew::default() },
+            Kind::ClockDrift { rate_ppm, .. } => Skew { rate_ppm, ..Skew::default() },
+            Kind::ClockStrobe { offset_us, period_us, .. } => Skew { offset_us, period_us, ..Skew::default() },
+            _ => return,
+        };
+        self.disturbed.insert(node);
+        self.faults.insert(fault, self.all[node].begin(fault, skew));
+    }
+
+    /// Ends a fault, if it is one of a clock. Returns the event with its evidence.
+    pub fn end(&mut self, fault: u32, node: usize) -> Option<Event> {
+        let (evidence, has_bitten) = match self.faults.remove(&fault)?.and_then(|()| self.all[node].end(fault)) {
+            Ok(effect) => {
+                let mut evidence = json!({ "reads": effect.reads, "offset_us": effect.offset_us });
+                if effect.unreached > 0 {
+                    evidence["programs_on_true_clock"] = json!(effect.unreached);
+                }
+                (evidence, effect.reads > 0)
+            }
+            Err(error) => (json!({ "reads": 0, "error": error.to_string() }), false),
+        };
+        Some(Event::Restored { fault, evidence, has_bitten })
+    }
+
+    /// The names of the nodes whose logs may have wrong times, for `run.json`.
+    pub fn facts(&self, plan: &Plan) -> Option<Value> {
+        (!self.disturbed.is_empty()).then(|| self.disturbed.iter().map(|node| plan.nodes[*node].as_str()).collect())
+    }
+}
