@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Redis: registers and a set. Only a master takes writes, so the other machines refuse them."""
+"""Redis: registers, a set and locks. Only a master takes writes, so the other machines refuse them."""
 
 import json
 import sys
@@ -12,6 +12,11 @@ ADDRESS, SENTINEL = sys.argv[1], 26379
 CAS = """local value = redis.call('GETEX', KEYS[1])
 if value == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end
 return value"""
+ACQUIRE = """local token = redis.call('INCR', KEYS[2])
+return redis.call('SET', KEYS[1], token, 'NX', 'PX', ARGV[1]) and token"""
+RELEASE = """local token = redis.call('GETEX', KEYS[1])
+if token == ARGV[1] then redis.call('DEL', KEYS[1]) end
+return token"""
 pools = {6379: Pool(lambda: Redis(ADDRESS, 6379)), SENTINEL: Pool(lambda: Redis(ADDRESS, SENTINEL))}
 
 
@@ -52,6 +57,19 @@ def cas(key, old, new):
     expect(old, found and json.loads(found))
 
 
+def acquire(key: int, lease_ms: int) -> dict[str, object]:
+    """The usual lock on one Redis: a key that expires, by the server's wall clock."""
+    token = ask_master("EVAL", ACQUIRE, 2, f"lock/{key}", "tokens", lease_ms)
+    if token is None:
+        raise Refused("another client holds the lock")
+    return {"token": token}
+
+
+def release(key: int, token: int) -> None:
+    found = ask_master("EVAL", RELEASE, 1, f"lock/{key}", token)
+    expect(token, int(found or 0))
+
+
 serve(is_ready, {
     "read key": read,
     "write key value": lambda key, value: ask_master("SET", f"register/{key}", json.dumps(value)),
@@ -59,4 +77,6 @@ serve(is_ready, {
     "delete key": lambda key: ask_master("DEL", f"register/{key}"),
     "add element": lambda element: ask_master("SADD", "set", json.dumps(element)),
     "read": lambda: {"value": [json.loads(member) for member in call("SMEMBERS", "set")]},
+    "acquire key lease_ms": acquire,
+    "release key token": release,
 })
