@@ -6,6 +6,7 @@
 
 mod adapters;
 mod browser;
+mod clocks;
 mod command;
 mod containment;
 mod contract;
@@ -42,6 +43,7 @@ fn main() -> ExitCode {
         ("real_systems", real_systems::trials()),
         ("adapters", adapters::trials()),
         ("described", described::trials()),
+        ("clocks", clocks::trials()),
         ("own_node", own_node::trials()),
         ("in_machines", in_machines::trials()),
         ("machines", machines::trials()),

@@ -25,7 +25,7 @@ fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial
 }
 
 /// A folder with `store.py`, and with `store.toml` for one node of it.
-fn store(workload: &str, promises: &str, flaw: &str) -> Temblor {
+pub fn store(workload: &str, promises: &str, flaw: &str) -> Temblor {
     let temblor = Temblor::new();
     link(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/described/store.py").as_ref(), &temblor.file("store.py"));
     let promises: Vec<&str> = promises.split(',').collect();
@@ -43,7 +43,7 @@ fn registers(flaw: &str) -> Temblor {
 }
 
 /// Adds lines to the description, in place of those with the same keys.
-fn describe(temblor: &Temblor, lines: &str) {
+pub fn describe(temblor: &Temblor, lines: &str) {
     let stays = |old: &&str| lines.lines().all(|new| new.split(" = ").next() != old.split(" = ").next());
     let text = temblor.read("store.toml");
     temblor.write("store.toml", text.lines().filter(stays).chain([lines]).collect::<Vec<_>>().join("\n"));

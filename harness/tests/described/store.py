@@ -18,6 +18,7 @@ if restarted and flaw != "forgets":
         state = json.load(file)
 invents = flaw == "invents"
 STRANGE = 987654321
+now = time.monotonic if flaw == "monotonic" else time.time
 
 
 def read(key):
@@ -63,7 +64,7 @@ def hold(kind: str, key: str, body: dict[str, Any]) -> dict[str, object] | int:
     if kind == "renew":
         if state["held"].get(key, [0])[0] != body["token"]:
             return 22
-        state["held"][key][1] = time.time() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
+        state["held"][key][1] = now() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
         return {}
     state["fences"][key] = max(state["fences"].get(key, 0), body["token"])
     if kind == "load":
@@ -112,9 +113,9 @@ def serve(kind, key, body):
         form = str if flaw == "lists-text" else int
         return {"offsets": {name: form(at) for name, at in state["commits"].items() if name in body["keys"]}}
     elif kind == "acquire":
-        if state["held"].get(key, [0, 0])[1] > time.time():
+        if state["held"].get(key, [0, 0])[1] > now():
             return 11
-        state["held"][key] = [count, time.time() + body["lease_ms"] / 1000]
+        state["held"][key] = [count, now() + body["lease_ms"] / 1000]
         return {"token": count}
     elif kind == "release":
         if state["held"].get(key, [0])[0] != body["token"]:
@@ -129,6 +130,7 @@ def answer(body):
         time.sleep({"never-ready": 600, "slow-start": 7}.get(flaw, 0) if restarted and kind == "init" else 0)
         return {}
     state["asked"] += 1
+    state["asked_at"] = time.time()  # as for a log: a store that never reads its wall clock shows no fault of it
     time.sleep(0.25 if flaw == "overloaded" else 0)
     is_away = flaw in ("stays-away", "stops-" + kind) or flaw == "slow-service" and time.time() < begun + 1
     if flaw in ("refuses", "refuses-" + kind) or restarted and is_away or flaw == "rarely" and state["asked"] % 25 != 1:
