@@ -12,6 +12,7 @@ mod containment;
 mod contract;
 mod demonstrations;
 mod described;
+mod disks;
 mod in_machines;
 mod machines;
 mod maelstrom_nodes;
@@ -44,6 +45,7 @@ fn main() -> ExitCode {
         ("adapters", adapters::trials()),
         ("described", described::trials()),
         ("clocks", clocks::trials()),
+        ("disks", disks::trials()),
         ("own_node", own_node::trials()),
         ("in_machines", in_machines::trials()),
         ("machines", machines::trials()),

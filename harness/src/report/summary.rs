@@ -28,7 +28,15 @@ pub fn verdict(verdict: &Verdict) -> String {
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
 pub fn figures(verdict: &Verdict) -> Vec<String> {
     let always = [happened(&verdict.counts), faults(&verdict.counts)];
-    always.into_iter().chain(recoveries(&verdict.counts)).chain(visibility(verdict)).chain(unseen(verdict)).collect()
+    let disks =
+        verdict.disk_profile().map(|profile| format!("disks: served by temblor, with the guarantees of {profile}"));
+    always
+        .into_iter()
+        .chain(disks)
+        .chain(recoveries(&verdict.counts))
+        .chain(visibility(verdict))
+        .chain(unseen(verdict))
+        .collect()
 }
 
 /// Whether to show a property: the user asked for it, or something could have broken it. If nodes report no deliveries, that they

@@ -60,7 +60,7 @@ fn plan_with_kill(temblor: &Temblor, words: &str) {
 }
 
 #[track_caller]
-fn assert_says(ended: &Ended, words: &str) {
+pub fn assert_says(ended: &Ended, words: &str) {
     let text = format!("{} {}", ended.out.split_whitespace().collect::<Vec<_>>().join(" "), ended.said());
     assert!(text.contains(words), "{words:?} is not in:\n{}\n{}", ended.out, ended.err);
 }

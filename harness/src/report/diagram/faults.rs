@@ -39,6 +39,10 @@ pub struct FaultSpan {
     pub action: String,
     /// The evidence of an action or a shutdown, in words.
     pub result: String,
+    /// The nodes of a power failure.
+    pub(crate) nodes: Vec<usize>,
+    /// The completion of a fault that had an effect on a served disk or on a clock.
+    pub(crate) evidence: Option<Value>,
 }
 
 /// The faults that have been read so far.
@@ -46,6 +50,8 @@ pub struct FaultSpan {
 pub struct Faults {
     all: Vec<FaultSpan>,
     kills: Vec<Kill>,
+    /// Whether temblor served the disks.
+    has_disks: bool,
 }
 
 /// A kill that belongs to a larger fault, such as a crash loop.
@@ -64,9 +70,10 @@ impl Faults {
     pub fn take(&mut self, op: &Op, other: &Other, names: &Names) {
         let id = other.value.get("id").and_then(Value::as_u64);
         match (other.f.as_str(), op.kind, id) {
+            ("run", ..) => self.has_disks = other.value["disk"].is_string(),
             ("heal", Kind::Ok, _) => self.all.iter_mut().for_each(|fault| fault.end(op)),
             ("resume", Kind::Ok | Kind::Info, Some(id)) => self.end(op, id, 0),
-            ("heal" | "resume" | "run" | "drained" | "interrupted" | "pause", Kind::Ok | Kind::Info, _) => {}
+            ("heal" | "resume" | "drained" | "interrupted" | "pause", Kind::Ok | Kind::Info, _) => {}
             ("heal" | "resume", Kind::Invoke, _) => {}
             (_, Kind::Invoke, Some(id)) => self.begin(op, id, other, names),
             ("kill", Kind::Invoke, None) => self.kills.extend(self.kill(op, other, names)),
@@ -74,9 +81,14 @@ impl Faults {
             (_, Kind::Fail, Some(id)) => self.all.retain(|fault| fault.id != id || fault.ended.is_some()),
             (_, _, Some(id)) => {
                 self.end(op, id, struck(&other.value));
-                self.damage(id, &other.value);
+                let class = other.value["class"].as_str().unwrap_or_default();
+                let is_of_machine = class == "clock" || self.has_disks && matches!(class, "disk" | "io");
+                if !is_of_machine {
+                    self.damage(id, &other.value);
+                }
                 if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
                     fault.result = result(op.kind, other);
+                    fault.evidence = (is_of_machine && op.kind == Kind::Ok).then(|| other.value.clone());
                 }
             }
             _ => {}
@@ -113,6 +125,7 @@ impl Faults {
         let text = |key| other.value.get(key).and_then(Value::as_str);
         let node = text("node").and_then(|name| names.find(name)).map(|node| node.at());
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
+        let nodes = other.value["nodes"].as_array().into_iter().flatten().filter_map(|name| names.find(name.as_str()?));
         let (f, mode) = (other.f.clone(), text("mode").unwrap_or_default().to_owned());
         self.all.push(FaultSpan {
             f,
@@ -126,6 +139,8 @@ impl Faults {
             damage: String::new(),
             action: text("name").filter(|_| other.f == "action").map_or_else(String::new, shortened),
             result: String::new(),
+            nodes: nodes.map(|node| node.at()).collect(),
+            evidence: None,
         });
     }
 
@@ -183,6 +198,11 @@ impl FaultSpan {
     /// Whether it stops a node, once or again and again.
     pub fn pauses(&self) -> bool {
         matches!(self.f.as_str(), "pause" | "stutter")
+    }
+
+    /// Whether it lasts for a while on a machine whose node goes on.
+    pub(crate) fn degrades(&self) -> bool {
+        ["clock-", "disk-"].iter().any(|family| self.f.starts_with(family)) || self.f.ends_with("-error")
     }
 
     /// The affected links, in words: `n1 | n2, n3` for both directions, `n1 → n3` for one. If there is no such pattern, links

@@ -24,6 +24,7 @@ pub mod figure;
 pub mod frames;
 mod lanes;
 mod logs;
+mod machines;
 mod orders;
 mod passage;
 mod payments;
@@ -69,7 +70,8 @@ pub struct Diagram {
     pub tables: Vec<Table>,
     /// A cause that is more likely than any fault, in words.
     pub suspicion: Option<String>,
-    /// What came between the nodes according to their [`traffic`], in sentences; empty if the arrows show that.
+    /// What came between the nodes according to their [`traffic`], and what happened to their disks and clocks, in sentences;
+    /// empty if the arrows show that.
     pub obstacles: Vec<String>,
     /// How the nodes could make the picture better.
     pub advice: Option<String>,

@@ -14,7 +14,7 @@ use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
 use super::traffic::Traffic;
-use super::{Diagram, Fate, Row, lanes};
+use super::{Diagram, Fate, Row, lanes, machines};
 
 /// The most rows of a diagram; rows that are not steps are dropped first.
 const ROWS_MAX: usize = 48;
@@ -76,6 +76,9 @@ pub fn compose(
         diagram.tables.extend(traffic.table(&evidence.nodes));
         (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
     }
+    let suspects = machines::suspects(witness, &evidence.faults);
+    diagram.obstacles.splice(..0, suspects.iter().copied().filter_map(machines::sentence));
+    diagram.tables.extend(machines::table(&suspects));
     diagram
 }
 
@@ -93,7 +96,8 @@ pub(crate) fn blamed(
         Origin::Op(at) => scene.ended_by(&evidence.seen[at]).map(|fault| fault.id),
         Origin::Leaves(at) | Origin::Arrives(at) => scene.passages[at].fault,
     };
-    scene.entries.iter().filter_map(of_row).collect()
+    let of_machines = machines::suspects(witness, &evidence.faults).into_iter().map(|fault| fault.id);
+    scene.entries.iter().filter_map(of_row).chain(of_machines).collect()
 }
 
 fn arrange<'a>(

@@ -1,9 +1,12 @@
 //! The rows and spans for link faults, and for nodes that were paused or down.
 
+use std::collections::BTreeSet;
+
 use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
 use super::super::{Lasts, Mark, Row, Sort, Span, passage};
 use super::{Entry, Origin, Scene};
+use crate::host::text::listed;
 
 /// The drawing also shows a fault that ended at most this long before the first event, in ns, because its effects may last.
 const RECENT_NS: u64 = 500_000_000;
@@ -38,7 +41,7 @@ impl Scene<'_> {
             row.marks.extend(lane.map(|lane| Mark { lane, sort: Sort::Other, label: String::new() }));
             self.entries.push(Entry { origin: Origin::Begin(at), row });
             // A fault that kills a node ends at that moment.
-            let lasts = fault.node.is_none() || fault.pauses();
+            let lasts = fault.node.is_none() && fault.nodes.is_empty() || fault.pauses() || fault.degrades();
             if let (Some((_, time)), true) = (fault.ended, lasts)
                 && time <= last
             {
@@ -51,7 +54,7 @@ impl Scene<'_> {
     /// Whether a fault that is not a step had no effect on the drawing. A long run has many of them.
     fn is_idle(&self, at: usize) -> bool {
         let fault = &self.evidence.faults[at];
-        if fault.f == "kill" {
+        if fault.f == "kill" || fault.degrades() && fault.ended.is_some() && fault.evidence.is_none() {
             return true;
         }
         if fault.node.is_some() {
@@ -104,6 +107,14 @@ impl Scene<'_> {
             let number = if fault.f == "kill" { String::new() } else { format!(" #{}", fault.id) };
             return format!("{}{number} {}", fault.f, self.evidence.nodes[node]);
         }
+        if !fault.nodes.is_empty() {
+            let nodes: BTreeSet<usize> = fault.nodes.iter().copied().collect();
+            return format!(
+                "{} {}",
+                fault.name(),
+                listed(nodes.into_iter().map(|node| self.evidence.nodes[node].as_str()))
+            );
+        }
         let what = match (fault.f.as_str(), fault.mode.as_str()) {
             ("partition", "hold") => " holds",
             ("partition", _) => " cuts",
@@ -135,6 +146,7 @@ impl Scene<'_> {
             let lasts = match fault.node.map(|node| self.lane(node)) {
                 Some(Some(lane)) if fault.pauses() => Lasts::Paused(lane),
                 Some(_) => continue,
+                None if !fault.nodes.is_empty() => continue,
                 None => Lasts::Links,
             };
             spans.push(Span { lasts, from: row, to: self.find(Origin::End(at)) });

@@ -60,6 +60,11 @@ impl Volume {
         self.get(ino).is_ok_and(|inode| inode.dirty_since.is_none() && is_committed(inode.changed))
     }
 
+    /// Whether that holds for all files.
+    pub fn is_clean(&self) -> bool {
+        self.inodes.keys().all(|ino| self.is_synced(*ino))
+    }
+
     /// `sync` and `syncfs`.
     pub fn sync_all(&mut self) {
         self.commit_through(u64::MAX);

@@ -10,7 +10,7 @@ use temblor_workloads::plan::{Call, IoPoint, Kind};
 use temblor_workloads::reboot::Write;
 
 use crate::testbed::disk::faults::NAMED_MAX;
-use crate::testbed::disk::model::{Ino, PAGE, Volume};
+use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
 
 /// A call that a fault can meet.
 pub(super) struct Io {
@@ -57,6 +57,8 @@ pub(super) struct Trap {
     point: IoPoint,
     stall: Duration,
     crashes: bool,
+    /// Whether a sync does not count if it has nothing to do.
+    skips_idle: bool,
     /// The files that have got such a call, in their order, up to the one that counts.
     seen: Vec<String>,
     counted: u32,
@@ -67,6 +69,11 @@ pub(super) struct Trap {
 }
 
 impl Io {
+    /// Whether a sync would have nothing to do.
+    pub fn is_idle(&self, volume: &Volume) -> bool {
+        matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
+    }
+
     fn paths(&self, volume: &Volume) -> Vec<String> {
         match &self.subject {
             Subject::Inode(ino) => vec![volume.path(*ino)],
@@ -85,25 +92,30 @@ impl Injection {
             }
             Kind::FsyncError { count, file, .. } => (error(Some(Call::Sync), count), file),
             Kind::ReadError { count, file, .. } => (error(None, count), file),
-            Kind::CrashAtIo { at, .. } => (Trap::effect(at.clone(), 0, true), &at.file),
+            Kind::CrashAtIo { at, .. } => (Effect::Trap(Trap::new(at.clone(), 0, true)), &at.file),
             Kind::StallAtIo { at, stall_us, crash, .. } => {
-                (Trap::effect(at.clone(), *stall_us, crash.is_some()), &at.file)
+                (Effect::Trap(Trap::new(at.clone(), *stall_us, crash.is_some())), &at.file)
             }
             _ => unreachable!("this fault does not act on calls"),
         };
         Self { effect, pattern: pattern.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
     }
 
-    /// The wait of a power failure for a write.
+    /// The wait of a power failure for a write. It strikes just before that write is synced: then most is at stake, and whatever the
+    /// node acknowledges too early is on its way.
     pub fn at(write: Write) -> Self {
-        let point = IoPoint::after(if write == Write::NewFile { Call::Create } else { Call::Write });
-        Self { effect: Trap::effect(point, 0, true), pattern: None, calls: 0, files: BTreeMap::new() }
+        let mut point = IoPoint::after(Call::Create);
+        if write == Write::Any {
+            (point.call, point.after) = (Call::Sync, false);
+        }
+        let effect = Effect::Trap(Trap { skips_idle: write == Write::Any, ..Trap::new(point, 0, true) });
+        Self { effect, pattern: None, calls: 0, files: BTreeMap::new() }
     }
 
     /// Counts a new call. If it is the awaited one, returns whether it has its effect first.
     pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<bool> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
-        if trap.paths.is_some() || io.call != Some(trap.point.call) {
+        if trap.paths.is_some() || io.call != Some(trap.point.call) || trap.skips_idle && io.is_idle(volume) {
             return None;
         }
         let paths = io.paths(volume);
@@ -196,9 +208,9 @@ impl Injection {
 }
 
 impl Trap {
-    fn effect(point: IoPoint, stall_us: u64, crashes: bool) -> Effect {
+    fn new(point: IoPoint, stall_us: u64, crashes: bool) -> Self {
         let (stall, seen) = (Duration::from_micros(stall_us), Vec::new());
-        Effect::Trap(Self { point, stall, crashes, seen, counted: 0, paths: None, held_since: None, held: None })
+        Self { point, stall, crashes, skips_idle: false, seen, counted: 0, paths: None, held_since: None, held: None }
     }
 
     fn is_its_file(&mut self, path: &str) -> bool {

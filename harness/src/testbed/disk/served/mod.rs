@@ -119,7 +119,7 @@ impl ServedDisk {
         self.server.lock().begin(fault, Injection::of(kind));
     }
 
-    /// Stops the disk just after the next such write.
+    /// Stops the disk at the next such write.
     pub fn await_write(&self, fault: u32, write: Write) {
         self.server.lock().begin(fault, Injection::at(write));
     }

@@ -10,10 +10,10 @@ use serde_json::Value;
 use temblor_workloads::plan::Call;
 
 use super::DiskSettings;
-use super::injection::{Effect, Injection, Io, Subject};
+use super::injection::{Effect, Injection, Io};
 use crate::host::info::available_memory;
 use crate::host::size::shown;
-use crate::testbed::disk::model::{ROOT, Volume};
+use crate::testbed::disk::model::Volume;
 
 /// The memory that the host has to keep, and by how much a disk may grow until that is checked again, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
@@ -232,8 +232,11 @@ impl State {
         }
         if let (Stage::Counted, Some(io)) = (call.stage, &call.io) {
             call.stage = Stage::Due;
-            let has_work = !matches!(io.subject, Subject::Inode(ino) if ino != ROOT && self.volume.is_synced(ino));
-            let usual = if io.call == Some(Call::Sync) && has_work { self.settings.sync } else { Duration::ZERO };
+            let usual = if io.call == Some(Call::Sync) && !io.is_idle(&self.volume) {
+                self.settings.sync
+            } else {
+                Duration::ZERO
+            };
             let time = self.faults.values_mut().fold(usual, |time, fault| time + fault.delays(io, &self.volume));
             if !time.is_zero() {
                 return self.after(time, Timer::Call(call));

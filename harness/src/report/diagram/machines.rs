@@ -1,0 +1,231 @@
+//! What faults did to the disks and clocks of machines: a sentence for each fault near a witness, and a table of the files.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use temblor_checkers::verdict::Witness;
+
+use super::faults::FaultSpan;
+use super::{Table, TableRow};
+use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
+
+/// The most faults to describe, and the most files to list.
+const FAULTS_MAX: usize = 3;
+const FILES_MAX: usize = 8;
+/// The greatest width of a file's name in a sentence, in columns.
+const NAME_MAX: usize = 48;
+/// A fault that ended so long before the first step may still be the cause, in ns.
+const RECENT_NS: u64 = 500_000_000;
+
+/// What one file of a node has lost.
+struct Loss<'a> {
+    node: &'a str,
+    file: &'a Value,
+}
+
+/// The faults of machines that may have caused a violation, in the order of their times. Lost data stays lost, so those since the first
+/// step come first, and then the latest before it.
+pub(super) fn suspects<'a>(witness: &Witness, faults: &'a [FaultSpan]) -> Vec<&'a FaultSpan> {
+    let times = || witness.steps.iter().filter(|step| step.process != "nemesis").map(|step| step.time);
+    let last = witness.steps.iter().map(|step| step.time).max().unwrap_or(0);
+    let first = times().min().unwrap_or(last);
+    let known = faults.iter().filter(|fault| fault.evidence.is_some() && fault.began.1 <= last);
+    let (during, before): (Vec<_>, Vec<_>) =
+        known.partition(|fault| fault.ended.is_none_or(|(_, end)| end + RECENT_NS >= first));
+    let lasting = before.into_iter().rev().filter(|fault| !fault.f.starts_with("clock") && fault.f != "disk-slow");
+    let earlier = FAULTS_MAX.saturating_sub(during.len()).min(1);
+    let mut suspects: Vec<&FaultSpan> = during.into_iter().take(FAULTS_MAX).chain(lasting.take(earlier)).collect();
+    suspects.sort_by_key(|fault| fault.began);
+    suspects
+}
+
+/// What a fault did, without the last full stop.
+pub(super) fn sentence(fault: &FaultSpan) -> Option<String> {
+    let (value, name) = (fault.evidence.as_ref()?, capitalised(&fault.name()));
+    let (node, files) = (value["node"].as_str().unwrap_or_default(), losses(value));
+    let calls = |one: &str, many: &str| {
+        let names: BTreeSet<String> = files.iter().map(Loss::name).collect();
+        let place =
+            if names.len() > 2 { counted(names.len(), "file", "files") } else { Vec::from_iter(names).join(" and ") };
+        format!("{} of {place} on {node}", counted(value["calls"].as_u64().unwrap_or(0), one, many))
+    };
+    let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
+    Some(match fault.f.as_str() {
+        "power-failure" | "lose-unsynced" => format!("The power failed ({}){}", fault.name(), unsynced(&files)),
+        "crash-at-io" => format!("{name} crashed {node} {}{}", moment(&value["at"]), unsynced(&files)),
+        "stall-at-io" => {
+            let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
+            format!("{name} held {node} for {} {}{end}{}", time("stalled_us"), moment(&value["at"]), unsynced(&files))
+        }
+        "disk-full" => format!("{name} left no room for {}", calls("write", "writes")),
+        "disk-slow" => format!("{name} added {} to {}", time("delay_us"), calls("call", "calls")),
+        "fsync-error" => format!("{name} failed {}, whose data never got to the disk", calls("sync", "syncs")),
+        "read-error" => format!("{name} failed {}", calls("read", "reads")),
+        "wipe" => format!("{name} removed all files of {node}"),
+        "bitflip" | "torn-write" | "truncate-tail" => {
+            format!("{name} damaged {} on {node}: {}", files.first()?.name(), files.first()?.change())
+        }
+        _ => {
+            let way = if value["offset_us"].as_i64().is_some_and(i64::is_negative) { "behind" } else { "ahead" };
+            let bound = if fault.f == "clock-jump" { "" } else { "up to " };
+            let reads = counted(value["reads"].as_u64().unwrap_or(0), "time", "times");
+            format!("{name} put the clock of {node} {bound}{} {way}, and {node} read it {reads}", time("offset_us"))
+        }
+    })
+}
+
+/// The files that these faults have changed; `None` if there are none.
+pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
+    let mut rows = Vec::new();
+    for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.evidence.as_ref()?))) {
+        let mut changed: Vec<Loss<'_>> =
+            losses(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
+        changed.sort_by_key(|loss| std::cmp::Reverse(loss.differ()));
+        let cells = |loss: Loss<'_>| {
+            vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()]
+        };
+        rows.extend(changed.into_iter().map(|loss| TableRow { cells: cells(loss), ..TableRow::default() }));
+    }
+    let more = if rows.len() > FILES_MAX {
+        format!(" ({FILES_MAX} of {}; the history has more)", rows.len())
+    } else {
+        String::new()
+    };
+    rows.truncate(FILES_MAX);
+    let head = ["fault", "node", "file", "change"].map(str::to_owned).into();
+    (!rows.is_empty()).then(|| Table { title: format!("What the faults did to files{more}:"), head, rows })
+}
+
+fn losses(value: &Value) -> Vec<Loss<'_>> {
+    let files = value["files"].as_array().into_iter().flatten().filter(|file| file["file"].is_string());
+    files
+        .map(|file| Loss { node: file["node"].as_str().or(value["node"].as_str()).unwrap_or_default(), file })
+        .collect()
+}
+
+/// The largest loss of each node, as a further sentence. Nodes that lost the same kind of thing share their words.
+fn unsynced(files: &[Loss<'_>]) -> String {
+    let mut seen = BTreeSet::new();
+    let mut groups: Vec<Vec<&Loss<'_>>> = Vec::new();
+    for loss in files.iter().filter(|loss| seen.insert(loss.node)) {
+        match groups.iter_mut().find(|group| group[0].words("") == loss.words("")) {
+            Some(group) => group.push(loss),
+            None => groups.push(vec![loss]),
+        }
+    }
+    let clause = |group: &Vec<&Loss<'_>>| {
+        let (nodes, amounts): (BTreeSet<&str>, BTreeSet<u64>) =
+            group.iter().map(|loss| (loss.node, loss.amount())).unzip();
+        let [least, most] = [amounts.first(), amounts.last()].map(|amount| amount.copied().unwrap_or(0));
+        let amount = if least == most { bytes(most) } else { format!("{} to {}", grouped(least), bytes(most)) };
+        let is_plain = !nodes.iter().any(|node| node.contains('-'));
+        let nodes = and_listed(nodes.into_iter());
+        format!("{} lost {}", if is_plain { nodes.replace('-', " to ") } else { nodes }, group[0].words(&amount))
+    };
+    let clauses: Vec<String> = groups.iter().take(FAULTS_MAX).map(clause).collect();
+    match seen.len() {
+        0 => String::new(),
+        count => {
+            format!(". {}, which {} had not synced", clauses.join(", and "), if count == 1 { "it" } else { "they" })
+        }
+    }
+}
+
+/// `just before a sync of 1.wal`
+fn moment(at: &Value) -> String {
+    let call = match at["call"].as_str().unwrap_or_default() {
+        "write" => "a write to",
+        "sync" => "a sync of",
+        "rename" => "the rename of",
+        "unlink" => "the removal of",
+        _ => "the creation of",
+    };
+    let target = at["to"].as_str().map_or(String::new(), |to| format!(" to {}", base_name(to)));
+    let (when, file) = (if at["after"] == true { "after" } else { "before" }, at["file"].as_str().unwrap_or_default());
+    format!(
+        "just {when} {call} {}{target}",
+        if file == "." { "its data directory".to_owned() } else { base_name(file) }
+    )
+}
+
+impl Loss<'_> {
+    fn path(&self) -> &str {
+        self.file["file"].as_str().unwrap_or_default()
+    }
+
+    fn name(&self) -> String {
+        base_name(self.path())
+    }
+
+    fn lengths(&self) -> [u64; 2] {
+        [0, 1].map(|at| self.file["bytes"][at].as_u64().unwrap_or(0))
+    }
+
+    fn differ(&self) -> u64 {
+        self.file["differ"].as_u64().unwrap_or(0)
+    }
+
+    fn amount(&self) -> u64 {
+        let [before, after] = self.lengths();
+        if after < before { before - after } else { self.differ() }
+    }
+
+    /// What was lost, with these words for the number of bytes.
+    fn words(&self, amount: &str) -> String {
+        let ([before, after], name) = (self.lengths(), self.name());
+        match self.file["name"].as_str() {
+            Some("lost") => format!("the file {name}"),
+            Some("back") => format!("the removal of {name}"),
+            Some(_) => format!("the replacement of {name}"),
+            None if after < before => format!("the last {amount} of {name}"),
+            None if after > before => format!("the truncation of {name}"),
+            None => format!("changes to {amount} of {name}"),
+        }
+    }
+
+    fn change(&self) -> String {
+        let [before, after] = self.lengths();
+        match (self.file["name"].as_str(), self.file["at"].as_u64()) {
+            (Some("lost"), _) => format!("gone, with {}", bytes(before)),
+            (Some("back"), _) => format!("back, with {}", bytes(after)),
+            (Some(_), _) => "an older file has its name".to_owned(),
+            (None, Some(at)) => format!("changed at byte {}", grouped(at)),
+            (None, None) if before != after => format!("from {} to {}", grouped(before), bytes(after)),
+            (None, None) => format!("{} differ", bytes(self.differ())),
+        }
+    }
+}
+
+fn base_name(path: &str) -> String {
+    clipped(&harmless(path.rsplit('/').next().unwrap_or(path)), NAME_MAX)
+}
+
+fn bytes(count: u64) -> String {
+    counted(grouped(count), "byte", "bytes")
+}
+
+/// `4,604`
+fn grouped(number: u64) -> String {
+    if number < 1_000 { number.to_string() } else { format!("{},{:03}", grouped(number / 1_000), number % 1_000) }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{losses, unsynced};
+
+    #[test]
+    fn nodes_that_lost_alike_share_their_words() {
+        let tail = |node, after| json!({ "node": node, "file": "js/1.blk", "bytes": [5_015, after], "differ": 9 });
+        let said = |files| unsynced(&losses(&json!({ "files": files })));
+        assert_eq!(
+            said(json!([tail("n1", 411), tail("n2", 411), tail("n3", 411)])),
+            ". n1 to n3 lost the last 4,604 bytes of 1.blk, which they had not synced"
+        );
+        assert_eq!(
+            said(json!([tail("n-a", 411), { "node": "n2", "file": "state", "name": "older" }, tail("n3", 5_000)])),
+            ". n-a and n3 lost the last 15 to 4,604 bytes of 1.blk, and n2 lost the replacement of state, which they had not synced"
+        );
+    }
+}
