@@ -77,6 +77,12 @@ pub fn between_machines(network: &MachineNetwork, load: &Load) -> io::Result<f64
     measure(load, place, start, |at| network.within(at, || TcpStream::connect(place(at))))
 }
 
+/// A single one that runs already, or is about to; so many clients write to it.
+pub fn on_this_machine(clients: &str) -> io::Result<f64> {
+    let load = Load { clients: clients.parse().map_err(io::Error::other)?, ..Load::writes() };
+    drive(&load, 1, |_| TcpStream::connect((Ipv4Addr::LOCALHOST, 2_379)))
+}
+
 fn measure(
     load: &Load,
     place: impl Fn(usize) -> (Ipv4Addr, u16),
@@ -101,9 +107,14 @@ fn measure(
         command.args(["--initial-advertise-peer-urls", &url(at, 1)]);
         cluster.0.push(start(&mut command, at)?);
     }
+    drive(load, 3, connect)
+}
+
+/// Waits until so many nodes take a write, and then measures.
+fn drive(load: &Load, nodes: usize, connect: impl Fn(usize) -> io::Result<TcpStream>) -> io::Result<f64> {
     let open = |at: usize| connect(at).and_then(|stream| stream.set_nodelay(true).map(|()| BufReader::new(stream)));
     let begun = Instant::now();
-    while let Err(error) = (0..3).try_for_each(|at| send(&mut open(at)?, &Request::write())) {
+    while let Err(error) = (0..nodes).try_for_each(|at| send(&mut open(at)?, &Request::write())) {
         if begun.elapsed() > PATIENCE {
             return Err(error);
         }

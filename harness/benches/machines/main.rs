@@ -5,8 +5,11 @@
 //! processor time; where etcd is installed, how many writes a second a cluster of three takes, on loopback and
 //! between machines, and how a run of it compares with direct clients; and what is left of 50 runs whose controller
 //! was killed. With `-- load`, only the run of etcd is compared.
+//!
+//! With `-- disks`, etcd and PostgreSQL commit on a served disk and on the plain one. With `-- power`, each has a hundred power failures.
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
+mod disks;
 mod etcd;
 #[path = "../figures/mod.rs"]
 mod figures;
@@ -37,6 +40,17 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().collect();
     if arguments.get(1).is_some_and(|role| role == "machine") {
         return machines::run(arguments.get(2).map(Path::new)).into();
+    }
+    let of_disks = match arguments.get(1).map(String::as_str) {
+        Some(disks::CLIENT) => Some(etcd::on_this_machine(&arguments[2]).map(|rate| println!("{rate}"))),
+        Some(part @ ("disks" | "power")) => {
+            figures::heading(&format!("cargo bench -p temblor --bench machines -- {part}"));
+            Some(if part == "disks" { disks::measure_commits() } else { disks::measure_power_failures() })
+        }
+        _ => None,
+    };
+    if let Some(done) = of_disks {
+        return done.map_or_else(|error| panic!("{error}"), |()| ExitCode::SUCCESS);
     }
     let is_load_only = arguments.iter().any(|word| word == "load");
     let measured = contain(ContainmentMode::Auto, || match if is_load_only { measure_load() } else { measure() } {

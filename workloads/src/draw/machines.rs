@@ -10,6 +10,8 @@ use crate::plan::{Call, Crash, Disk, IoPoint, Kind, When};
 const SYNC_US: (u64, u64) = (100, 5_000);
 /// The largest jump of a clock, us: a wrong date.
 const JUMP_MAX_US: u64 = 48 * 3_600 * 1_000_000;
+/// The shortest stall before a crash, us.
+const STALL_MIN_US: u64 = 4_000;
 /// The time between a fault of a disk and the restart that goes with it, us.
 const RESTART_US: u64 = 1_000;
 
@@ -36,9 +38,12 @@ impl Draft<'_> {
             "read-error" => Kind::ReadError { node, count, file: None },
             "stall-at-io" => {
                 let crashes = !self.one_in(3) && self.setting.stores() && self.enlists(&node);
-                // A short stall ends before anybody has replaced the node.
-                let stall_us = self.log_uniform(lasts_us / 64, if crashes { lasts_us / 2 } else { lasts_us });
-                let (at, crash) = (self.io_point(is_sure), crashes.then(|| self.io_crash()));
+                // Before a crash, the other threads only need the time to answer as if the call were done.
+                let (least_us, most_us) =
+                    if crashes { (STALL_MIN_US, lasts_us / 8) } else { (lasts_us / 16, lasts_us) };
+                let (stall_us, crash) = (self.log_uniform(least_us, most_us), crashes.then(|| self.io_crash()));
+                let mut at = self.io_point(is_sure);
+                at.after &= self.one_in(2);
                 Kind::StallAtIo { node, at, stall_us, crash }
             }
             "clock-jump" => Kind::ClockJump { node, offset_us: self.offset_us() },

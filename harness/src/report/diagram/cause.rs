@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_workloads::faults::{self, FaultEntry};
+
 use super::{Diagram, Fate, Lasts, Sort, Span};
 use crate::host::text::{and_listed, capitalised};
 
@@ -74,6 +76,9 @@ impl Diagram {
                 }
             }
         }
+        // The crashes of disk faults have sentences of their own, which say what was lost.
+        let is_of_disk = |note: &str| note.split(' ').filter_map(faults::find).any(FaultEntry::is_of_machines);
+        kills.retain(|(note, _)| self.obstacles.is_empty() || note.contains(", which ") || !is_of_disk(note));
         kills
             .iter()
             .take(NAMED)

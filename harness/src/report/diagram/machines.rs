@@ -9,8 +9,9 @@ use super::faults::FaultSpan;
 use super::{Table, TableRow};
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
-/// The most faults to describe, and the most files to list.
-const FAULTS_MAX: usize = 3;
+/// The most faults to describe, the most clauses for one of them, and the most files to list.
+const FAULTS_MAX: usize = 2;
+const CLAUSES_MAX: usize = 3;
 const FILES_MAX: usize = 8;
 /// The greatest width of a file's name in a sentence, in columns.
 const NAME_MAX: usize = 48;
@@ -51,7 +52,7 @@ pub(super) fn sentence(fault: &FaultSpan) -> Option<String> {
     };
     let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
     Some(match fault.f.as_str() {
-        "power-failure" | "lose-unsynced" => format!("The power failed ({}){}", fault.name(), unsynced(&files)),
+        "power-failure" | "lose-unsynced" => format!("The power failed{}", unsynced(&files)),
         "crash-at-io" => format!("{name} crashed {node} {}{}", moment(&value["at"]), unsynced(&files)),
         "stall-at-io" => {
             let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
@@ -122,7 +123,7 @@ fn unsynced(files: &[Loss<'_>]) -> String {
         let nodes = and_listed(nodes.into_iter());
         format!("{} lost {}", if is_plain { nodes.replace('-', " to ") } else { nodes }, group[0].words(&amount))
     };
-    let clauses: Vec<String> = groups.iter().take(FAULTS_MAX).map(clause).collect();
+    let clauses: Vec<String> = groups.iter().take(CLAUSES_MAX).map(clause).collect();
     match seen.len() {
         0 => String::new(),
         count => {

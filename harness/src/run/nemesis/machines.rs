@@ -8,10 +8,12 @@ use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::Kind;
 
-use super::{Active, What};
+use super::{AWAITED_MAX_NS, AWAITED_NS, Active, What};
 use crate::run::conductor::Conductor;
+use crate::run::node::Stage;
 use crate::run::order::Order;
 use crate::run::recorder::Type;
+use crate::run::schedule::ScheduleEntry;
 
 /// Such a fault in force.
 #[derive(Clone, Debug)]
@@ -41,9 +43,14 @@ impl Conductor<'_> {
     }
 
     pub(super) fn lift_degradation(&mut self, id: u32) {
-        if let Some(Active { what: What::Machine(Degradation { node, .. }), .. }) = self.faults.get(&id) {
-            self.orders.push(Order::Restore { fault: id, node: *node });
+        let Some(Active { what: What::Machine(degradation), f, .. }) = self.faults.get(&id) else { return };
+        let (node, state) = (degradation.node, &self.nodes[degradation.node]);
+        // Programs read their files while they start, and some take long until then.
+        let is_starting = state.stage == Stage::Starting && self.now_ns - state.started_ns < AWAITED_MAX_NS;
+        if *f == "read-error" && is_starting && !degradation.has_failed && !self.heals {
+            return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id));
         }
+        self.orders.push(Order::Restore { fault: id, node });
     }
 
     /// Handles the end of such a fault.
