@@ -34,6 +34,8 @@ pub enum Order {
         /// The request.
         request: OutgoingRequest,
     },
+    /// Write back all that the nodes have written, as if they had been running for a while.
+    WriteBack,
     /// Cut a node off: its processes are about to end as in a power failure.
     CutPower(usize),
     /// Kill a node, like SIGKILL.

@@ -250,6 +250,8 @@ impl Conductor<'_> {
     pub(super) fn begin_main_phase(&mut self) {
         self.report.main_phase_ns = self.now_ns;
         self.schedule = Schedule::new(self.task.plan, self.now_ns);
+        // Otherwise the first power failure would take the set-up of the cluster, which is long past in production.
+        self.orders.extend(self.task.header.disk.is_some().then_some(Order::WriteBack));
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
             self.orders.push(Order::LookOut(anchors));

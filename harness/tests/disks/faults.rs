@@ -18,7 +18,7 @@ pub const CASES: [(&str, fn()); 9] = [
 ];
 
 fn crash_points() {
-    for (after, name, other) in [(false, "snapshot.new", "snapshot"), (true, "snapshot", "snapshot.new")] {
+    for after in [false, true] {
         let temblor = store("renames", "");
         let at = json!({ "call": "rename", "file": "snap*", "nth": 2, "after": after });
         run(&temblor, &[json!({ "crash-at-io": { "node": "n1", "at": at, "crash": { "power-failure": {} } } })], 0);
@@ -29,7 +29,7 @@ fn crash_points() {
         );
         // Only a rename that has happened can be lost.
         let undone = evidence["files"].as_array().unwrap().iter().any(|file| file["name"] == "older");
-        assert_eq!(undone, after, "{name} instead of {other}: {evidence}");
+        assert_eq!(undone, after, "{evidence}");
     }
 }
 
@@ -58,7 +58,8 @@ fn is_restarted(faults: &[Value], name: &str) {
     assert_says(&run(&temblor, faults, 0), &format!("n1 stopped (code 1) after {name} #1"));
     assert_eq!(value(&temblor, "ok", name)["files"][0]["file"], "log");
     assert_eq!(value(&temblor, "info", "impaired"), json!({ "of": 1, "node": "n1" }));
-    assert_eq!(value(&temblor, "ok", "restart")["of"], 1);
+    let history = temblor.json_lines("results/latest/history.jsonl");
+    assert!(history.iter().any(|op| op["f"] == "restart" && op["type"] == "ok" && op["value"]["of"] == 1));
 }
 
 fn full() {

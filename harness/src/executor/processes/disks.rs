@@ -53,6 +53,10 @@ impl Disks {
         self.all.get(node)
     }
 
+    pub fn write_back(&self) {
+        self.all.iter().for_each(ServedDisk::write_back);
+    }
+
     /// The disk on which this fault is about to wait for a call.
     pub fn awaiting(&mut self, fault: u32, node: usize) -> Option<&ServedDisk> {
         self.awaited.extend(self.of(node).map(|_| (fault, node)));

@@ -38,6 +38,7 @@ impl Machine<'_> {
                 self.network.unplug(node);
                 self.disks.of(node).inspect(|disk| disk.cut_power());
             }
+            Order::WriteBack => self.disks.write_back(),
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {

@@ -177,7 +177,7 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.hand(node, Input::Request(request)),
             // Here a process has no output without an input.
-            Order::CutPower(_) => {}
+            Order::CutPower(_) | Order::WriteBack => {}
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
                 self.seats[node].is_stopped = true;

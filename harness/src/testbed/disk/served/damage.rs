@@ -1,9 +1,8 @@
 //! The files of a served disk that a fault damages.
 //!
 //! A real system has many files. Damage to all of them would always hit one that it checks first, so a fault takes just one: mostly
-//! one that was written lately. Many are longer than their data, and damage to the zeros at their end would go unnoticed.
+//! one that was written lately or, for a flipped bit, a large one. Many are longer than their data, and damage to the zeros at their end would go unnoticed.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -33,9 +32,7 @@ impl<'a> Exposed<'a> {
         };
         let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
         if !is_wipe && !files.is_empty() {
-            files.sort_by_key(|(_, ino)| Reverse(volume.get(*ino).map_or(0, |inode| inode.written)));
-            let among = if mix(seed, &[0]).is_multiple_of(4) { files.len() } else { files.len().min(RECENT) };
-            files = vec![files.swap_remove((mix(seed, &[1]) % among as u64) as usize)];
+            files = vec![files.swap_remove(victim(kind, volume, &files, seed))];
         }
         Self { volume, files: files.into_iter().collect() }
     }
@@ -47,6 +44,22 @@ impl<'a> Exposed<'a> {
     fn contents(&self, file: &str) -> io::Result<&Contents> {
         Ok(&self.volume.get(self.ino(file)?)?.file.live)
     }
+}
+
+/// The position of the file to damage. Each one has a chance, since small files often matter most.
+fn victim(kind: &Kind, volume: &Volume, files: &[(String, Ino)], seed: u64) -> usize {
+    let inodes: Vec<_> = files.iter().flat_map(|(_, ino)| volume.get(*ino)).collect();
+    let mut written: Vec<u64> = inodes.iter().map(|inode| inode.written).collect();
+    written.sort_unstable();
+    let recent = written[written.len().saturating_sub(RECENT)];
+    let weights = inodes.iter().map(|inode| match kind {
+        _ if mix(seed, &[0]).is_multiple_of(4) => 1,
+        Kind::Bitflip { .. } => inode.file.live.end_of_data(),
+        _ => u64::from(inode.written >= recent) * u64::from(inode.file.live.end_of_data().ilog2() + 1),
+    });
+    let sums: Vec<u64> = weights.scan(0, |sum, weight| Some(std::mem::replace(sum, *sum + weight) + weight)).collect();
+    let chosen = mix(seed, &[1]) % sums[sums.len() - 1];
+    sums.partition_point(|sum| *sum <= chosen)
 }
 
 impl Disk for Exposed<'_> {

@@ -129,6 +129,13 @@ impl ServedDisk {
         self.server.lock().end(fault)
     }
 
+    /// Does now what Linux would do in time. POSIX promises nothing of the kind.
+    pub fn write_back(&self) {
+        if self.settings.profile == Profile::Ext4 {
+            self.server.lock().volume.sync_all();
+        }
+    }
+
     /// From now on, nothing gets to the disk.
     pub fn cut_power(&self) {
         self.server.lock().cut_power();
