@@ -19,6 +19,7 @@ fn fault(name: &str) -> Value {
     let parameters = match name {
         "kill" | "restart" | "pause" | "wipe" => json!({ "node": "n2" }),
         "lose-unsynced" => json!({ "node": "n2", "keep_ppm": 0 }),
+        "power-failure" => json!({ "nodes": ["n2"] }),
         "torn-write" | "truncate-tail" => json!({ "node": "n2", "bytes": 5 }),
         "bitflip" => json!({ "node": "n2", "at_ppm": 100_000 }),
         "kill-all" => json!({}),
@@ -117,8 +118,8 @@ fn run(name: &str, executor: &str) -> Course {
 
 #[test]
 fn every_fault_takes_the_same_course_on_every_ground() {
-    // Only real systems have the class `admin`, and they have one ground.
-    let faults: Vec<_> = FAULTS.iter().filter(|fault| fault.class != "admin").collect();
+    // Only real systems have the class `admin`. They have one ground, and so have machines.
+    let faults: Vec<_> = FAULTS.iter().filter(|fault| fault.class != "admin" && !fault.needs_machines()).collect();
     for some in faults.chunks(6) {
         thread::scope(|scope| {
             for fault in some {

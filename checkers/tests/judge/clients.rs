@@ -46,7 +46,7 @@ fn turn() -> impl Strategy<Value = Turn> {
     })
 }
 
-/// Events other than requests: kills, restarts, and the heal.
+/// Events other than requests: kills, restarts, failing disks, and the heal.
 fn fault(turn: &Turn) -> String {
     let n = turn.node;
     match turn.pick % 4 {
@@ -54,6 +54,10 @@ fn fault(turn: &Turn) -> String {
         1 => {
             let kind = if turn.numbers[0] < 2 { "invoke" } else { "ok" };
             format!("n{n} starts\nnemesis {kind} restart {{\"of\":1,\"node\":\"n{n}\"}}")
+        }
+        2 if turn.numbers[0] < 3 => {
+            let exit = if turn.numbers[1] < 2 { format!("\nn{n} exits code 1") } else { String::new() };
+            format!("nemesis info impaired {{\"of\":1,\"node\":\"n{n}\"}}{exit}")
         }
         _ => "nemesis ok heal {}".to_owned(),
     }

@@ -32,6 +32,8 @@ pub enum Control {
     Variant(&'static str),
     /// Without its trigger, because no fixed version can be installed: the words for it, and the faults that stay.
     Without(&'static str, fn(&Value) -> bool),
+    /// With power failures that take nothing, so only their crashes are left.
+    NothingLost,
 }
 
 /// A witness, with the history of its run.
@@ -42,6 +44,10 @@ pub struct Violation<'a> {
 }
 
 const ETCD: Package = Package { program: "etcd", version: "3.4.23", debian: Some("etcd-server") };
+const NATS: Package = Package { program: "nats-server", version: "2.9.10", debian: Some("nats-server") };
+const REDIS: Package = Package { program: "redis-server", version: "7.0.15", debian: Some("redis-server") };
+/// The properties of logs that a lost message breaks.
+const OF_LOGS: [&str; 4] = ["offsets-unique", "polls-in-order", "log-complete", "acknowledged-survives"];
 
 pub const BUGS: &[Bug] = &[
     Bug {
@@ -86,7 +92,7 @@ pub const BUGS: &[Bug] = &[
         name: "nats-replicas-differ",
         address: "#nats-one-offset-two-messages",
         run: "nats",
-        affected: Package { program: "nats-server", version: "2.9.10", debian: Some("nats-server") },
+        affected: NATS,
         fits: |found| ["offsets-unique", "polls-in-order", "log-complete"].contains(&found.property),
         control: Control::Without("only actions, so no replica lags", |fault| fault.get("action").is_some()),
     },
@@ -94,9 +100,44 @@ pub const BUGS: &[Bug] = &[
         name: "redis-lost-write",
         address: "#redis-a-master-in-a-minority",
         run: "redis -w g-set --nemesis partition",
-        affected: Package { program: "redis-server", version: "7.0.15", debian: Some("redis-server") },
+        affected: REDIS,
         fits: |found| ["reads-complete", "acknowledged-survives"].contains(&found.property),
         control: Control::Without("no faults", |_| false),
+    },
+    Bug {
+        name: "nats-power-failure",
+        address: "https://github.com/nats-io/nats-server/issues/7564",
+        run: "nats --variant all-may-fail",
+        affected: NATS,
+        fits: |found| OF_LOGS.contains(&found.property) && found.comes_after("power-failure", ".blk"),
+        control: Control::NothingLost,
+    },
+    Bug {
+        name: "nats-damaged-file",
+        address: "https://github.com/nats-io/nats-server/issues/7549",
+        run: "nats --variant damaged-files",
+        affected: NATS,
+        fits: |found| OF_LOGS.contains(&found.property) && found.comes_after("bitflip", "/streams/S/msgs/"),
+        control: Control::Without("no damage", |fault| fault.get("action").is_some()),
+    },
+    Bug {
+        name: "redis-everysec",
+        address: "#redis-a-log-that-is-synced-once-a-second",
+        run: "redis --variant everysec -w g-set",
+        affected: REDIS,
+        fits: |found| found.property == "acknowledged-survives" && found.comes_after("power-failure", ".aof"),
+        control: Control::Variant("always"),
+    },
+    Bug {
+        name: "etcd-single-node",
+        address: "https://github.com/etcd-io/etcd/issues/14370",
+        run: "etcd --nodes 1 --nemesis io",
+        affected: Package { version: "3.4.16", debian: None, ..ETCD },
+        fits: |found| {
+            found.property == "linearizable"
+                && ["stall-at-io", "crash-at-io"].iter().any(|f| found.comes_after(f, ".wal"))
+        },
+        control: Control::Version(ETCD),
     },
 ];
 
@@ -117,6 +158,13 @@ impl Violation<'_> {
         let time = |op: &Value| op["time"].as_u64().unwrap_or(0);
         let last = self.steps().map(time).max().unwrap_or(0);
         self.history.iter().any(|op| is_cause(op) && time(op).abs_diff(last) < 2_000_000_000)
+    }
+
+    /// Whether this fault had an effect on a file with this text in its path, before the last step.
+    fn comes_after(&self, f: &str, file: &str) -> bool {
+        let last = self.steps().filter_map(|op| op["index"].as_u64()).max().unwrap_or(0) as usize;
+        let is_there = |op: &Value| ["files", "at"].iter().any(|key| op["value"][key].to_string().contains(file));
+        self.history[..last].iter().any(|op| op["f"] == f && op["type"] == "ok" && is_there(op))
     }
 
     /// Whether the missing change is a delete, at the very revision of a compaction.

@@ -66,6 +66,7 @@ fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<String> {
         Control::Version(package) => (installed(package, &scratch())?, package.version.to_owned()),
         Control::Variant(variant) => (affected.clone(), format!("`--variant {variant}`")),
         Control::Without(words, _) => (affected.clone(), words.to_owned()),
+        Control::NothingLost => (affected.clone(), "the disks keep everything".to_owned()),
     };
     let done: Vec<Search> = std::thread::scope(|scope| {
         let begin = |first| {
@@ -123,6 +124,12 @@ fn control(bug: &Bug, program: &Path, out: &Path) -> Result<Finding> {
             .context("a plan has operations")?
             .retain(|op| op["when"]["after"]["seen"]["fault"].is_null());
         (plan["requested"], plan["faulty"]) = (json!([]), json!([]));
+    }
+    if let Control::NothingLost = bug.control {
+        let faults = plan["faults"].as_array_mut().context("a plan has faults")?;
+        let failures = faults.iter_mut().filter_map(|fault| fault["fault"].get_mut("power-failure"));
+        failures.for_each(|failure| failure["keep_ppm"] = json!(1_000_000));
+        plan["requested"] = json!([]);
     }
     let path = out.join("control.json");
     fs::write(&path, plan.to_string())?;

@@ -26,8 +26,8 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'] }\n\
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
-/// The keys that only a whole command shows.
-const OF_COMMANDS: [&str; 5] = ["about", "install", "breaks", "unset", "rate"];
+/// The keys that only a whole command shows; the tests of disks have the last two.
+const OF_COMMANDS: [&str; 7] = ["about", "install", "breaks", "unset", "rate", "survives", "disk"];
 
 pub fn trials() -> Vec<Trial> {
     vec![

@@ -46,8 +46,11 @@ pub fn trials() -> Vec<Trial> {
 
 fn classes() -> impl Iterator<Item = &'static str> {
     // Nothing in these models is on disk, and they have no daemons to operate.
-    let all: BTreeSet<&str> =
-        FAULTS.iter().map(|fault| fault.class).filter(|class| !["disk", "admin"].contains(class)).collect();
+    let all: BTreeSet<&str> = FAULTS
+        .iter()
+        .map(|fault| fault.class)
+        .filter(|class| !["disk", "io", "clock", "admin"].contains(class))
+        .collect();
     [NONE].into_iter().chain(all)
 }
 

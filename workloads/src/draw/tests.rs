@@ -432,9 +432,9 @@ fn a_fault_outside_the_model_is_refused_with_a_hint() {
 #[test]
 fn what_is_unknown_is_refused_with_what_was_meant() {
     let refused = |wishes: Wishes| draw(&setting(5), &wishes, 7).unwrap_err().0;
-    expect!["unknown fault partitions; did you mean partition? (known: all, bitflip, connection, crash-during-recovery, crash-loop, delay, disk, duplicate, flap, half-open, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, rate, reorder, reset-connections, restart, rolling-restart, stutter, torn-write, truncate-tail, wipe)"]
+    expect!["unknown fault partitions; did you mean partition? (known: all, bitflip, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io, crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error, reorder, reset-connections, restart, rolling-restart, stall-at-io, stutter, torn-write, truncate-tail, wipe)"]
         .assert_eq(&refused(wishes(&["partitions"])));
-    expect!["unknown fault meteor (known: all, bitflip, connection, crash-during-recovery, crash-loop, delay, disk, duplicate, flap, half-open, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, rate, reorder, reset-connections, restart, rolling-restart, stutter, torn-write, truncate-tail, wipe)"]
+    expect!["unknown fault meteor (known: all, bitflip, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io, crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error, reorder, reset-connections, restart, rolling-restart, stall-at-io, stutter, torn-write, truncate-tail, wipe)"]
         .assert_eq(&refused(wishes(&["meteor"])));
     expect!["unknown workload brodcast; did you mean broadcast? (known: broadcast, burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter, kafka, lock, watch)"]
         .assert_eq(&refused(Wishes { workload: "brodcast".to_owned(), ..wishes(&[]) }));

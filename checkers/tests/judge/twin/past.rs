@@ -4,6 +4,8 @@ use temblor_checkers::header::{Crashes, Header};
 use temblor_checkers::op::{Event, Kind, Op, Process};
 use temblor_checkers::options::FifoGaps;
 
+use super::requests::{Request, healed, requests};
+
 /// A history up to its `drained` line, and what it is to be judged by.
 pub struct Past<'a> {
     pub header: &'a Header,
@@ -90,7 +92,7 @@ impl<'a> Past<'a> {
         self.header.crashes == Crashes::Recover || self.life(p, at) == 0 && !left()
     }
 
-    /// The exits of a node, each with whether a kill explains it.
+    /// The exits of a node, each with whether a fault explains it.
     pub fn exits(&self, p: u16) -> Vec<(usize, bool)> {
         let name = &self.header.nodes[usize::from(p)];
         let mut kills = 0;
@@ -104,7 +106,7 @@ impl<'a> Past<'a> {
             } else if node(op) == Some(p) && f(op) == "exit" {
                 let killed = kills > 0 && value(op, "status").is_none_or(|status| status == "signal 9");
                 kills -= u32::from(killed);
-                exits.push((at, killed));
+                exits.push((at, killed || self.is_impaired(p, at)));
             }
         }
         exits
@@ -114,7 +116,31 @@ impl<'a> Past<'a> {
         self.exits(p).iter().any(|(_, killed)| *killed)
     }
 
+    /// Whether the disk of a node has failed it before this line.
+    pub fn is_impaired(&self, p: u16, at: usize) -> bool {
+        let name = &self.header.nodes[usize::from(p)];
+        self.ops[..at].iter().any(|op| nemesis(op, "impaired", &[Kind::Info]) && value(op, "node") == Some(name))
+    }
+
+    /// Whether its last restart has no `ok`.
+    pub fn is_unready(&self, p: u16) -> bool {
+        let name = &self.header.nodes[usize::from(p)];
+        let restarts = self.at(|op| f(op) == "restart" && value(op, "node") == Some(name));
+        restarts.last().is_some_and(|at| self.ops[*at].kind == Kind::Invoke)
+    }
+
+    /// Whether it failed every read after the heal, and got some.
+    fn refuses_reads(&self, p: u16) -> bool {
+        let is_read = |of: &Request<'_>| ["read", "poll", "list_committed_offsets", "list", "watch"].contains(&of.f);
+        let is_late = |of: &Request<'_>| healed(self).is_some_and(|healed| of.asked > healed) && of.end.is_some();
+        let reads = Vec::from_iter(requests(self).into_iter().filter(|of| of.node == p && is_read(of) && is_late(of)));
+        !reads.is_empty() && reads.iter().all(|of| of.ok().is_none())
+    }
+
     pub fn correct(&self, p: u16) -> bool {
+        if self.is_impaired(p, self.ops.len()) && (self.is_unready(p) || self.refuses_reads(p)) {
+            return false;
+        }
         match self.header.crashes {
             Crashes::Stop => !self.crashed(p),
             Crashes::Recover => {

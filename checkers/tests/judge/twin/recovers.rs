@@ -3,16 +3,11 @@
 use temblor_checkers::op::Kind;
 
 use super::Past;
-use super::past::{f, field};
 use super::requests::{healed, requests};
 
 pub fn recovers(past: &Past, drained: Kind) -> usize {
     let Some(healed) = healed(past).filter(|_| drained == Kind::Ok) else { return 0 };
-    let is_unready = |node: &u16| {
-        let name = past.header.nodes[usize::from(*node)].as_str();
-        let restarts = past.at(|op| f(op) == "restart" && field(op, "node").is_some_and(|node| node == name));
-        past.correct(*node) && restarts.last().is_some_and(|at| past.ops[*at].kind == Kind::Invoke)
-    };
+    let is_unready = |node: &u16| past.correct(*node) && past.is_unready(*node);
     let (before, after): (Vec<_>, Vec<_>) = requests(past).into_iter().partition(|request| request.asked < healed);
     let has_stopped =
         before.iter().any(|of| of.ok().is_some()) && !after.is_empty() && after.iter().all(|of| of.ok().is_none());
