@@ -47,6 +47,14 @@ impl FaultEntry {
     }
 }
 
+impl Setting {
+    /// Whether its description claims that it survives the fault with this name.
+    pub fn claims(&self, name: &str) -> bool {
+        let class = find(name).map(|fault| fault.class);
+        self.features.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
+    }
+}
+
 /// This fault is never drawn, only written into plans.
 pub const BITES: &str = "bites";
 /// The fault that runs one of a description's actions.

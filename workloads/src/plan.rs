@@ -8,6 +8,7 @@ mod ask;
 mod disk;
 mod effects;
 mod kind;
+mod numbers;
 mod scene;
 mod surroundings;
 
@@ -21,7 +22,7 @@ use ask::OperationText;
 pub use ask::Ask;
 pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
-pub(crate) use kind::{check_time, round};
+pub(crate) use numbers::{check_time, round};
 pub use scene::Scene;
 pub use surroundings::{Latency, Surroundings};
 

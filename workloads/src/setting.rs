@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 
-use crate::faults::find;
 use crate::plan::Ask;
 
 /// What links do to frames in the system's model.
@@ -135,12 +134,6 @@ impl Setting {
     /// Whether its nodes may keep anything on their disks.
     pub(crate) fn stores(&self) -> bool {
         self.durable || self.is_real()
-    }
-
-    /// Whether its description claims that it survives the fault with this name.
-    pub fn claims(&self, name: &str) -> bool {
-        let class = find(name).map(|fault| fault.class);
-        self.features.survives.iter().any(|claim| claim == name || Some(claim.as_str()) == class)
     }
 
     /// How many nodes may lose synced data: a minority, or one where there is none.

@@ -179,6 +179,10 @@ fn expected(name: &str, violations: &[Option<u16>], past: &Past, ops: &[Op]) -> 
         true => (judgement(living), true, living),
         false => (judgement(all), true, all),
     };
+    let faulty: Vec<u16> = past.nodes().into_iter().filter(|p| !past.correct(*p)).collect();
+    let has_stopped = faulty.iter().any(|p| past.is_impaired(*p, past.ops.len()));
+    let is_liveness = LIVENESS.contains(&name) && name != "availability";
+    let in_force = in_force && !(is_liveness && has_stopped && 2 * faulty.len() >= past.nodes().len());
     (judgement, in_force, if judgement == Judgement::Invalid { count } else { 0 })
 }
 

@@ -129,6 +129,14 @@ pub const BUGS: &[Bug] = &[
         control: Control::Variant("always"),
     },
     Bug {
+        name: "redis-lock-clock-jump",
+        address: "#redis-a-lock-that-expires-by-the-wall-clock",
+        run: "redis --variant lock --nodes 1 --nemesis clock-jump",
+        affected: REDIS,
+        fits: |found| found.property == "mutual-exclusion" && found.follows(|op| op["f"] == "clock-jump"),
+        control: Control::Without("no jump", |_| false),
+    },
+    Bug {
         name: "etcd-single-node",
         address: "https://github.com/etcd-io/etcd/issues/14370",
         run: "etcd --nodes 1 --nemesis io",

@@ -118,6 +118,7 @@ impl Combination {
             let apart = matches!(setting.asks, Ask::Echo | Ask::Generate);
             let felt = !apart || matches!(fault.class, "kill" | "pause");
             fault.name != BITES
+                && !fault.needs_machines()
                 && felt
                 && (setting.nodes.len() > 1 || fault.class == "pause")
                 && if beyond { costs_liveness_only(fault, setting) } else { (fault.within)(setting) }

@@ -8,6 +8,7 @@ import os
 import sys
 import zlib
 from collections.abc import Callable
+from pathlib import Path
 
 way = sys.argv[1]
 os.chdir(os.environ["TEMBLOR_DATA_DIR"])
@@ -28,7 +29,8 @@ def record(element: int) -> bytes:
 
 def recover() -> tuple[set[int], int]:
     """The elements, and the end of the log. Only its last record may be incomplete."""
-    found = set(json.loads(open("snapshot").read())) if os.path.exists("snapshot") else set()
+    snapshot = Path("snapshot")
+    found = set(json.loads(snapshot.read_text())) if snapshot.exists() else set()
     data = os.pread(log, os.fstat(log).st_size, 0)
     records = [data[at : at + RECORD] for at in range(0, len(data.rstrip(b"\0")), RECORD)]
     for number, each in enumerate(records):

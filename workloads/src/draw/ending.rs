@@ -14,7 +14,7 @@ impl Draft<'_> {
         if !self.recovers() {
             return;
         }
-        if self.setting.consensus && self.one_in(3) && self.has("kill") && self.damaged.is_empty() {
+        if self.setting.consensus && self.one_in(3) && self.has("kill") {
             self.leave_behind();
         }
         if self.one_in(4) && self.has("loss") && self.wishes.rate > 0 && self.plan.length_us > 1 {

@@ -200,6 +200,10 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     }
     draft.slow_links();
     draft.draw_faults();
+    if !draft.damaged.is_empty() {
+        // A damaged node may stay down, and the others have to be a majority without it.
+        draft.plan.faulty.clear();
+    }
     // Of two nodes, some stories leave no link to cut.
     let cuts = |kind: &Kind| !matches!(kind, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty());
     draft.plan.faults.retain(|fault| cuts(&fault.fault));

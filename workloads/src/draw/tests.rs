@@ -11,6 +11,7 @@ use crate::shapes::{LEADER_SHAPES, SHAPES, SPLIT};
 use crate::validity::{check, check_against};
 use crate::workloads;
 
+mod machines;
 mod requested;
 mod scenes;
 mod stories;
@@ -288,6 +289,8 @@ fn every_fault_shape_template_and_kind_of_anchor_is_drawn_by_some_seed() {
         }
     }
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES && fault.class != "admin");
+    // tests/machines.rs has the others.
+    let drawn = drawn.filter(|fault| !fault.needs_machines() && fault.name != "power-failure");
     let mut expected: Vec<&str> = drawn.map(|fault| fault.name).collect();
     expected.push("leader");
     expected.extend(["Drop", "Hold", "Reset", "anchor: deliver", "anchor: frame"]);
@@ -366,7 +369,7 @@ fn lengths_are_spread_over_all_octaves() {
 #[test]
 fn every_class_of_faults_is_off_in_some_runs_and_one_that_was_asked_for_in_none() {
     let classes: BTreeSet<&str> = FAULTS.iter().map(|fault| fault.class).collect();
-    for class in classes {
+    for class in classes.into_iter().filter(|class| !["io", "clock"].contains(class)) {
         let setting = match class {
             "disk" => durable(),
             "admin" => Setting { patience_us: Some(100_000), durable: false, ..durable() },
@@ -442,11 +445,6 @@ fn what_is_unknown_is_refused_with_what_was_meant() {
         refused(Wishes { rate: 100_000, length_us: 3_600_000_000, ..wishes(&[]) })
             .contains(&OPERATIONS_MAX.to_string())
     );
-    // Faults that no model allows are not offered.
-    let real = Setting { durable: false, patience_us: Some(1_000_000), ..durable() };
-    let beyond = Wishes { beyond_model: true, ..wishes(&["disk"]) };
-    let refusal = draw(&real, &beyond, 7).unwrap_err().0;
-    assert_eq!(refusal, "disk is impossible: temblor can't damage the disks of real systems");
 }
 
 #[test]

@@ -28,11 +28,6 @@ pub(super) fn has_disk() -> bool {
     std::env::var_os(DISK_VARIABLE).is_some()
 }
 
-/// Tests whether calls can be intercepted here. Call this in a machine's process that ends soon: its `sync` fails afterwards.
-pub(crate) fn can_intercept() -> io::Result<()> {
-    Listener::install(&Syncs::rules(), Signals::Wait).map(drop)
-}
-
 /// Answers the intercepted calls of a machine.
 pub(super) struct Interceptor<'a> {
     listener: Listener,

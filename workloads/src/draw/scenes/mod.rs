@@ -78,12 +78,7 @@ impl Draft<'_> {
         self.fill_scenes(self.plan.length_us, requested);
         // A backlog would delay the requests of a scene until it is over. Where there are few, each one counts.
         self.plan.surroundings.queued_max_us = self.has_load().then_some(2 * OVERDUE_US);
-        if !self.limits_crashes()
-            && self.has("kill")
-            && self.plan.nodes.len() > 2
-            && self.damaged.is_empty()
-            && self.one_in(4)
-        {
+        if !self.limits_crashes() && self.has("kill") && self.plan.nodes.len() > 2 && self.one_in(4) {
             self.plan.faulty = vec![self.any_node()];
         }
     }

@@ -75,11 +75,13 @@ impl Draft<'_> {
 
     /// Mostly one of the faults that take a node away.
     pub(super) fn main_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
+        let is_real = self.setting.is_real();
         let weight = |fault: &FaultEntry| match fault.name {
             "pause" => 32,
             "partition" => 28,
             "kill" | "lose-unsynced" | "power-failure" => 10,
             "crash-at-io" | "stall-at-io" => 5,
+            _ if fault.damages() && is_real => 6,
             _ if fault.is_of_machines() => 2,
             "shutdown" | ACTION => 4,
             _ if fault.ends_lives() => 2,

@@ -11,7 +11,7 @@ type Part<'a> = (&'a str, &'a dyn Fn(&Plan) -> bool);
 const PATIENCE_US: u64 = 1_000_000;
 
 /// A real system with actions and an event.
-fn operated(nodes: usize, faulty_max: usize) -> Setting {
+pub(super) fn operated(nodes: usize, faulty_max: usize) -> Setting {
     let actions = [("compact", Role::Any), ("transfer", Role::Leader), ("resync", Role::Follower)];
     let actions = actions.map(|(name, on)| Action::new(name, on)).to_vec();
     let features = Features { actions, events: vec!["snapshot".to_owned()], ..Features::default() };
@@ -19,7 +19,7 @@ fn operated(nodes: usize, faulty_max: usize) -> Setting {
     Setting { patience_us: Some(PATIENCE_US), durable: false, faulty_max, nodes, features, ..durable() }
 }
 
-fn drawn(setting: &Setting, nemesis: &[&str], length_us: u64, seed: u64) -> Plan {
+pub(super) fn drawn(setting: &Setting, nemesis: &[&str], length_us: u64, seed: u64) -> Plan {
     let plan = draw(setting, &Wishes { length_us, rate: 5, ..wishes(nemesis) }, seed).unwrap();
     assert_eq!((check(&plan), check_against(&plan, setting)), (Ok(()), Ok(())), "{nemesis:?}, seed {seed}");
     plan
