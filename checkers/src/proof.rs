@@ -279,7 +279,8 @@ impl RecordedFault {
         };
         let fact = match self.ended {
             _ if self.f == "shutdown" => "it shuts down here".to_owned(),
-            _ if self.f == "power-failure" => "the power fails here".to_owned(),
+            // It may have waited for a write.
+            Some(ended) if self.f == "power-failure" => format!("the power is out by {} ms", ended.time / 1_000_000),
             _ if self.f == "kill" => "it crashes here".to_owned(),
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),

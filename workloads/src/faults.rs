@@ -41,6 +41,11 @@ impl FaultEntry {
         matches!(self.class, "disk" | "io" | "clock")
     }
 
+    /// Whether a system gets it only by its name or by a claim, because it needs machines or repeats `lose-unsynced`.
+    pub fn is_opt_in(&self) -> bool {
+        self.needs_machines() || self.name == "power-failure"
+    }
+
     /// Whether it is only possible on real processes.
     pub fn needs_machines(&self) -> bool {
         self.is_of_machines() && (self.class != "disk" || !self.ends_lives())

@@ -50,8 +50,8 @@ pub fn measure_commits() -> io::Result<()> {
             let (plain, served) = (median(&mut plain), median(&mut served));
             let (ratio, aim) = (served / plain, if served / plain >= AIM { "met" } else { "MISSED" });
             println!(
-                "| {name} | {clients} | {plain:.0} | {served:.0} | {ratio:.2} | {aim} | {} MB |",
-                memory / 1_000_000
+                "| {name} | {clients} | {plain:.0} | {served:.0} | {ratio:.2} | {aim} | {:.1} MB |",
+                memory as f64 / 1e6
             );
         }
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::Result;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::{Wishes, draw, to_points, vary};
-use temblor_workloads::faults::class_of;
+use temblor_workloads::faults::{FAULTS, class_of};
 use temblor_workloads::lectures;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::Setting;
@@ -93,7 +93,13 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         choose_disk(&mut plan, args);
         if args.may_miss {
             plan.maelstrom = true;
-            plan.requested.clear();
+            // Maelstrom has none of these, so none of its command lines comes to depend on them.
+            let is_of_machines = |name: &str| {
+                FAULTS
+                    .iter()
+                    .any(|fault| fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk"))
+            };
+            plan.requested.retain(|name| is_of_machines(name));
         }
         Ok(plan)
     };

@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use super::{assert_says, link, run, store, value};
 use crate::command::Temblor;
 
-pub const CASES: [(&str, fn()); 9] = [
+pub const CASES: [(&str, fn()); 11] = [
+    ("the end of a slow disk ends its delays", lifted),
+    ("a node that is down loses its power too", crashed_first),
     ("a crash comes before or after its call, which the evidence names", crash_points),
     ("a call that never comes is no evidence", missing_call),
     ("a stalled call goes on, and a slow disk counts its calls", stalled),
@@ -105,4 +107,16 @@ fn own_nodes() {
     temblor.run(&format!("{words} -x sim")).expect(0);
     assert_eq!(value(&temblor, "ok", "power-failure")["files"][0]["file"], "stable.log");
     assert_says(&temblor.run(&format!("{words},disk-slow -x sim")).expect(2), "disk-slow needs real machines");
+}
+
+fn lifted() {
+    let temblor = store("fsync", "");
+    run(&temblor, &[json!({ "disk-slow": { "node": "n1", "delay_us": 600_000_000 } })], 0);
+    assert_eq!(value(&temblor, "ok", "disk-slow")["calls"], 1);
+}
+
+fn crashed_first() {
+    let temblor = store("no-fsync", "");
+    run(&temblor, &[json!({ "kill": { "node": "n1" } }), json!({ "power-failure": {} })], 1);
+    assert_eq!(value(&temblor, "ok", "power-failure")["files"][0]["file"], "log");
 }

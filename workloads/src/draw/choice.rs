@@ -96,7 +96,7 @@ fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static 
 
 /// Whether a class or `all` includes a fault. A real system gets what it claims to survive, and any other what every executor has.
 fn is_among(fault: &FaultEntry, name: &str, setting: &Setting) -> bool {
-    let is_basic = !fault.needs_machines() && fault.name != "power-failure";
+    let is_basic = !fault.is_opt_in();
     match (name, setting.is_real()) {
         ("all", true) if fault.is_of_machines() => {
             setting.claims(fault.name) && !setting.features.unavailable.iter().any(|class| class == fault.class)

@@ -3,8 +3,8 @@
 use rand::seq::SliceRandom;
 
 use super::Draft;
-use crate::faults::find;
-use crate::plan::{Call, Crash, Disk, IoPoint, Kind, When};
+use crate::faults::{find, name_of};
+use crate::plan::{Call, Crash, Disk, Fault, IoPoint, Kind, When};
 
 /// The shortest and the longest sync, us: from a fast SSD to a spinning disk.
 const SYNC_US: (u64, u64) = (100, 5_000);
@@ -114,6 +114,21 @@ impl Draft<'_> {
             Kind::CrashAtIo { at, .. } => (at.call, at.nth_file, at.nth) = (Call::Write, None, 1),
             _ => {}
         }
+    }
+
+    /// Does that to the first fault of a machine with this name, where one more would not keep to the interval. Returns whether the plan
+    /// has one.
+    pub(super) fn make_first_sure(&mut self, name: &str) -> bool {
+        let is_meant =
+            find(name).is_some_and(|fault| fault.is_opt_in() || fault.is_of_machines() && self.setting.is_real());
+        let first = self.plan.faults.iter().position(|fault| is_meant && name_of(&fault.fault) == name);
+        first.inspect(|at| self.make_sure_at(*at)).is_some()
+    }
+
+    pub(super) fn make_sure_at(&mut self, at: usize) {
+        let Fault { mut fault, for_us, .. } = self.plan.faults[at].clone();
+        self.make_sure(&mut fault, for_us.unwrap_or(0));
+        self.plan.faults[at].fault = fault;
     }
 
     /// The node whose files a fault damages: this one, or one that has lost data before. A majority has to keep its data.

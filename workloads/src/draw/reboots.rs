@@ -186,13 +186,13 @@ impl Draft<'_> {
 
     /// A fault of this name that finds somebody up.
     pub(super) fn reboot_surely(&mut self, name: &str) {
-        if matches!(name, "lose-unsynced" | "power-failure" | "crash-at-io") {
+        let is_ours = !self.setting.is_real() && !self.setting.foreign;
+        if name == "lose-unsynced" && !self.setting.is_real()
+            || is_ours && matches!(name, "power-failure" | "crash-at-io")
+        {
             // A node that stores little does so at the start: a first vote, a first proposal.
             let lasts = (self.plan.length_us / 2).max(4);
-            let mut node = self.any_node_up(0..lasts);
-            if let Some((victim, _)) = self.victims.first().filter(|_| !self.may_crash(&node)) {
-                node = victim.clone();
-            }
+            let node = self.any_node_up(0..lasts);
             self.comes_back(&node);
             let mut kind = match self.crash(name, node.clone(), 0, 0, lasts) {
                 Kind::LoseUnsynced { node, keep_ppm, wait_us, .. } => {
@@ -233,6 +233,7 @@ impl Draft<'_> {
         let Some(kind) = self.reboot_at(name, node, time) else { return false };
         let for_us = self.down_us(&kind, lasts);
         self.add(When::AtUs(begin), for_us, kind);
+        self.make_sure_at(self.plan.faults.len() - 1);
         true
     }
 }

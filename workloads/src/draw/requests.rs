@@ -41,6 +41,9 @@ impl Draft<'_> {
             false => 1 + BEFORE.iter().position(|first| *first == name).unwrap_or(BEFORE.len()),
         };
         requested.sort_by_key(|name| order(name));
+        if self.wishes.interval_us.is_some() {
+            requested.retain(|wanted| !self.make_first_sure(wanted));
+        }
         if self.is_strict() {
             // One more would not keep to the interval.
             requested.retain(|wanted| !self.plan.faults.iter().any(|fault| is(wanted, &fault.fault)));

@@ -290,7 +290,7 @@ fn every_fault_shape_template_and_kind_of_anchor_is_drawn_by_some_seed() {
     }
     let drawn = FAULTS.iter().filter(|fault| fault.name != BITES && fault.class != "admin");
     // tests/machines.rs has the others.
-    let drawn = drawn.filter(|fault| !fault.needs_machines() && fault.name != "power-failure");
+    let drawn = drawn.filter(|fault| !fault.is_opt_in());
     let mut expected: Vec<&str> = drawn.map(|fault| fault.name).collect();
     expected.push("leader");
     expected.extend(["Drop", "Hold", "Reset", "anchor: deliver", "anchor: frame"]);

@@ -17,6 +17,7 @@ const FILES_MAX: usize = 8;
 const NAME_MAX: usize = 48;
 /// A fault that ended so long before the first step may still be the cause, in ns.
 const RECENT_NS: u64 = 500_000_000;
+const POWER: &str = "The power failed";
 
 /// What one file of a node has lost.
 struct Loss<'a> {
@@ -40,8 +41,17 @@ pub(super) fn suspects<'a>(witness: &Witness, faults: &'a [FaultSpan]) -> Vec<&'
     suspects
 }
 
-/// What a fault did, without the last full stop.
-pub(super) fn sentence(fault: &FaultSpan) -> Option<String> {
+/// What these faults did, each without its last full stop.
+pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
+    let mut sentences: Vec<String> = Vec::new();
+    for text in faults.iter().copied().filter_map(sentence) {
+        let is_again = sentences.iter().any(|earlier| earlier.starts_with(POWER)) && text.starts_with(POWER);
+        sentences.push(if is_again { format!("{POWER} again{}", &text[POWER.len()..]) } else { text });
+    }
+    sentences
+}
+
+fn sentence(fault: &FaultSpan) -> Option<String> {
     let (value, name) = (fault.evidence.as_ref()?, capitalised(&fault.name()));
     let (node, files) = (value["node"].as_str().unwrap_or_default(), losses(value));
     let calls = |one: &str, many: &str| {
@@ -52,7 +62,7 @@ pub(super) fn sentence(fault: &FaultSpan) -> Option<String> {
     };
     let time = |key: &str| format!("{} s", seconds(value[key].as_i64().unwrap_or(0).unsigned_abs()));
     Some(match fault.f.as_str() {
-        "power-failure" | "lose-unsynced" => format!("The power failed{}", unsynced(&files)),
+        "power-failure" | "lose-unsynced" => format!("{POWER}{}", unsynced(&files)),
         "crash-at-io" => format!("{name} crashed {node} {}{}", moment(&value["at"]), unsynced(&files)),
         "stall-at-io" => {
             let end = if value["kills"].is_null() { "" } else { ", and then crashed it" };
@@ -177,7 +187,7 @@ impl Loss<'_> {
         match self.file["name"].as_str() {
             Some("lost") => format!("the file {name}"),
             Some("back") => format!("the removal of {name}"),
-            Some(_) => format!("the replacement of {name}"),
+            Some(_) => format!("the latest version of {name}"),
             None if after < before => format!("the last {amount} of {name}"),
             None if after > before => format!("the truncation of {name}"),
             None => format!("changes to {amount} of {name}"),
@@ -226,7 +236,7 @@ mod tests {
         );
         assert_eq!(
             said(json!([tail("n-a", 411), { "node": "n2", "file": "state", "name": "older" }, tail("n3", 5_000)])),
-            ". n-a and n3 lost the last 15 to 4,604 bytes of 1.blk, and n2 lost the replacement of state, which they had not synced"
+            ". n-a and n3 lost the last 15 to 4,604 bytes of 1.blk, and n2 lost the latest version of state, which they had not synced"
         );
     }
 }

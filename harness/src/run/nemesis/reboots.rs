@@ -14,10 +14,13 @@ use temblor_workloads::reboot::{RebootStep, steps};
 use super::machines::merge;
 use super::{Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::Stage;
+use crate::run::node::{ClusterNode, Stage};
 use crate::run::order::{Admin, Order, Outcome, Synced};
 use crate::run::recorder::Type;
 use crate::run::schedule::{ScheduleEntry, position};
+
+const UNREPORTED: &str =
+    "the nodes report no syncs, so lose-unsynced could take nothing; with --disk ext4, temblor sees them";
 
 /// An active fault of this kind.
 #[derive(Clone, Debug)]
@@ -55,7 +58,10 @@ impl Conductor<'_> {
     /// Begins such a fault, with its length in us, if it has one.
     pub(super) fn reboot(&mut self, id: u32, kind: &Kind, for_us: Option<u64>) -> Result<(), String> {
         let (f, mut value) = (name_of(kind), json!({ "id": id, "class": class_of(kind) }));
-        let victim = kind.victim().map(|victim| self.target(victim)).transpose()?;
+        // A machine has power even while its node is down.
+        let is_of_power = matches!(kind, Kind::PowerFailure { .. });
+        let victim =
+            kind.victim().map(|name| if is_of_power { self.named(name) } else { self.target(name) }).transpose()?;
         let stopping = victim.filter(|_| matches!(kind, Kind::Shutdown { .. }));
         if let Some(node) = stopping.filter(|node| self.stopped_by(*node).is_some()) {
             return Err(format!("{} is shutting down", self.name(node)));
@@ -63,7 +69,7 @@ impl Conductor<'_> {
         let nodes = self.hit_by(kind)?;
         let first_up = nodes.iter().find(|node| self.nodes[**node].is_up()).map(|node| self.name(*node));
         let nodes: Vec<String> = nodes.into_iter().map(|node| self.name(node).to_owned()).collect();
-        if matches!(kind, Kind::PowerFailure { .. }) {
+        if is_of_power {
             value["nodes"] = json!(nodes);
         }
         let target = match victim {
@@ -72,12 +78,13 @@ impl Conductor<'_> {
                 value["node"] = json!(name);
                 name
             }
-            None => first_up.ok_or("every node is down")?,
+            None => first_up.or(is_of_power.then_some("")).ok_or("every node is down")?,
         };
         self.recorder.nemesis(Type::Invoke, f, &value);
         let comes_back = for_us.is_some() || self.task.header.crashes == Crashes::Recover;
         let returns = comes_back || !matches!(kind, Kind::Kill { .. });
         let mut reboot = Reboot::new(kind, steps(kind, target, &nodes), returns);
+        reboot.steps.retain(|step| first_up.is_some() || !matches!(step, RebootStep::AwaitWrite(..)));
         reboot.stopping = stopping.map(|node| (node, self.now_ns));
         self.orders.extend(stopping.map(|node| Order::Administer { fault: id, node, admin: Admin::Terminate }));
         if let Some(node) = victim.filter(|_| kind.needs_disk()) {
@@ -217,6 +224,12 @@ impl Conductor<'_> {
         let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id) else { return };
         if matches!(reboot.kind, Kind::PowerFailure { .. }) {
             files.iter_mut().for_each(|file| file["node"] = json!(name));
+        }
+        let reports = |node: &ClusterNode| node.reports_syncs || !node.synced.is_empty();
+        let is_blind = self.task.header.disk.is_none() && !self.nodes.iter().any(reports);
+        let is_named = self.task.plan.requested.iter().any(|name| name == "lose-unsynced");
+        if is_blind && is_named && !self.report.notes.iter().any(|note| note == UNREPORTED) {
+            self.report.notes.push(UNREPORTED.to_owned());
         }
         let impairs = reboot.kind.damages() && !files.is_empty() && self.task.header.disk.is_some();
         reboot.damage.extend(files);
@@ -439,7 +452,9 @@ impl Reboot {
         if cuts_power(&self.kind) {
             value["files"] = json!(self.damage);
         }
-        self.kills > 0 && (!damages || !self.damage.is_empty()) && value.get("reason").is_none()
+        (self.kills > 0 || !self.were_down.is_empty())
+            && (!damages || !self.damage.is_empty())
+            && value.get("reason").is_none()
     }
 }
 

@@ -95,7 +95,7 @@ impl Description {
         }
         self.check_claims()?;
         // Descriptions may be older than the faults of machines; then such a name means the action.
-        let faults = FAULTS.iter().filter(|fault| !fault.needs_machines() && fault.name != "power-failure");
+        let faults = FAULTS.iter().filter(|fault| !fault.is_opt_in());
         let mut taken: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         taken.extend(["all", "none"]);
         for action in &self.action {

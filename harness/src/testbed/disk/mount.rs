@@ -54,8 +54,9 @@ pub(super) fn receive(socket: &UnixStream) -> Option<OwnedFd> {
 
 /// Makes everything on the disk durable. It must not call `sync` or `syncfs`, which lead here.
 pub(crate) fn sync_all(data: &Path) -> io::Result<()> {
-    // The kernel keeps what was written to a mapped file until somebody closes that file. Files may vanish meanwhile.
-    for (path, _) in entries(data)?.into_iter().filter(|(_, facts)| facts.is_file()) {
+    // The kernel keeps what was written to a mapped file until somebody closes that file. No error of that may prevent
+    // the sync, since `sync` could not report it.
+    for (path, _) in entries(data).into_iter().flatten().filter(|(_, facts)| facts.is_file()) {
         drop(File::options().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(path));
     }
     fs::OpenOptions::new().read(true).custom_flags(WHOLE_DISK).open(data)?.sync_all()

@@ -77,7 +77,7 @@ pub fn compose(
         (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
     }
     let suspects = machines::suspects(witness, &evidence.faults);
-    diagram.obstacles.splice(..0, suspects.iter().copied().filter_map(machines::sentence));
+    diagram.obstacles.splice(..0, machines::sentences(&suspects));
     diagram.tables.extend(machines::table(&suspects));
     diagram
 }

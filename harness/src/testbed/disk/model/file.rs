@@ -73,6 +73,15 @@ impl File {
         self.durable.resize(size.min(self.durable.size));
     }
 
+    pub(super) fn commit_rewrite(&mut self, contents: &Contents) {
+        self.durable.clone_from(contents);
+    }
+
+    /// Forgets all that is not durable.
+    pub(super) fn discard(&mut self) {
+        *self = Self { durable: std::mem::take(&mut self.durable), ..Self::default() };
+    }
+
     /// The room that it would take if its bytes up to this size were reserved, in pages.
     pub(super) fn blocks_with(&self, size: u64) -> u64 {
         let reserved = self.reserved.max(size.div_ceil(PAGE));
@@ -86,7 +95,14 @@ impl File {
 
     pub(super) fn zero(&mut self, bytes: Range<u64>, meter: &Meter) {
         let numbers: Vec<u64> = self.live.numbers(bytes.start / PAGE..bytes.end.div_ceil(PAGE)).collect();
-        numbers.into_iter().for_each(|number| self.change(number, meter)[within(number, &bytes)].fill(0));
+        for number in numbers {
+            let hole = within(number, &bytes);
+            self.change(number, meter)[hole.clone()].fill(0);
+            if hole.len() == PAGE as usize {
+                self.live.share(number, &Contents::default());
+                self.blocks -= u64::from(number >= self.reserved);
+            }
+        }
     }
 
     pub fn is_dirty(&self) -> bool {

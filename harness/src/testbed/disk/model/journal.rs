@@ -10,11 +10,13 @@ use std::time::Duration;
 use temblor_workloads::plan::Profile;
 
 use super::names::bind;
-use super::{Ino, Volume};
+use super::{Contents, Ino, Inode, Volume};
 
 /// Linux commits the journal of ext4 after this time, and writes a file back after this one.
 const COMMIT: Duration = Duration::from_secs(5);
 const EXPIRE: Duration = Duration::from_secs(30);
+/// It also commits a journal that is full: when it refers to so many bytes of rewritten files.
+const REWRITTEN_MAX: u64 = 32 << 20;
 /// How often it looks for such files.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -31,6 +33,8 @@ pub(super) enum Change {
     Names(Vec<(Ino, OsString, Option<Ino>)>),
     /// A file was cut to this size.
     Cut(Ino, u64),
+    /// A file was written back with these contents. It has them on the disk once its new size is committed.
+    Rewrite(Ino, Contents),
 }
 
 /// What a sync covers.
@@ -77,10 +81,18 @@ impl Volume {
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());
     }
 
-    /// ext4 writes a file back that was emptied, written anew and closed.
+    /// ext4 writes a file back that was emptied, written anew and closed. That is no sync: the file is old until the next commit.
     pub fn close(&mut self, ino: Ino) {
-        if self.profile == Profile::Ext4 && self.get(ino).is_ok_and(|inode| inode.is_emptied) {
-            self.flush(ino);
+        let Some(inode) = self.inodes.get_mut(&ino).filter(|inode| inode.is_emptied && self.profile == Profile::Ext4)
+        else {
+            return;
+        };
+        let contents = inode.file.live.clone();
+        (inode.is_emptied, self.rewritten) = (false, self.rewritten + contents.size);
+        let number = self.record(Change::Rewrite(ino, contents));
+        self.inodes.entry(ino).and_modify(|inode| inode.cut = number);
+        if self.rewritten > REWRITTEN_MAX {
+            self.commit_through(number);
         }
     }
 
@@ -134,12 +146,16 @@ impl Volume {
         }
     }
 
-    /// Commits some changes, and with them the earlier ones of the same names or file.
+    /// Commits some changes, and with them the earlier ones of the same names or file. Directories move in their order, or
+    /// two of them could end up within each other.
     pub(super) fn commit_chosen(&mut self, is_chosen: impl Fn(&Entry) -> bool) {
         let (mut names, mut files, mut chosen) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut has_moved = false;
         for entry in std::mem::take(&mut self.journal).into_iter().rev() {
+            let moves = self.moves_directory(&entry.change);
             let is_needed = match &entry.change {
                 Change::Cut(ino, _) => files.contains(ino),
+                _ if moves && has_moved => true,
                 change => change.names().any(|(directory, name)| names.contains(&(directory, name.clone()))),
             };
             if !is_needed && !is_chosen(&entry) {
@@ -150,9 +166,16 @@ impl Volume {
             if let Change::Cut(ino, _) = entry.change {
                 files.insert(ino);
             }
+            has_moved |= moves;
             chosen.push(entry.change);
         }
         chosen.iter().rev().for_each(|change| self.apply(change));
+    }
+
+    fn moves_directory(&self, change: &Change) -> bool {
+        let Change::Names(names) = change else { return false };
+        let is_directory = |ino: &Option<Ino>| ino.is_some_and(|ino| self.get(ino).is_ok_and(Inode::is_directory));
+        matches!(&names[..], [(to, _, one), (from, _, other)] if to != from && (is_directory(one) || is_directory(other)))
     }
 
     fn flush_all(&mut self, is_due: impl Fn(Duration) -> bool) {
@@ -172,6 +195,10 @@ impl Volume {
         let mut released: Vec<Ino> = change.inodes().collect();
         match change {
             Change::Cut(ino, size) => drop(self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size))),
+            Change::Rewrite(ino, contents) => {
+                self.rewritten -= contents.size;
+                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_rewrite(contents));
+            }
             Change::Names(names) => {
                 for (directory, name, ino) in names {
                     if let Some(inode) = ino.and_then(|ino| self.inodes.get_mut(&ino)) {
@@ -199,7 +226,7 @@ impl Change {
     fn inodes(&self) -> impl Iterator<Item = Ino> {
         let (names, file) = match self {
             Change::Names(names) => (&names[..], None),
-            Change::Cut(ino, _) => (&[][..], Some(*ino)),
+            Change::Cut(ino, _) | Change::Rewrite(ino, _) => (&[][..], Some(*ino)),
         };
         names.iter().flat_map(|(directory, _, ino)| [Some(*directory), *ino]).chain([file]).flatten()
     }

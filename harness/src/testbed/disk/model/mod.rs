@@ -50,6 +50,8 @@ pub(crate) struct Volume {
     /// The number of the latest change of any kind, which also numbers new inodes.
     latest: u64,
     names: u64,
+    /// The size of the rewritten files in the journal, in bytes.
+    rewritten: u64,
     meter: Meter,
     /// The time since the disk was made, and that of the next look for old data.
     now: Duration,
@@ -78,7 +80,7 @@ pub(crate) struct Inode {
     references: u32,
     /// How often the kernel has been told of it, and has not forgotten.
     lookups: u64,
-    /// The number of its latest change; of the latest one of its size or pages; of its latest cut; and of its latest write.
+    /// The number of its latest change; of the latest one of its size or pages; of its latest cut or rewrite; and of its latest write.
     changed: u64,
     grown: u64,
     cut: u64,
@@ -96,6 +98,7 @@ impl Volume {
             journal: VecDeque::new(),
             latest: ROOT,
             names: 0,
+            rewritten: 0,
             meter: Meter::default(),
             now: Duration::ZERO,
             write_back_at: Duration::ZERO,

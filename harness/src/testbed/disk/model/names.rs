@@ -157,6 +157,11 @@ impl Volume {
     /// Frees an inode to which nothing leads any more.
     pub(super) fn collect(&mut self, ino: Ino) {
         let mut left = vec![ino];
+        // Only a power failure can bring it back, and need not leave more than what is durable.
+        if let Some(inode) = self.inodes.get_mut(&ino).filter(|inode| inode.links == 0 && inode.lookups == 0) {
+            inode.file.discard();
+            (inode.dirty_since, inode.is_emptied) = (None, false);
+        }
         while let Some(ino) = left.pop() {
             if self.get(ino).is_ok_and(|inode| inode.links == 0 && inode.references == 0 && inode.lookups == 0) {
                 for child in self.inodes.remove(&ino).into_iter().flat_map(|inode| inode.durable_entries.into_values())

@@ -25,8 +25,10 @@ impl Volume {
         }
         // What was written after a cut lies in new blocks, which the file does not have without the cut.
         let lost = std::mem::take(&mut self.journal).into_iter();
-        let uncut: BTreeSet<Ino> =
+        let mut uncut: BTreeSet<Ino> =
             lost.filter_map(|entry| if let Change::Cut(ino, _) = entry.change { Some(ino) } else { None }).collect();
+        uncut.extend(self.inodes.iter().filter(|(_, inode)| inode.links == 0).map(|(ino, _)| *ino));
+        self.rewritten = 0;
         self.restore_names();
         for (ino, inode) in &mut self.inodes {
             let survival = (!uncut.contains(ino)).then(|| survival.of(*ino));

@@ -33,7 +33,8 @@ struct Naive {
     grown: BTreeMap<Ino, usize>,
     /// The last sync of each file or directory.
     synced: BTreeMap<Ino, usize>,
-    cuts: Vec<(usize, Ino, usize)>,
+    /// Each with its new size; without one, the file was closed after it had been emptied.
+    cuts: Vec<(usize, Ino, Option<usize>)>,
     emptied: BTreeSet<Ino>,
     committed: usize,
 }
@@ -99,8 +100,9 @@ impl Program {
             6..=9 => self.rename(state, name, ino),
             10 => {
                 self.volume.close(ino);
-                if self.naive.emptied.contains(&ino) && self.profile == Profile::Ext4 {
-                    self.naive.flush(ino);
+                if self.naive.emptied.remove(&ino) && self.profile == Profile::Ext4 {
+                    self.naive.cuts.push((self.naive.steps.len(), ino, None));
+                    self.naive.step(state, &[], &[]);
                 }
             }
             _ => {
@@ -130,7 +132,7 @@ impl Program {
         self.volume.truncate(ino, size as u64).unwrap();
         let (bytes, pages) = state.files.get_mut(&ino).unwrap();
         if size < bytes.len() {
-            self.naive.cuts.push((self.naive.steps.len(), ino, size));
+            self.naive.cuts.push((self.naive.steps.len(), ino, Some(size)));
             self.naive.emptied.extend((size == 0).then_some(ino));
         }
         let has_grown = size != bytes.len();
@@ -203,7 +205,10 @@ impl Program {
         let cuts = || naive.cuts.iter().filter(move |(step, of, _)| *of == ino && *step > synced);
         let cut_to = |through: usize| {
             let cuts = cuts().filter(|(step, ..)| *step <= through);
-            &versions[0][..cuts.fold(versions[0].len(), |size, (.., cut)| size.min(*cut))]
+            cuts.fold(versions[0], |bytes, (step, _, size)| match size {
+                Some(size) => &bytes[..bytes.len().min(*size)],
+                None => versions[step - synced],
+            })
         };
         match keep_ppm {
             0 => assert_eq!(left, cut_to(if self.profile == Profile::Ext4 { naive.committed } else { 0 })),
@@ -214,7 +219,7 @@ impl Program {
         assert!(
             is_a_size || left.len().is_multiple_of(4096) && versions.iter().any(|version| version.len() > left.len())
         );
-        assert!(left.len() >= cut_to(usize::MAX).len(), "synced bytes are gone");
+        assert!((0..naive.steps.len()).any(|step| left.len() >= cut_to(step).len()), "synced bytes are gone");
         let bases: Vec<&[u8]> = versions.iter().copied().chain(cuts().map(|(step, ..)| cut_to(*step))).collect();
         for (from, sector) in (0..).step_by(512).zip(left.chunks(512)) {
             let had = |version: &&[u8]| {
@@ -331,4 +336,37 @@ fn a_full_disk_takes_what_fits_and_what_was_reserved() {
     assert_eq!(volume.reserve(ino, 1 << 20), Err(Errno::ENOSPC));
     volume.unlink(real((ROOT, "f"))).unwrap();
     assert_eq!(volume.free(), 3);
+}
+
+#[test]
+fn a_file_that_is_rewritten_and_closed_is_old_until_the_next_commit() {
+    let (mut volume, ino) = with_file(Profile::Ext4, b"old");
+    volume.sync_all();
+    volume.truncate(ino, 0).unwrap();
+    volume.write(ino, 0, b"newer").unwrap();
+    volume.close(ino);
+    assert_eq!(least(&volume).as_deref(), Some("old"));
+    volume.advance(Duration::from_secs(5));
+    assert_eq!(least(&volume).as_deref(), Some("newer"));
+}
+
+#[test]
+fn two_directories_never_end_up_within_each_other() {
+    let mut volume = Volume::new(Profile::Posix);
+    let outer = volume.create(real((ROOT, "a")), S_IFDIR).unwrap();
+    let inner = volume.create(real((outer, "b")), S_IFDIR).unwrap();
+    volume.sync_all();
+    volume.rename(real((outer, "b")), real((ROOT, "b")), Replace::Yes).unwrap();
+    volume.rename(real((ROOT, "a")), real((inner, "a")), Replace::Yes).unwrap();
+    volume.sync(inner, Extent::All);
+    assert_eq!(volume.lose_power(Survival::new(0, 0)), [json!(null); 0]);
+}
+
+#[test]
+fn a_hole_and_a_removed_file_give_their_memory_back_before_any_sync() {
+    let (mut volume, ino) = with_file(Profile::Posix, &vec![1; 100 * 4096]);
+    volume.zero(ino, 1..50 * 4096).unwrap();
+    assert_eq!((volume.meter.pages(), volume.get(ino).unwrap().file.blocks), (51, 51));
+    volume.unlink(real((ROOT, "f"))).unwrap();
+    assert_eq!(volume.meter.pages(), 0);
 }

@@ -141,9 +141,12 @@ impl Injection {
         Some(trap.crashes)
     }
 
-    /// Another fault has killed the node meanwhile. A crash waits for the next such call.
+    /// Another fault has killed the node meanwhile. Unless this one has had its effect, it waits for the next such call.
     pub fn let_go(&mut self) {
-        if let (Some(true), Effect::Trap(trap)) = (self.stop_holding(), &mut self.effect) {
+        let would_crash = self.stop_holding() == Some(true);
+        if let Effect::Trap(trap) = &mut self.effect
+            && (would_crash || trap.held.is_none())
+        {
             (trap.paths, trap.held) = (None, None);
         }
     }

@@ -168,15 +168,12 @@ impl State {
             return;
         }
         self.mode = Mode::Released;
+        self.faults.values_mut().for_each(Injection::let_go);
         // What a process has written to a mapped file is the kernel's, and survives a kill.
-        let caught = std::mem::take(&mut self.caught).into_iter();
-        let mut waiting: Vec<Pending> = Vec::new();
-        for (fault, call) in caught {
-            self.faults.entry(fault).and_modify(Injection::let_go);
-            waiting.extend(Some(call).filter(|call| call.io.as_ref().is_some_and(|io| io.is_mapped)));
-        }
-        let timers = std::mem::take(&mut self.timers).into_values();
-        waiting.extend(timers.filter_map(|timer| if let Timer::Call(call) = timer { Some(call) } else { None }));
+        let caught = std::mem::take(&mut self.caught).into_values();
+        let mut waiting: Vec<Pending> = caught.filter(|call| call.io.as_ref().is_some_and(|io| io.is_mapped)).collect();
+        waiting.append(&mut self.delayed());
+        self.timers.clear();
         waiting.append(&mut self.held);
         waiting.into_iter().for_each(|call| self.advance(call));
     }
@@ -207,7 +204,11 @@ impl State {
 
     pub fn end(&mut self, fault: u32) -> Option<Value> {
         self.end_stall(fault);
-        let evidence = self.faults.remove(&fault)?.evidence();
+        let injection = self.faults.remove(&fault)?;
+        if matches!(injection.effect, Effect::Slow { .. }) {
+            self.delayed().into_iter().for_each(|call| self.advance(call));
+        }
+        let evidence = injection.evidence();
         if !self.faults.values().any(|other| matches!(other.effect, Effect::Full { .. })) {
             self.volume.room = None;
         }
@@ -295,6 +296,18 @@ impl State {
             Some(false) => self.caught.remove(&fault).into_iter().for_each(|call| self.advance(call)),
             None => {}
         }
+    }
+
+    /// Takes the calls that wait for their time.
+    fn delayed(&mut self) -> Vec<Pending> {
+        let mut calls = Vec::new();
+        for (due, timer) in std::mem::take(&mut self.timers) {
+            match timer {
+                Timer::Call(call) => calls.push(call),
+                stall => drop(self.timers.insert(due, stall)),
+            }
+        }
+        calls
     }
 
     fn expire(&mut self, timer: Timer) {
