@@ -209,10 +209,12 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             ignores-numbers, skips-gap, releases-newest-first
             $ temblor run fifo --nemesis partitions
             error: unknown fault partitions; did you mean partition? (known: all, bitflip,
-            connection, crash-during-recovery, crash-loop, delay, disk, duplicate, flap,
-            half-open, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition,
-            pause, rate, reorder, reset-connections, restart, rolling-restart, stutter,
-            torn-write, truncate-tail, wipe)
+            clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io,
+            crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, duplicate,
+            flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced,
+            loss, none, partition, pause, power-failure, rate, read-error, reorder,
+            reset-connections, restart, rolling-restart, stall-at-io, stutter, torn-write,
+            truncate-tail, wipe)
             $ temblor run fifo --nemesis none,kill
             error: --nemesis none can't be combined with faults
             $ temblor run fifo --workload broadcasts
