@@ -5,7 +5,7 @@ use rand::seq::SliceRandom;
 use super::swarm::Swarm;
 use crate::draw::Draft;
 use crate::faults::{ACTION, FaultEntry};
-use crate::plan::Scene;
+use crate::plan::{LEADER, Scene};
 
 /// A system that reports to temblor elects a leader within this time, unless it is broken.
 const ELECTION: u64 = 400;
@@ -79,7 +79,8 @@ impl Draft<'_> {
 
     /// Counts a node among those that crash and come back, if the model allows it.
     pub(in crate::draw) fn enlists(&mut self, node: &str) -> bool {
-        let may_crash = self.recovers() && (!self.limits_crashes() || self.may_crash(node));
+        // The leader may be a different node each time, so it can't be counted.
+        let may_crash = self.recovers() && (!self.limits_crashes() || node != LEADER && self.may_crash(node));
         if may_crash && self.limits_crashes() {
             self.comes_back(node);
         }
