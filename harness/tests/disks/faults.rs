@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{assert_says, link, run, store, value};
+use super::{assert_says, link, plan, run, store, value};
 use crate::command::Temblor;
 
 pub const CASES: [(&str, fn()); 11] = [
@@ -117,6 +117,13 @@ fn lifted() {
 
 fn crashed_first() {
     let temblor = store("no-fsync", "");
-    run(&temblor, &[json!({ "kill": { "node": "n1" } }), json!({ "power-failure": {} })], 1);
-    assert_eq!(value(&temblor, "ok", "power-failure")["files"][0]["file"], "log");
+    // The power fails while the node is still dying, or when it has long been down.
+    for at_us in [500_002, 1_500_000] {
+        plan(&temblor, &[json!({ "kill": { "node": "n1" } }), json!({ "power-failure": {} })]);
+        let mut plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
+        (plan["faults"][1]["when"]["at_us"], plan["faults"][1]["for_us"]) = (json!(at_us), json!(500_000));
+        temblor.write("plan.json", plan.to_string());
+        temblor.run_in_time("run store.toml --plan plan.json", 1);
+        assert_eq!(value(&temblor, "ok", "power-failure")["files"][0]["file"], "log");
+    }
 }

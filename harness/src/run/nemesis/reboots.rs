@@ -199,6 +199,16 @@ impl Conductor<'_> {
 
     /// Handles the end of a node that this fault killed.
     pub(in crate::run) fn dead(&mut self, id: u32, node: usize, status: &str) {
+        // The power may have failed since the kill. That comes first, because this fault may restart the node at once.
+        let awaits = |(other, active): (&u32, &Active)| match &active.what {
+            What::Reboot(of) if of.were_down.contains(&node) && of.dying.contains(&node) => {
+                Some((*other, of.kind.clone()))
+            }
+            _ => None,
+        };
+        for (other, kind) in Vec::from_iter(self.faults.iter().filter_map(awaits)) {
+            self.damage(other, node, kind);
+        }
         let name = self.name(node);
         let Some(Active { what: What::Reboot(reboot), f, value }) = self.faults.get_mut(&id) else { return };
         if *f == "kill" {
@@ -378,11 +388,13 @@ impl Conductor<'_> {
 
     fn kill_for(&mut self, id: u32, f: &str, node: usize, reboot: &mut Reboot) {
         // What a crashed process has written is in the memory of its machine until the power fails.
-        if self.nodes[node].stage == Stage::Down && matches!(reboot.kind, Kind::PowerFailure { .. }) {
+        if !self.nodes[node].is_up() && matches!(reboot.kind, Kind::PowerFailure { .. }) {
             reboot.dying.insert(node);
             reboot.were_down.insert(node);
             self.orders.push(Order::CutPower(node));
-            self.damage(id, node, reboot.kind.clone());
+            if self.nodes[node].stage == Stage::Down {
+                self.damage(id, node, reboot.kind.clone());
+            }
         }
         if !self.nodes[node].is_up() {
             return;
