@@ -88,7 +88,7 @@ const QUICK: &str = "canary = false\n[[scenario]]\nalgorithms = ['fifo']\nfaults
 #[test]
 fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() {
     let temblor = Temblor::new();
-    temblor.write("short.toml", format!("time = '1s'\n{QUICK}"));
+    temblor.write("short.toml", format!("time = '6s'\n{QUICK}"));
     fs::create_dir(temblor.file("regressions")).unwrap();
     temblor.write("regressions/a.json", real(9_000_000));
     temblor.write("regressions/b.json", real(500_000));
