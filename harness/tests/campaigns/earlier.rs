@@ -88,10 +88,11 @@ const QUICK: &str = "canary = false\n[[scenario]]\nalgorithms = ['fifo']\nfaults
 #[test]
 fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() {
     let temblor = Temblor::new();
-    temblor.write("short.toml", format!("time = '6s'\n{QUICK}"));
+    temblor.write("short.toml", format!("time = '4s'\n{QUICK}"));
     fs::create_dir(temblor.file("regressions")).unwrap();
     temblor.write("regressions/a.json", real(9_000_000));
-    temblor.write("regressions/b.json", real(500_000));
+    // The shorter one is tried first, and outlasts the whole budget.
+    temblor.write("regressions/b.json", real(5_000_000));
     let ended = temblor.run("campaign short.toml --seed 1").expect(3);
     assert!(ended.said().contains("not seen again: 0 of 1 run failed"), "{}", ended.err);
     let out = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
