@@ -133,9 +133,9 @@ fn who_syncs_whatever_it_writes_loses_what_it_is_just_writing() {
 fn a_fault_that_waits_for_a_write_waits_no_longer_than_it_says() {
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 0, "wait_us": 20_000 } });
     let plan = json!({ "format": 1, "algorithm": "fifo", "over": "durable-eager", "seed": 7, "nodes": ["n1", "n2", "n3"],
-                       "length_us": 300_000, "requested": ["lose-unsynced"],
+                       "length_us": 1_300_000, "requested": ["lose-unsynced"],
                        "operations": [{ "when": { "at_us": 0 }, "node": "n1", "broadcast": 1 }],
-                       "faults": [{ "id": 1, "when": { "at_us": 200_000 }, "for_us": 50_000, "fault": fault }] });
+                       "faults": [{ "id": 1, "when": { "at_us": 200_000 }, "for_us": 1_000_000, "fault": fault }] });
     for executor in EXECUTORS {
         let temblor = Temblor::new();
         temblor.write("plan.json", plan.to_string());
