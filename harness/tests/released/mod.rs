@@ -7,6 +7,7 @@ mod api_621c35f;
 mod documented_api;
 mod paths_621c35f;
 mod paths_8419b5c;
+mod shapes_63564870;
 mod upgrades;
 
 use std::fs;
@@ -17,7 +18,7 @@ use clap::error::ErrorKind;
 
 use crate::command::Temblor;
 
-const RELEASES: [&str; 2] = ["621c35f", "8419b5c"];
+const RELEASES: [&str; 3] = ["621c35f", "8419b5c", "63564870"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
