@@ -10,13 +10,17 @@ use libtest_mimic::{Failed, Trial};
 use serde_json::Value;
 use temblor_node::bugs::{BUGS, BugEntry};
 
-use crate::command::in_time;
+use crate::command::{by_chance, in_time};
+
+/// The exit code and the verdict of a run.
+type Ran = Result<(Option<i32>, Value), Failed>;
 
 /// Two trials for each bug.
 pub fn trials() -> Vec<Trial> {
     let both = BUGS.iter().flat_map(|bug| {
+        let luck = if bug.is_of_consensus() { "" } else { "_by_chance" };
         [
-            Trial::test(format!("{}_violates_{}", bug.name, bug.property), || with_the_bug(bug)),
+            Trial::test(format!("{}_violates_{}{luck}", bug.name, bug.property), || with_the_bug(bug)),
             Trial::test(format!("{}_passes_without_it", bug.name), || without_it(bug)),
         ]
     });
@@ -24,7 +28,8 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn with_the_bug(bug: &BugEntry) -> Result<(), Failed> {
-    let (code, verdict) = run(bug, &["--bug", bug.name], 1)?;
+    let is_over = |ended: &Ran| bug.is_of_consensus() || !matches!(ended, Ok((Some(0 | 3), _)));
+    let (code, verdict) = by_chance(|| once(bug, &["--bug", bug.name]), is_over)?;
     let invalid = promised(&verdict, |judgement| judgement == "invalid");
     if code == Some(1) && invalid.contains(&bug.property) {
         return Ok(());
@@ -33,7 +38,7 @@ fn with_the_bug(bug: &BugEntry) -> Result<(), Failed> {
 }
 
 fn without_it(bug: &BugEntry) -> Result<(), Failed> {
-    let (code, verdict) = run(bug, &[], 0)?;
+    let (code, verdict) = in_time(|| once(bug, &[]), |ended| ended.as_ref().ok()?.0)?;
     let doubtful = promised(&verdict, |judgement| judgement != "valid");
     if code == Some(0) && doubtful.is_empty() {
         return Ok(());
@@ -51,12 +56,7 @@ fn promised(verdict: &Value, such: impl Fn(&str) -> bool) -> Vec<&str> {
         .collect()
 }
 
-/// Runs the demonstration with more arguments until it ends with this exit code, if it does so in time.
-fn run(bug: &BugEntry, more: &[&str], code: i32) -> Result<(Option<i32>, Value), Failed> {
-    in_time(|| once(bug, more), |ended| ended.as_ref().ok()?.0, code)
-}
-
-fn once(bug: &BugEntry, more: &[&str]) -> Result<(Option<i32>, Value), Failed> {
+fn once(bug: &BugEntry, more: &[&str]) -> Ran {
     let results = tempfile::tempdir()?;
     let plan = plan_of(bug);
     let executor = if bug.is_of_consensus() { "lockstep" } else { "processes" };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use temblor_workloads::faults::{FAULTS, class_of, name_of};
 use temblor_workloads::plan::Kind;
 
-use crate::command::{Temblor, in_time};
+use crate::command::{Temblor, by_chance};
 
 /// A fault of this name. Those of nodes hit n2, those of links what goes from n1 to n2.
 fn fault(name: &str) -> Value {
@@ -117,7 +117,7 @@ fn run(name: &str, executor: &str) -> Course {
 }
 
 #[test]
-fn every_fault_takes_the_same_course_on_every_ground() {
+fn every_fault_takes_the_same_course_on_every_ground_and_on_processes_by_chance() {
     // Only real systems have operators and members. They have one ground, and so have machines and upgrades.
     let faults = FAULTS.iter().filter(|fault| !["admin", "membership", "version"].contains(&fault.class));
     let faults: Vec<_> = faults.filter(|fault| !fault.needs_machines()).collect();
@@ -128,8 +128,7 @@ fn every_fault_takes_the_same_course_on_every_ground() {
                     let [simulated, lockstep] = ["sim", "lockstep"].map(|executor| run(fault.name, executor));
                     assert_eq!(simulated, lockstep, "{} in sim and lockstep", fault.name);
                     // On a busy machine an entry may come too late for the one behind it.
-                    let as_simulated = |real: &Course| Some(if *real == simulated { 0 } else { 3 });
-                    let real = in_time(|| run(fault.name, "processes"), as_simulated, 0);
+                    let real = by_chance(|| run(fault.name, "processes"), |real| *real == simulated);
                     assert_eq!(simulated, real, "{} in sim and on processes", fault.name);
                 });
             }

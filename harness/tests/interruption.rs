@@ -186,10 +186,10 @@ fn an_interrupt_ends_the_runs_that_were_to_follow() {
 }
 
 #[test]
-fn an_interrupt_keeps_the_smallest_plan_so_far() {
+fn an_interrupt_keeps_the_smallest_plan_of_a_bug_that_shows_by_chance() {
     let temblor = Temblor::new();
     let plan = format!("{}/../workloads/demonstrations/skips-gap.json", env!("CARGO_MANIFEST_DIR"));
-    temblor.run_in_time(&format!("run fifo --bug skips-gap --plan {plan}"), 1);
+    temblor.violate_by_chance(&format!("run fifo --bug skips-gap --plan {plan}"));
     let running = temblor.start("shrink results/latest --executor processes --budget 10m");
     until("the search has begun", || temblor.file("results/latest/shrunk.json").exists());
     running.signal(SIGINT);
@@ -197,7 +197,7 @@ fn an_interrupt_keeps_the_smallest_plan_so_far() {
     assert!(ended.out.contains("shrunk: ") && ended.out.contains("SIGINT"), "{}", ended.out);
     assert!(ended.err.contains("plan:  results/") && ended.err.contains("shrunk.json"), "{}", ended.err);
     let next = ended.err.split_once("next:  temblor ").expect("the command that runs the plan").1;
-    temblor.run_in_time(next.trim_end(), 1);
+    temblor.violate_by_chance(next.trim_end());
     temblor.nothing_is_left();
 }
 

@@ -1,7 +1,7 @@
 //! The points that the lectures make about what their algorithms can't do, each as a plan that shows it, simulated and on real
 //! processes. `harness/docs/lectures.md` has all scenes with their pictures.
 
-use crate::command::{Temblor, in_time};
+use crate::command::{Temblor, by_chance};
 use serde_json::Value;
 use temblor_workloads::lectures::{SCENES, Scene};
 
@@ -90,7 +90,7 @@ fn split_brain(ops: &[Value]) -> Option<(Leader, Leader)> {
 }
 
 #[test]
-fn two_leaders_of_different_terms_are_legal_and_the_old_one_cannot_commit() {
+fn two_leaders_of_different_terms_meet_by_chance_and_the_old_one_cannot_commit() {
     let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../workloads/lectures/split-brain.json");
     for executor in ["processes", "lockstep", "sim"] {
         let temblor = Temblor::new();
@@ -103,7 +103,7 @@ fn two_leaders_of_different_terms_are_legal_and_the_old_one_cannot_commit() {
             leaders.as_ref().is_some_and(|(old, new)| new.0 > old.0 && new.1 != old.1 && old.2 == 0 && new.2 > 0)
         };
         // On a busy machine an election may take longer than the split, or a leader fall without one.
-        let leaders = in_time(run, |leaders| Some(if is_told(leaders) { 0 } else { 3 }), 0);
+        let leaders = by_chance(run, is_told);
         assert!(is_told(&leaders), "{executor}: {leaders:?}");
         // The three round trips, by the keys of their frames.
         let frames = temblor.read("results/latest/messages.jsonl");

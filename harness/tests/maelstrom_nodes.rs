@@ -29,7 +29,7 @@ pub fn trials() -> Vec<Trial> {
         ("each client counts its own requests", || catches("unique-ids", &["borrows-ids"])),
         ("a cas meets absent keys and other values", || catches("lin-kv", &["upserts", "never-compares"])),
         ("a poll names several logs", || catches("kafka", &["one-offset"])),
-        ("a cas that changes nothing proves nothing in seq-kv", stale_cas),
+        ("a cas that changes nothing proves nothing in seq-kv, by chance in 20 runs", stale_cas),
         ("messages to and from services take the latency", slow_services),
         ("without requests only broadcast nodes get neighbours", no_requests),
         ("a single node runs with any fault", alone),

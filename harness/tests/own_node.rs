@@ -29,7 +29,7 @@ const CASES: &[Case] = &[
     ("nothing is overwritten", "true", nothing_is_overwritten),
     ("each class of faults reaches a plain node", "python3", every_class_bites),
     ("a node that reports nothing is judged by its reads alone", "python3", reads_alone),
-    ("a message that is not sent again is missed in a read", "python3", lost_in_a_partition),
+    ("a message that is not sent again is missed in a read, by chance in 5 runs", "python3", lost_in_a_partition),
     ("a message that is kept twice is read twice", "python3", kept_twice),
     ("a value that nobody sent is found in a read", "python3", invented),
     ("echoes and ids of a plain node are judged", "python3", replies),

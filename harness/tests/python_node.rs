@@ -28,7 +28,7 @@ const CASES: &[Case] = &[
     ("it has fewer than 200 lines and imports what Python brings along", it_is_short),
     ("it is clean on real processes", clean_on_processes),
     ("it is clean in lockstep, and two runs have the same history", clean_in_lockstep),
-    ("its bug is found on real processes", bug_on_processes),
+    ("its bug is found by chance on real processes", bug_on_processes),
     ("its bug is found in lockstep from drawn plans, and shrinks", bug_in_lockstep),
     ("the page's transcript is what it answers", transcript),
 ];
@@ -60,7 +60,7 @@ fn it_is_short() {
     assert_eq!(imports, standard);
 }
 
-/// Runs clusters of it, until they end with this exit code; `more` is what the command line has besides.
+/// Runs clusters of it, which have to end with this exit code; `more` is what the command line has besides.
 fn run(temblor: &Temblor, more: &str, code: i32) -> Ended {
     let (options, arguments) = more.split_once(" -- ").unwrap_or((more, ""));
     temblor.run_in_time(&format!("run fifo {options} --bin {} -- {arguments}", node().display()), code)
@@ -85,7 +85,8 @@ fn clean_in_lockstep() {
 fn bug_on_processes() {
     let (temblor, plan) = (Temblor::new(), file(PLAN));
     run(&temblor, &format!("--plan {}", plan.display()), 0);
-    let ended = run(&temblor, &format!("--plan {} -- --bug", plan.display()), 1);
+    let ended =
+        temblor.violate_by_chance(&format!("run fifo --plan {} --bin {} -- --bug", plan.display(), node().display()));
     assert!(ended.out.contains("VIOLATION of fifo-order"), "{}", ended.out);
 }
 

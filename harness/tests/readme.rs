@@ -16,7 +16,7 @@ use temblor_workloads::lectures::topics::{TOPICS, Topic};
 use temblor_workloads::lectures::{SCENES, Scene};
 use temblor_workloads::workloads::WORKLOADS;
 
-use crate::command::in_time;
+use crate::command::{by_chance, in_time};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package stands in the workspace").to_owned()
@@ -112,7 +112,7 @@ fn listings(text: &str) -> String {
 }
 
 #[test]
-fn commands_do_what_the_pages_say() {
+fn commands_do_what_the_pages_say_and_show_their_bugs_by_chance() {
     let results = tempfile::tempdir().expect("a temporary directory");
     let out = results.path().to_str().expect("a path in UTF-8");
     let text: String = pages().iter().map(|page| read(page)).collect();
@@ -128,7 +128,10 @@ fn commands_do_what_the_pages_say() {
             arguments.extend(["--out", out]);
         }
         let expected: i32 = comment.trim_start_matches("exit ").parse().expect("a comment is an exit code");
-        let output = in_time(|| temblor(&arguments), |output| output.status.code(), expected);
+        let output = match expected {
+            1 => by_chance(|| temblor(&arguments), |output| !matches!(output.status.code(), Some(0 | 3))),
+            _ => in_time(|| temblor(&arguments), |output| output.status.code()),
+        };
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(expected), "{command}\n{said}");
         count += 1;

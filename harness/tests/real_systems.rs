@@ -39,9 +39,9 @@ pub fn trials() -> Vec<Trial> {
         ("no plan leaves a node behind if the system needs them all", needs_all_nodes),
         ("a description and an adapter are written to begin with", written),
         ("what exactly was tested is in run.json", identified),
-        ("a violation is repeated, and its plan made smaller, in a few runs", made_smaller),
+        ("a violation that 20 runs find by chance is repeated, and its plan made smaller", made_smaller),
         ("virtual time is refused in one sentence", refused_in_virtual_time),
-        ("an ordinary test has a service on machines, and fails with the picture", in_a_test),
+        ("an ordinary test has a service on machines, and fails with the picture, by chance in 20 runs", in_a_test),
     ];
     let adapters: [(&str, &str, &[&str]); 3] = [
         ("python", "python3", &[]),

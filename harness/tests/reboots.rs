@@ -3,16 +3,16 @@
 
 use serde_json::{Value, json};
 
-use crate::command::{Temblor, in_time};
+use crate::command::{Temblor, by_chance, in_time};
 
 const EXECUTORS: &[&str] = &["sim", "lockstep", "processes"];
 
 /// The exit code, the history and the files of a run.
 type Ran = (Option<i32>, Vec<Value>, Temblor);
 
-/// Runs three nodes, all of which broadcast all the time, under this fault, until all is clean, if it is so in time.
+/// Runs three nodes, all of which broadcast all the time, under this fault.
 fn run(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
-    in_time(|| once(executor, fault, for_us), |(code, ..)| *code, 0)
+    in_time(|| once(executor, fault, for_us), |(code, ..)| *code)
 }
 
 fn once(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
@@ -110,15 +110,15 @@ fn loss(history: &[Value]) -> &Value {
 }
 
 #[test]
-fn who_syncs_whatever_it_writes_loses_what_it_is_just_writing() {
+fn who_syncs_whatever_it_writes_loses_by_chance_what_it_is_just_writing() {
     let wait_us = 90_000;
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 0, "wait_us": wait_us } });
     let mut histories = Vec::new();
     let waited_us = |history: &[Value]| loss(history)["waited_us"].as_u64().unwrap();
     // A node that gets no processor for this long writes nothing.
-    let in_vain = |(_, history, _): &Ran| Some(if waited_us(history) < wait_us { 0 } else { 3 });
+    let has_written = |(_, history, _): &Ran| waited_us(history) < wait_us;
     for executor in EXECUTORS {
-        let (code, history, temblor) = in_time(|| once(executor, &fault, Some(150_000)), in_vain, 0);
+        let (code, history, temblor) = by_chance(|| once(executor, &fault, Some(150_000)), has_written);
         assert_eq!((lives(&history), &loss(&history)["kills"]), (vec![1, 2, 1], &json!(1)), "{executor}");
         let waited_us = waited_us(&history);
         assert!(waited_us < wait_us, "{executor}: it wrote, and was killed after {waited_us} us");

@@ -100,7 +100,7 @@ fn a_history_that_comes_out_otherwise_is_named_with_its_line_and_so_is_another_p
 }
 
 #[test]
-fn violations_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
+fn violations_found_by_chance_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
     for (system, bug) in [
         ("fifo", "skips-gap"),
         ("eager", "forgets-relay"),
@@ -108,7 +108,7 @@ fn violations_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
         ("total-lamport", "ties-by-arrival"),
     ] {
         let temblor = Temblor::new();
-        temblor.run_in_time(&format!("run {system} --bug {bug} --plan {}", demonstration(bug)), 1);
+        temblor.violate_by_chance(&format!("run {system} --bug {bug} --plan {}", demonstration(bug)));
         let replayed = temblor.run("replay --executor lockstep");
         assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{bug}: {}", replayed.out);
         assert_eq!(replayed.code, Some(1));
@@ -118,10 +118,10 @@ fn violations_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
 }
 
 #[test]
-fn on_real_processes_it_is_counted_how_often_a_violation_comes_back() {
+fn on_real_processes_it_is_counted_how_often_a_violation_comes_back_by_chance() {
     let temblor = Temblor::new();
     let plan = demonstration("no-deduplication");
-    temblor.run_in_time(&format!("run retransmit --bug no-deduplication --plan {plan}"), 1);
+    temblor.violate_by_chance(&format!("run retransmit --bug no-deduplication --plan {plan}"));
     let replayed = temblor.run("replay --times 2");
     // On a busy machine the race may go the other way once.
     let counted = |times| format!("the violation of no-duplication returned in {times} of 2 runs on real processes\n");
@@ -146,9 +146,9 @@ fn a_plan_that_fails_is_shrunk_run_again_and_explained() {
 }
 
 #[test]
-fn a_violation_on_real_processes_is_shrunk_in_virtual_time() {
+fn a_violation_found_by_chance_on_real_processes_is_shrunk_in_virtual_time() {
     let temblor = Temblor::new();
-    temblor.run_in_time(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")), 1);
+    temblor.violate_by_chance(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")));
     let shrunk = temblor.run("shrink --budget 30s");
     assert!(shrunk.out.starts_with("shrunk: "), "{}{}", shrunk.out, shrunk.err);
     assert_eq!(shrunk.code, Some(1));

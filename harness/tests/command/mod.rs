@@ -24,8 +24,10 @@ use tempfile::TempDir;
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Between two looks at a condition. Looking all the time would take the processor from whatever is to make it true.
 const LOOK: Duration = Duration::from_millis(5);
-/// Attempts at a run that needs time.
+/// The most runs of a test that was late, or that relies on chance.
 const TRIES: usize = 10;
+/// How temblor says that it or a node was late.
+const LATE: [&str; 3] = ["for a processor", "the machine was so busy", "still serving old requests"];
 
 /// The binary in a folder of its own, which is also where it runs.
 #[derive(Debug)]
@@ -115,13 +117,22 @@ impl Temblor {
         self.start(words).end()
     }
 
-    /// Runs a command that needs time, until it ends with this exit code.
-    ///
-    /// Where a machine is busy with other things, a run on real processes may prove nothing, or be too late for what it is to
-    /// show; then it is made again. A violation that nobody wants is no matter of time.
+    /// Runs a command that has to end with this exit code. It is repeated only if it was late, and so inconclusive.
     #[track_caller]
     pub fn run_in_time(&self, words: &str, code: i32) -> Ended {
-        in_time(|| self.run(words), |ended| ended.code, code).expect(code)
+        let attempt = || {
+            let (ended, was_crowded) = watched(|| self.run(words));
+            let text = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
+            let was_late = was_crowded || LATE.iter().any(|words| text.contains(words));
+            (was_late && ended.code == Some(3) && code != 3, ended)
+        };
+        repeated(attempt).expect(code)
+    }
+
+    /// Runs a command whose violation needs a race on real processes. See [`by_chance`].
+    #[track_caller]
+    pub fn violate_by_chance(&self, words: &str) -> Ended {
+        by_chance(|| self.run(words), |ended| !matches!(ended.code, Some(0 | 3))).expect(1)
     }
 
     /// Runs a command, given as words, below a shell that did something first, such as lowering a limit.
@@ -300,17 +311,42 @@ pub fn link(to: &Path, name: &Path) {
     symlink(to, name).expect("links can be made");
 }
 
-/// Makes a run until its exit code is this one, for as long as the other codes may be for want of time: undecided, or clean where
-/// a violation is wanted.
-pub fn in_time<T>(run: impl Fn() -> T, code_of: impl Fn(&T) -> Option<i32>, code: i32) -> T {
-    let mut ended = run();
+/// Makes a run, and repeats it while it is inconclusive on a crowded machine. Any other verdict stands.
+pub fn in_time<T>(run: impl Fn() -> T, code_of: impl Fn(&T) -> Option<i32>) -> T {
+    repeated(|| {
+        let (ended, was_crowded) = watched(&run);
+        (was_crowded && code_of(&ended) == Some(3), ended)
+    })
+}
+
+/// Makes up to ten runs, until one shows what only some do. The name of a test that calls this has to say "by chance".
+pub fn by_chance<T>(run: impl Fn() -> T, is_shown: impl Fn(&T) -> bool) -> T {
+    repeated(|| {
+        let ended = run();
+        (!is_shown(&ended), ended)
+    })
+}
+
+/// Repeats an attempt while it asks for that.
+fn repeated<T>(attempt: impl Fn() -> (bool, T)) -> T {
+    let mut last = attempt();
     for _ in 1..TRIES {
-        if code_of(&ended) == Some(code) || !matches!(code_of(&ended), Some(0 | 3)) {
-            break;
+        if last.0 {
+            last = attempt();
         }
-        ended = run();
     }
-    ended
+    last.1
+}
+
+/// The result of a run, and whether processes waited for a processor during a tenth of it.
+fn watched<T>(run: impl Fn() -> T) -> (T, bool) {
+    let waited_us = || {
+        let pressure = fs::read_to_string("/proc/pressure/cpu").ok()?;
+        pressure.lines().next()?.rsplit_once("total=")?.1.parse::<u128>().ok()
+    };
+    let (begin, before) = (Instant::now(), waited_us());
+    let ended = run();
+    (ended, waited_us().zip(before).is_some_and(|(after, before)| 10 * (after - before) > begin.elapsed().as_micros()))
 }
 
 /// Looks again and again until it is so.

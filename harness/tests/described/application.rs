@@ -14,7 +14,7 @@ pub fn trials() -> Vec<Trial> {
     let needed = ["pg_ctlcluster", "/usr/lib/python3/dist-packages/psycopg/__init__.py"];
     let absent = needed.into_iter().find(|program| !is_there(program));
     let absent = move || absent.map(|program| format!("there is no {program}")).or_else(refusal);
-    vec![unless(absent, "the shop charges a card twice, but not with an idempotency key", both_verdicts)]
+    vec![unless(absent, "the shop charges a card twice by chance, but not with an idempotency key", both_verdicts)]
 }
 
 fn both_verdicts() {
@@ -27,7 +27,7 @@ fn both_verdicts() {
     plan["faults"] = json!([{ "id": 1, "when": { "at_us": 500_000 }, "for_us": 1_400_000, "fault": partition }]);
     plan["operations"].as_array_mut().unwrap().iter_mut().for_each(|operation| operation["node"] = json!("client1"));
     temblor.write("plan.json", plan.to_string());
-    assert_says(&temblor.run_in_time(&format!("run {SHOP} --plan plan.json"), 1), "times for order");
+    assert_says(&temblor.violate_by_chance(&format!("run {SHOP} --plan plan.json")), "times for order");
     temblor.run_in_time(&format!("run {SHOP} --variant idempotent --plan plan.json"), 0);
     temblor.nothing_is_left();
 }

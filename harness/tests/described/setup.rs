@@ -49,7 +49,7 @@ fn anywhere(system: &str) {
     let temblor = Temblor::new();
     let line =
         format!(r#"ETCD_NAME=x PGPORT=1 temblor run {system} {QUIET} --settle 5s --out "it's \"my\" büro: \$1 #""#);
-    in_time(|| temblor.shell(&line), |ended| ended.code, 0).expect(0);
+    in_time(|| temblor.shell(&line), |ended| ended.code).expect(0);
 }
 
 fn without_python() {
@@ -91,7 +91,7 @@ fn controlled() {
         .expect(0);
     for (flags, code) in [("", 1), ("--variant default", 0), ("--bin ./store.py", 0)] {
         let replay = || temblor.shell(&format!("cd other && temblor replay '../my runs/latest' --times 1 {flags}"));
-        in_time(replay, |ended| ended.code, code).expect(code);
+        in_time(replay, |ended| ended.code).expect(code);
     }
     assert!(temblor.run_folders("other/results").len() >= 3);
 }

@@ -56,9 +56,6 @@ fn goes_on_at_once() {
 }
 
 fn over_ipv6() {
-    if !std::path::Path::new("/proc/sys/net/ipv6").exists() {
-        return;
-    }
     let stage = Stage::set(2);
     let (mut opened, mut accepted) = stage.connect_to(temblor::testbed::machines::address6(1).into());
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);

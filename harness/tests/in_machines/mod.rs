@@ -46,7 +46,14 @@ pub fn play() -> Option<ExitCode> {
 
 /// All cases, and whole runs.
 pub fn trials() -> Vec<Trial> {
-    let contained = cases().map(|(name, _)| unless(refusal, name, move || pass(name)));
+    let contained = cases().map(|(name, _)| {
+        let lacks_ipv6 = name.contains("IPv6") && !Path::new("/proc/sys/net/ipv6").exists();
+        unless(
+            move || lacks_ipv6.then(|| "this kernel has no IPv6".to_owned()).or_else(refusal),
+            name,
+            move || pass(name),
+        )
+    });
     contained.chain(runs::CASES.into_iter().map(|(name, case)| unless(refusal, name, case))).collect()
 }
 
