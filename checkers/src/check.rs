@@ -76,10 +76,12 @@ pub fn check_with<R: Read>(
         judge.op(&op, reader.names());
         let (mut line, mut has_transactions) = (TransactionLine::default(), false);
         while reader.read(&mut op).map_err(CheckError::History)? {
+            judge.take_error(&op, || reader.last_error());
             judge.op(&op, reader.names());
             // Transactions have a fast path of their own. Other histories don't pay for trying it.
             has_transactions |= !is_own && matches!(&op.event, Event::Other(other) if other.f == TXN);
             while has_transactions && reader.transaction(&mut line).map_err(CheckError::History)? {
+                judge.take_error(&line.op, || reader.last_error());
                 judge.transaction_line(&line, reader.names());
             }
         }

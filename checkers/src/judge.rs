@@ -7,6 +7,7 @@
 
 mod classification;
 mod coverage;
+mod exits;
 mod findings;
 mod hold_back;
 mod logs;
@@ -18,6 +19,7 @@ mod reads;
 mod registers;
 mod reports;
 mod requests;
+mod service;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,6 +95,12 @@ pub struct Judge {
     conducted: bool,
     /// Whether there are more nodes than the judge supports.
     crowded: bool,
+    /// Whether the system has to come back after the heal, so that its requests are followed.
+    follows: bool,
+    /// Whether a witness may quote the errors of requests from here on.
+    quotes_errors: bool,
+    /// The error of the op that comes next.
+    error: Option<String>,
 }
 
 impl Judge {
@@ -126,6 +134,9 @@ impl Judge {
         ledger.registers.begin(header.as_ref());
         ledger.transactions.start_from(header.as_ref().and_then(|header| header.initially.as_ref()));
         Judge {
+            follows: header.as_ref().is_some_and(|header| header.settle_us.is_some()),
+            quotes_errors: false,
+            error: None,
             own: header.as_ref().and_then(|header| header.checker.clone()).map(own::Own::new),
             header,
             promises,
@@ -180,7 +191,10 @@ impl Judge {
             (Process::Client(client), Event::Other(other)) => self.recorded_request(op, client, other, names),
             (Process::Node(node), event) if node.at() < MAX_NODES => self.indication(node, event, op, names),
             (Process::Node(_), _) | (Process::Client(_), _) => self.crowded = true,
-            (Process::Nemesis, Event::Other(other)) => self.nemesis(op, other, names),
+            (Process::Nemesis, Event::Other(other)) => {
+                self.nemesis(op, other, names);
+                self.recount_majority(names);
+            }
             _ => {}
         }
     }
@@ -195,7 +209,10 @@ impl Judge {
         self.last = Moment::of(op);
         self.ledger.faults.calm.tick(op.time, self.ledger.messages.len());
         if let Process::Client(client) = op.process {
-            self.ledger.service.take(op, client, names);
+            let reply = self.ledger.service.take(op, client, names);
+            if self.follows {
+                self.follow(op, client, reply, names);
+            }
             self.requests.asked += u64::from(op.kind == Kind::Invoke);
             self.requests.ok += u64::from(op.kind == Kind::Ok);
         }
@@ -206,6 +223,9 @@ impl Judge {
     pub fn finish(mut self, names: &Names, tail: Tail) -> Findings {
         if self.close.is_none() {
             self.release_all();
+        }
+        if let Some(bound_ns) = self.ledger.serves_within_ns() {
+            self.ledger.majorities.set(Default::default(), self.last, &self.ledger.attempts, bound_ns);
         }
         self.ledger.transactions.close();
         let processes = self.processes(names);
@@ -259,7 +279,10 @@ impl Judge {
                 }
             }
             Event::Broadcast(message) => self.broadcast(node, *message),
-            Event::Start { .. } => self.start(node),
+            Event::Start { .. } => {
+                self.start(node);
+                self.recount_majority(names);
+            }
             Event::Leader { term } => {
                 self.ledger.led(node, *term);
                 self.report(node, ReportContent::Leads(*term));
@@ -310,7 +333,7 @@ impl Judge {
     }
 
     fn start(&mut self, node: Node) {
-        if !self.ledger.started(node) {
+        if !self.ledger.started(node, self.last) {
             return;
         }
         if self.held.holds(node) {

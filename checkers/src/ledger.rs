@@ -4,6 +4,7 @@
 //! node that delivered it. A second reading finds the lines that prove a violation.
 
 pub mod answers;
+pub mod attempts;
 pub mod bits;
 pub mod calm;
 pub mod changes;
@@ -12,10 +13,13 @@ pub mod delivery_log;
 pub mod elements;
 pub mod faults;
 pub mod locks;
+pub mod majority;
 pub mod members;
 pub mod messages;
 pub mod nodes;
 pub mod objects;
+pub mod outages;
+pub mod parts;
 pub mod payments;
 pub mod reads;
 pub mod recovery;
@@ -33,16 +37,21 @@ pub mod transactions;
 pub mod values;
 pub mod watches;
 
+use crate::guarantees::Guarantees;
 use crate::header::{Acknowledges, Crashes};
 use crate::op::{Message, Node};
 use answers::Answers;
+use attempts::Attempts;
 use bits::Bits;
 use counters::Counters;
-use faults::FaultLedger;
+use faults::{FaultLedger, Moment};
 use locks::Locks;
+use majority::Majorities;
 use members::Members;
 use messages::{Id, MessageFlag, Messages};
 use nodes::{ExitCause, MAX_NODES, Nodes};
+use outages::Outages;
+use parts::Parts;
 use payments::PaymentLedger;
 use reads::Reads;
 use recovery::Recovery;
@@ -95,6 +104,16 @@ pub struct Ledger {
     pub requests: RequestLedger,
     /// Which requests were answered.
     pub service: Service,
+    /// What a real system guarantees.
+    pub guarantees: Option<Guarantees>,
+    /// The open requests, if the system has to come back.
+    pub attempts: Attempts,
+    /// Which of its keys, locks and logs did.
+    pub parts: Parts,
+    /// When it answered nothing.
+    pub outages: Outages,
+    /// When a healthy majority answered nothing.
+    pub majorities: Majorities,
     /// What clients read from nodes.
     pub reads: Reads,
     /// Adds to counters.
@@ -151,6 +170,11 @@ impl Ledger {
             registers: RegisterLedger::default(),
             requests: RequestLedger::default(),
             service: Service::default(),
+            guarantees: None,
+            attempts: Attempts::new(),
+            parts: Parts::default(),
+            outages: Outages::default(),
+            majorities: Majorities::default(),
             reads: Reads::default(),
             counters: Counters::default(),
             topics: Topics::default(),
@@ -256,7 +280,12 @@ impl Ledger {
     /// Whether a node may exit or fall silent now.
     pub fn may_stop(&self, node: Node) -> bool {
         let state = self.nodes.get(node);
-        state.impaired || state.lacks_process || !self.members.has(node)
+        state.impairment.is_some() || state.lacks_process || !self.members.has(node)
+    }
+
+    /// The bound of `majority-serves` in ns, if the history has one.
+    pub fn serves_within_ns(&self) -> Option<u64> {
+        Some(self.guarantees.as_ref()?.serves_within_us?.saturating_mul(1_000))
     }
 
     /// Whether the heal did not reach a node, or a fault killed it and, in mode `recover`, it was not restarted. After a fault of
@@ -265,7 +294,7 @@ impl Ledger {
         let state = self.nodes.get(node);
         let is_idle =
             || self.service.unready.contains_key(&node) || self.service.read_after_heal.get(&node) == Some(&false);
-        if state.unhealed || state.impaired && is_idle() {
+        if state.unhealed || state.is_excused() && is_idle() {
             return true;
         }
         match self.crashes {
@@ -355,10 +384,11 @@ impl Ledger {
     }
 
     /// A life begins. Returns whether it is a later one. In mode `stop` its broadcasts form an order of their own.
-    pub fn started(&mut self, node: Node) -> bool {
+    pub fn started(&mut self, node: Node, at: Moment) -> bool {
         let state = self.nodes.get_mut(node);
         state.lives += 1;
-        state.lacks_process = false;
+        (state.lacks_process, state.started, state.gave_up) = (false, at.index, None);
+        state.passing_errors.retain(|id| self.faults.is_in_force(*id));
         state.version = state.next_version.take().or(state.version);
         let came_back = state.down.take().is_some();
         let later = came_back || state.lives > 1;

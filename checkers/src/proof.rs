@@ -197,9 +197,16 @@ fn describe(op: &Op, names: &Names) -> (String, String) {
         Event::Leader { term } => format!("leads term {term}"),
         Event::Other(other) if matches!(op.process, Process::Client(_)) => wording::of_client(op.kind, other),
         Event::Other(other) => other.f.clone(),
-        Event::Read { .. } | Event::Write { .. } | Event::Cas { .. } | Event::Unavailable { .. } => {
-            "uses a register".to_owned()
+        Event::Read { node, key, .. } | Event::Write { node, key, .. } | Event::Cas { node, key, .. } => {
+            let (node, is_read) = (names.name(*node), matches!(op.event, Event::Read { .. }));
+            match (op.kind, is_read) {
+                (Kind::Invoke, true) => format!("asks {node} to read key {key}"),
+                (Kind::Invoke, false) => format!("asks {node} to write key {key}"),
+                (_, true) => format!("reads key {key} at {node}"),
+                (_, false) => format!("writes key {key} at {node}"),
+            }
         }
+        Event::Unavailable { .. } => "uses a register".to_owned(),
     };
     (process, what)
 }

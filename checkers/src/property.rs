@@ -136,12 +136,22 @@ pub struct Finding {
     pub unknown: Option<String>,
     /// How often the property could have been violated.
     pub exercised: u64,
+    /// What else the verdict has to say.
+    pub remark: Option<Remark>,
+}
+
+/// An addition to a finding.
+pub enum Remark {
+    /// What was excused, if the property held.
+    Excused(String),
+    /// Why the promise does not cover these violations.
+    NotInForce(String),
 }
 
 impl Finding {
     /// The finding of a safety checker: a violation is a proof, whatever comes later.
     pub fn of_safety(tally: Tally<Proof>, exercised: u64) -> Finding {
-        Finding { tally, doubt: None, unknown: None, exercised }
+        Finding { tally, doubt: None, unknown: None, exercised, remark: None }
     }
 }
 
@@ -222,9 +232,21 @@ impl Ending<'_> {
             }
         };
         if self.correct().is_empty() {
-            unknown = Some("no node is correct".to_owned());
+            unknown =
+                Some(format!("no node is correct{}", self.excused().map_or(String::new(), |it| format!(": {it}"))));
         }
-        Finding { tally, doubt, unknown, exercised }
+        Finding { tally, doubt, unknown, exercised, remark: None }
+    }
+
+    /// The nodes that are faulty because of their disks, each with the fault and its own error.
+    pub fn excused(&self) -> Option<String> {
+        let each = self.processes.iter().filter(|node| self.ledger.members.has(**node)).filter_map(|node| {
+            let state = self.ledger.nodes.get(*node);
+            let fault = &state.impairment.as_ref().filter(|_| state.is_excused())?.fault;
+            let error = state.error.as_ref().filter(|_| self.ledger.is_broken(*node))?;
+            Some(format!("{} did not come back after {fault}, with {error}", self.name(*node)))
+        });
+        Some(each.take(LISTED).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
 }
 

@@ -157,6 +157,12 @@ impl<R: Read> Reader<R> {
         Ok(true)
     }
 
+    /// The `error` of the line that was read last, in words. An [`Op`] has no room for it, and few are needed.
+    pub(crate) fn last_error(&self) -> Option<String> {
+        let read = self.buffer[..self.used].strip_suffix(b"\n")?;
+        tolerant::error(&read[memchr::memrchr(b'\n', read).map_or(0, |at| at + 1)..])
+    }
+
     /// The nodes known so far. With a header these are all nodes.
     pub fn names(&self) -> &Names {
         &self.context.names

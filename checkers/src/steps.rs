@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::op::{Event, Kind, Message, Op, Process};
+use crate::outage::Outage;
 use crate::verdict::{Step, Verdict, Witness};
 
 /// A verdict, with the typed steps of its witnesses.
@@ -13,6 +14,8 @@ pub struct TypedVerdict {
     pub verdict: Verdict,
     /// The steps of all its witnesses, in their order.
     pub(crate) steps: Vec<TypedSteps>,
+    /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
+    pub outages: Option<Vec<Outage>>,
 }
 
 /// The steps of one witness, in its order.

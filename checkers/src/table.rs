@@ -7,8 +7,9 @@ mod of_nodes;
 use crate::isolation::levels::{LEVELS, Level};
 use crate::options::FifoGaps;
 use crate::properties::{
-    availability, bank, counter_bounds, counter_sums, durability, isolation_levels, linearizable, locks, offsets,
-    payments, polls, queue, reads, recovers, replies, survives, updates, watch_contents, watch_streams,
+    availability, bank, counter_bounds, counter_sums, durability, isolation_levels, leases, linearizable, locks,
+    majority, offsets, payments, polls, queue, reads, recovers, replies, survives, updates, watch_contents,
+    watch_streams,
 };
 use crate::property::Property;
 use of_nodes::OF_NODES;
@@ -245,6 +246,14 @@ const OF_CLIENTS: &[Checker] = &[
         start: |_| locks::fencing(),
     },
     Checker {
+        name: "lease-kept",
+        kind: PropertyKind::Safety,
+        definition: "until a holder releases its lock or its lease ends, no node refuses its token or grants the lock again",
+        source: "Gray and Cheriton 1989",
+        exercise: "replies to a holder's token within its lease, and requests for a lock that another client held",
+        start: |_| leases::lease_kept(),
+    },
+    Checker {
         name: "no-lost-update",
         kind: PropertyKind::Safety,
         definition: "no two stores to the resource of a lock take effect that are based on the same loaded value, and a \
@@ -382,9 +391,17 @@ const OF_CLIENTS: &[Checker] = &[
         start: |_| availability::availability(),
     },
     Checker {
+        name: majority::NAME,
+        kind: PropertyKind::Liveness,
+        definition: "while a majority is healthy and all other nodes are away, some request to it succeeds within a bound",
+        source: "the availability that quorum systems claim: Ongaro and Ousterhout 2014",
+        exercise: "healthy majorities that got requests for longer than the bound",
+        start: |_| majority::majority_serves(),
+    },
+    Checker {
         name: "recovers",
         kind: PropertyKind::Liveness,
-        definition: "after the heal, every restarted node gets ready, and the system serves requests again in time",
+        definition: "after the heal, every restarted node gets ready, and every key, lock and log is served again in time",
         source: "every real system promises it",
         exercise: "heals after which clients kept asking",
         start: |_| recovers::recovers(),
@@ -392,7 +409,7 @@ const OF_CLIENTS: &[Checker] = &[
     Checker {
         name: "survives",
         kind: PropertyKind::Both,
-        definition: "no node exits, hangs or breaks the protocol, unless a fault caused it",
+        definition: "no node exits, crashes, hangs, logs a forbidden text or breaks the protocol, unless a fault caused it",
         source: "every node promises it",
         exercise: "nodes in the history",
         start: |_| survives::survives(),

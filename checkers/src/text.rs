@@ -14,3 +14,17 @@ pub fn shortened(text: &str) -> String {
         None => text.to_owned(),
     }
 }
+
+/// An error or a line of a log, in quotes and on one line.
+pub fn quoted(text: &str) -> String {
+    let words: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    match words.char_indices().nth(200) {
+        Some((end, _)) => format!("\"{}...\"", &words[..end]),
+        None => format!("\"{words}\""),
+    }
+}
+
+/// A length of time: `4.4 s`.
+pub fn seconds(ns: u64) -> String {
+    format!("{:.1} s", ns as f64 / 1e9)
+}

@@ -154,13 +154,19 @@ pub(crate) fn with_disk(system: String, profile: Option<String>) -> String {
     profile.map_or(system.clone(), |profile| format!("{system} ({profile} disks)"))
 }
 
+/// The requested fault that a reason is about, if it says that one had no effect.
+fn missed_fault(reason: &str) -> Option<&str> {
+    let (name, rest) = reason.strip_prefix('`')?.split_once("` ")?;
+    rest.starts_with(NO_EFFECT).then_some(name)
+}
+
 impl Verdict {
     /// The profile of the disks that temblor served, if it did.
     pub fn disk_profile(&self) -> Option<&str> {
         Some(self.system.strip_suffix(" disks)")?.rsplit_once(" (")?.1)
     }
 
-    /// Whether the run is inconclusive only because too few requests were answered.
+    /// Whether the run is inconclusive only because too few requests were answered, or because none of its faults had an effect.
     pub fn is_hardly_tested(&self) -> bool {
         matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(|reason| reason.starts_with(HARDLY_TESTED)))
     }
@@ -172,7 +178,20 @@ impl Verdict {
 
     /// Whether a requested fault had no effect, and nothing else was found.
     pub fn misses_a_fault(&self) -> bool {
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().any(|reason| reason.ends_with(NO_EFFECT)))
+        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().any(|reason| missed_fault(reason).is_some()))
+    }
+
+    /// The requested faults that had no effect, if nothing but these and too few answers make the run inconclusive.
+    pub fn only_misses(&self) -> Option<Vec<&str>> {
+        let Outcome::Inconclusive(reasons) = &self.outcome else { return None };
+        reasons.iter().filter(|reason| !reason.starts_with(HARDLY_TESTED)).map(|reason| missed_fault(reason)).collect()
+    }
+
+    /// Whether too few requests were answered, or no fault of the plan had an effect, whatever else is wrong.
+    pub fn tested_little(&self) -> bool {
+        let is_hardly_tested = |reason: &String| reason.starts_with(HARDLY_TESTED);
+        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().any(is_hardly_tested))
+            || self.misses_a_fault() && self.counts.bites.is_empty()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::header::Header;
 use crate::ledger::Ledger;
-use crate::ledger::service::{ByKind, Period};
+use crate::ledger::service::{ByKind, Period, Replies};
 use crate::verdict::HARDLY_TESTED;
 
 /// One request in so many must be answered.
@@ -21,8 +21,8 @@ const OPTIONAL: [&str; 3] = ["cas", "commit_offsets", "list_committed_offsets"];
 /// Why a run tested almost nothing, and what to change; `None` if it tested enough.
 pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<String> {
     let service = &ledger.service;
-    // After the heal clients ask until they are served, so the number of their attempts says nothing.
-    let disturbed = service.of(Period::Faulty).and(&service.of(Period::Healed).answered());
+    // The requests after the heal are not the plan's, and meet no fault.
+    let disturbed = service.of(Period::Faulty);
     let whole = service.of(Period::Calm).and(&disturbed);
     // A run that recorded no time to settle did not record what its adapter lacks either.
     let is_unrecorded = header.is_some_and(|header| header.checksum.is_some() && header.settle_us.is_none());
@@ -37,13 +37,15 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Stri
     };
     let (whole, disturbed) = (whole.without(lacks), disturbed.without(lacks));
     let why = never_succeeded(&whole, ledger)
-        .or_else(|| nothing_polled(&whole, ledger))
+        .or_else(|| nothing_polled(&whole.and(&service.of(Period::Healed).without(lacks)), ledger))
         .or_else(|| nothing_watched(ledger))
         .or_else(|| rarely_answered(&whole, ""))
         .or_else(|| rarely_answered(&disturbed, " after the first fault"))
         .or_else(|| match (header?.settle_us?, service.of(Period::Faulty).all().asked) {
-            (_, 0) => refused_alone(&whole, WITHOUT_FAULTS, ""),
-            _ => refused_alone(&disturbed, OFTEN, " after the first fault"),
+            (_, 0) => refused_alone(&whole, WITHOUT_FAULTS, "").or_else(|| unanswered(&whole, 1, "")),
+            _ => refused_alone(&disturbed, OFTEN, " after the first fault")
+                .or_else(|| unanswered(&whole, 1, ""))
+                .or_else(|| unanswered(&disturbed, OFTEN, " after the first fault")),
         })?;
     Some(format!("{HARDLY_TESTED}: {why}"))
 }
@@ -67,6 +69,11 @@ fn refused_alone(requests: &ByKind, often: u64, when: &str) -> Option<String> {
     })?;
     let kind = requests.name(kind);
     Some(format!("nodes answered none of {} {kind} requests{when} (check how they handle it)", replies.asked))
+}
+
+fn unanswered(requests: &ByKind, often: u64, when: &str) -> Option<String> {
+    let Replies { asked, answered, .. } = requests.all();
+    (asked >= often && answered == 0).then(|| format!("nodes answered none of the plan's {asked} requests{when}"))
 }
 
 fn nothing_polled(requests: &ByKind, ledger: &Ledger) -> Option<String> {

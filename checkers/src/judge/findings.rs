@@ -12,12 +12,13 @@ use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
 use crate::ledger::nodes::MAX_NODES;
 use crate::op::{Event, Names, Node, Op, Process};
+use crate::outage::Outage;
 use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
 use crate::property::{Ending, Finding};
 use crate::steps::TypedVerdict;
 use crate::table::{CHECKERS, PropertyKind};
-use crate::verdict::{Counts, FORMAT, NEVER_STARTED, NO_EFFECT, Outcome, Standing, Verdict, with_disk};
+use crate::verdict::{Counts, FORMAT, HARDLY_TESTED, NEVER_STARTED, NO_EFFECT, Outcome, Standing, Verdict, with_disk};
 
 /// The result of one reading of a history.
 pub struct Findings {
@@ -35,6 +36,7 @@ pub struct Findings {
     members_so_far: Members,
     /// The shape of the violation that the history's own checker found. Its proof is the first.
     own_shape: Option<String>,
+    outages: Option<Vec<Outage>>,
 }
 
 impl Findings {
@@ -67,7 +69,7 @@ impl Findings {
             verdict.properties[owner].witnesses.push(witness);
             steps.push(typed);
         }
-        TypedVerdict { verdict, steps }
+        TypedVerdict { verdict, steps, outages: self.outages }
     }
 }
 
@@ -144,7 +146,8 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
     let counts = Counts { recoveries: ledger.recovery.into_recoveries(), ..counts };
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let (search, faults, members) = (PointSearch::of(&proofs), ledger.faults.into_all(), ledger.members);
-    Findings { verdict, proofs, owners, faults, search, members, members_so_far, own_shape }
+    let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
+    Findings { verdict, proofs, owners, faults, search, members, members_so_far, own_shape, outages }
 }
 
 /// The members whose role serves.
@@ -191,8 +194,17 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<String> {
         reasons.push("no member that serves is left".to_owned());
     }
     let requested = judge.header.iter().flat_map(|header| &header.requested);
-    let toothless = requested.filter(|class| !judge.ledger.faults.bit(class));
-    reasons.extend(toothless.map(|class| format!("`{class}` {NO_EFFECT}")));
+    let faults = &judge.ledger.faults;
+    let because = |name| match faults.reasons(name).join("; ") {
+        reasons if reasons.is_empty() => reasons,
+        reasons => format!(" ({reasons})"),
+    };
+    let missed = Vec::from_iter(requested.filter(|name| !faults.bit(name)));
+    reasons.extend(missed.iter().map(|name| format!("`{name}` {NO_EFFECT}{}", because(Some(name)))));
+    if judge.ledger.service.planned_faults > 0 && missed.is_empty() && !faults.has_bitten() {
+        let why = Some(because(None)).filter(|why| !why.is_empty()).unwrap_or(" (none began in time)".to_owned());
+        reasons.push(format!("{HARDLY_TESTED}: no fault of the plan had an effect{why}"));
+    }
     // An election serves no clients, and consensus on a single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));
     let refuses = promises("termination") || promises("eventual-leadership") && judge.counts.acknowledged == 0;

@@ -4,22 +4,30 @@ use serde_json::Value;
 
 use super::Judge;
 use crate::ledger::members::Transition;
-use crate::ledger::nodes::{MAX_NODES, VersionChange};
+use crate::ledger::nodes::{Impairment, MAX_NODES, VersionChange};
 use crate::op::{Kind, Names, Node, Op, Other};
 use crate::property::Close;
+use crate::text::{quoted, shortened};
 
 impl Judge {
     /// Takes an op of the nemesis.
     pub(super) fn nemesis(&mut self, op: &Op, other: &Other, names: &Names) {
         match (other.f.as_str(), op.kind) {
+            ("run", _) if op.index == 0 => self.first_line(&other.value),
+            ("late", Kind::Info) if self.follows => {
+                let since_ns =
+                    op.time.saturating_sub(other.value["during_us"].as_u64().unwrap_or(0).saturating_mul(1_000));
+                return self.ledger.service.late.push((since_ns, op.time));
+            }
+            ("rewrite", Kind::Info) if self.follows => return self.ledger.parts.rewrite = Some(self.last),
             ("drained", Kind::Ok) => {
                 self.doubts = ["doubt", "unsettled"].map(|key| other.value[key].as_str().map(str::to_owned));
-                self.drained(Close::Drained);
+                self.drained(Close::Drained, &other.value, names);
             }
             ("drained", Kind::Info) => {
                 let late_us = other.value.get("late_us").and_then(Value::as_u64).unwrap_or_default();
                 self.ledger.service.overloaded = other.value["overloaded"].as_str().and_then(|name| names.find(name));
-                self.drained(Close::Late { late_us });
+                self.drained(Close::Late { late_us }, &other.value, names);
             }
             ("heal", Kind::Ok | Kind::Info) => self.heal(&other.value, names),
             ("interrupted", _) => self.interruption(&other.value),
@@ -38,6 +46,7 @@ impl Judge {
         }
         if let Some(node) = node_in(&other.value["node"], names) {
             self.fault_of_node(node, op.kind, other);
+            self.termination(node, op.kind, other);
         }
         if let Some(transition) = self.ledger.members.take(op.kind, other, names) {
             if let (Transition::Joins(_), Some(name)) = (transition, other.value["node"].as_str()) {
@@ -52,13 +61,20 @@ impl Judge {
         }
     }
 
-    fn drained(&mut self, close: Close) {
+    fn drained(&mut self, close: Close, value: &Value, names: &Names) {
+        for (name, error) in value["errors"].as_object().into_iter().flatten() {
+            if let Some((node, error)) = names.find(name).filter(|node| node.at() < MAX_NODES).zip(error.as_str()) {
+                self.ledger.nodes.get_mut(node).error = Some(quoted(error));
+            }
+        }
+        self.ledger.service.unanswered_final = value["unanswered"].as_str().map(str::to_owned);
         self.close = Some(close);
         self.release_all();
     }
 
     fn heal(&mut self, value: &Value, names: &Names) {
-        self.conducted = true;
+        (self.conducted, self.quotes_errors) = (true, self.follows);
+        self.ledger.service.planned_faults = value["planned_faults"].as_u64().unwrap_or(0);
         let left = value["faulty"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names));
         left.for_each(|node| self.ledger.nodes.get_mut(node).unhealed = true);
         self.ledger.reads.healed(self.last.index);
@@ -77,14 +93,25 @@ impl Judge {
         }
     }
 
-    /// A damaged disk excuses a node for good. The fault of one process only excuses this life: the next has to recover.
+    /// A fault of a disk excuses a node for good, unless the system claims to recover from it. The fault of one process only excuses
+    /// this life: the next has to recover.
     fn impairment(&mut self, value: &Value, names: &Names) {
         let Some(node) = node_in(&value["node"], names) else { return };
-        let state = self.ledger.nodes.get_mut(node);
-        match value["of"].as_u64().is_some_and(|id| self.ledger.faults.is_of_process(id)) {
-            true => state.lacks_process = true,
-            false => state.impaired = true,
+        let (ledger, id) = (&mut self.ledger, value["of"].as_u64());
+        let state = ledger.nodes.get_mut(node);
+        if id.is_some_and(|id| ledger.faults.is_of_process(id)) {
+            state.lacks_process = true;
+            return;
         }
+        let fault = id.and_then(|id| Some((id, ledger.faults.name(id)?)));
+        let is_claimed = |f: &str| ledger.guarantees.iter().flat_map(|of| &of.recovers_from).any(|name| name == f);
+        match fault.filter(|(_, f)| is_claimed(f)) {
+            Some((id, _)) => state.passing_errors.push(id),
+            None => state.is_damaged = true,
+        }
+        let fault = fault.map_or("a fault of its disk".to_owned(), |(id, f)| format!("{} #{id}", shortened(f)));
+        state.impairment = Some(Impairment { at: self.last, fault });
+        self.quotes_errors = self.follows;
     }
 
     fn fault_of_node(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {

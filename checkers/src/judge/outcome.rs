@@ -7,7 +7,7 @@
 use crate::header::{Condition, Header};
 use crate::op::Node;
 use crate::proof::Proof;
-use crate::property::{Ending, Finding, listed};
+use crate::property::{Ending, Finding, Remark, listed};
 use crate::spread::{Spread, spread};
 use crate::table::PropertyKind;
 use crate::tally::KEPT;
@@ -40,7 +40,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let counts = |sender| !by_sender || lost_by_crashes || lived(sender);
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
-    let Finding { tally, doubt, unknown, exercised } = finding;
+    let Finding { tally, doubt, unknown, exercised, remark } = finding;
     let kept = tally.into_kept(counts);
     if by_sender && lost_by_crashes {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
@@ -50,7 +50,12 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     if kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
-    let reason = (judgement == Judgement::Unknown).then(|| reason(unknown.or(doubt), &kept));
+    let mut reason = (judgement == Judgement::Unknown).then(|| reason(unknown.or(doubt), &kept));
+    match remark {
+        Some(Remark::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
+        Some(Remark::NotInForce(why)) if standing == Standing::Promised => standing = Standing::NotInForce(why),
+        _ => {}
+    }
     let verdict = PropertyVerdict {
         property: name.to_owned(),
         promised,
@@ -138,7 +143,7 @@ fn untested<'a>(counted: impl Iterator<Item = &'a PropertyVerdict>) -> Option<St
 
 /// Whether a property is about what clients get.
 fn is_of_clients(name: &str) -> bool {
-    !["survives", "recovers", "availability"].contains(&name) && !OF_LEADERS.contains(&name)
+    !["survives", "recovers", "availability", "majority-serves"].contains(&name) && !OF_LEADERS.contains(&name)
 }
 
 fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgement {
@@ -211,7 +216,7 @@ fn outside_the_model(header: &Header, end: &Ending<'_>) -> Option<String> {
         let (who, allowed) = (names(&role.faulty), role.allowed.unwrap_or_default());
         return Some(format!("outside the model: {who} {fate}, but at most {allowed} {} may", role.nodes()));
     }
-    let has_stopped = |node: &Node| end.ledger.nodes.get(*node).impaired;
+    let has_stopped = |node: &Node| end.ledger.nodes.get(*node).impairment.is_some();
     if let Some(role) = end.censuses.iter().find(|role| role.faulty.iter().any(has_stopped) && !role.has_majority()) {
         let who = names(&role.faulty);
         return Some(format!("outside the model: without {who}, no majority is left after the faults of disks"));

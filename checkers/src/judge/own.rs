@@ -39,7 +39,10 @@ impl Own {
         let (checked, unknown) = match self.answer.0 {
             // What was lost often shows only in the final requests.
             Found::Valid(checked) => {
-                (checked, self.unanswered.first().map(|f| format!("no final `{f}` request succeeded after the heal")))
+                let of_type =
+                    self.unanswered.first().map(|f| format!("no final `{f}` request succeeded after the heal"));
+                let single = end.ledger.service.unanswered_final.as_ref();
+                (checked, of_type.or(single.map(|request| format!("no node answered the final request {request}"))))
             }
             Found::Invalid(violation) => {
                 let checked = violation.checked.map(|checked| checked.max(1));

@@ -3,9 +3,7 @@
 use serde_json::Value;
 
 use super::Judge;
-use super::hold_back::WaitingLine;
 use crate::ledger::members::Members;
-use crate::ledger::nodes::ExitCause;
 use crate::ledger::replicated_log::Entry;
 use crate::op::{Names, Node, Other};
 use crate::property::{Misbehaviour, ReportContent};
@@ -16,7 +14,8 @@ impl Judge {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str);
         let misbehaved = |misdeed: Misbehaviour, what: String| Some(ReportContent::Misbehaved(misdeed, what));
         let what = match other.f.as_str() {
-            "exit" => Some(self.exit(node, text("status"), names)),
+            "exit" => return self.exit(node, &other.value, names),
+            "forbidden-line" => self.forbidden_line(node, &other.value),
             "installed" if self.ledger.members.serves(node) => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
                 if let Some(through) = other.value.get("through").and_then(Value::as_u64) {
@@ -47,19 +46,6 @@ impl Judge {
         if let Some(what) = what {
             self.report(node, what);
         }
-    }
-
-    fn exit(&mut self, node: Node, status: Option<&str>, names: &Names) -> ReportContent {
-        let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
-        let cause = if by_kill || self.ledger.may_stop(node) { ExitCause::Kill } else { ExitCause::Itself };
-        self.ledger.exited(node, cause);
-        self.ledger.faults.exited(self.last);
-        if self.held.holds(node) {
-            self.held.push(node, WaitingLine::Exit);
-        } else {
-            self.ledger.left(node);
-        }
-        ReportContent::Exited(cause, status.unwrap_or("status unknown").to_owned())
     }
 }
 

@@ -56,7 +56,11 @@ impl Judge {
         match object.filter(|object| object.fits(value) && node != Node::UNNAMED) {
             Some(object) => {
                 let sent = Sent { client, node, f, only_reads: false };
-                let request = self.track_as(op, sent, object.counting, value);
+                let mut request = self.track_as(op, sent, object.counting, value);
+                // The final reads are over, so nobody owes this write.
+                if self.ledger.parts.rewrite.is_some() && op.kind == Kind::Ok && matches!(&**f, "send" | "put") {
+                    request.kind = Kind::Info;
+                }
                 (object.record)(&mut self.ledger, &request, value);
             }
             None if object.is_none_or(|object| object.counting.by_kind) => self.ledger.requests.count(f, op.kind),

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Judge;
 use super::requests::{Sent, node_of};
 use crate::ledger::transactions::micro_ops::{MicroOps, TXN};
-use crate::op::{Names, Node, Op, Process};
+use crate::op::{Kind, Names, Node, Op, Process};
 use crate::reader::TransactionLine;
 
 impl Judge {
@@ -31,5 +31,8 @@ impl Judge {
     fn micro_ops(&mut self, op: &Op, client: u32, node: Node, ops: Option<&MicroOps>) {
         let request = self.track(op, Sent { client, node, f: TXN, only_reads: ops.is_some_and(MicroOps::only_read) });
         self.ledger.transactions.take(&request, ops);
+        if let Some(ops) = ops.filter(|_| self.follows && op.kind == Kind::Invoke) {
+            self.follow_transaction(client, node, ops);
+        }
     }
 }

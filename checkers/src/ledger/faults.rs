@@ -12,6 +12,9 @@ use crate::text::shortened;
 
 /// How many faults to keep for witnesses, and how many to track at the same time. Any others are only counted.
 const KEPT: usize = 1024;
+/// How many reasons a verdict gives for faults without an effect, and how much of each, in characters.
+const REASONS: usize = 3;
+const REASON_MAX: usize = 200;
 /// The faults that hit one process of a node.
 const OF_PROCESSES: [&str; 2] = ["kill-process", "pause-process"];
 
@@ -34,6 +37,8 @@ impl Moment {
 /// One fault.
 #[derive(Clone, Debug)]
 pub struct RecordedFault {
+    /// Its id.
+    pub id: u64,
     /// What it was: `kill`, `partition`, ...
     pub f: String,
     /// When it was requested.
@@ -50,6 +55,10 @@ pub struct RecordedFault {
     pub process: Option<String>,
     /// Whether it changed the members or a version. That outlasts the fault.
     pub is_change: bool,
+    /// Whether it has killed a node.
+    pub has_killed: bool,
+    /// Whether it has ended without any effect.
+    pub is_idle: bool,
 }
 
 /// Everything that the nemesis did.
@@ -61,6 +70,12 @@ pub struct FaultLedger {
     pub bites: BTreeMap<String, u64>,
     /// The classes and names of faults that had an effect (`link` and `loss`), also with their aims (`loss:db/dcs`).
     bitten: BTreeSet<String>,
+    /// The faults that are counted, by their ids; `true` if that is only because they have killed a node.
+    counted: BTreeMap<u64, bool>,
+    /// The first faults without an effect: the names that request each, and why it had none.
+    idle: Vec<(Vec<String>, String)>,
+    /// The first fault of each kind that made a clock wrong, with its id.
+    pub of_clocks: BTreeMap<String, (Moment, u64)>,
     /// When faults could have lost messages.
     pub calm: Calm,
     /// Kills without an exit so far, by the node's name.
@@ -101,6 +116,36 @@ impl FaultLedger {
         self.bitten.contains(class)
     }
 
+    /// Whether any fault had an effect.
+    pub fn has_bitten(&self) -> bool {
+        !self.bitten.is_empty()
+    }
+
+    /// Why the faults with this class or name had no effect, or any faults without one: the first few different reasons.
+    pub fn reasons(&self, name: Option<&str>) -> Vec<&str> {
+        let named = self.idle.iter().filter(|(names, _)| name.is_none_or(|name| names.iter().any(|its| its == name)));
+        let mut reasons: Vec<&str> = Vec::new();
+        for (_, reason) in named {
+            reasons.extend((reasons.len() < REASONS && !reasons.contains(&&**reason)).then_some(&**reason));
+        }
+        reasons
+    }
+
+    /// The faults that are in force.
+    pub fn in_force(&self) -> impl Iterator<Item = &RecordedFault> {
+        self.open.values()
+    }
+
+    /// Whether the fault with this id is.
+    pub fn is_in_force(&self, id: u64) -> bool {
+        self.open.contains_key(&id)
+    }
+
+    /// The name of the fault with this id, while it is in force.
+    pub fn name(&self, id: u64) -> Option<&str> {
+        self.open.get(&id).map(|fault| &*fault.f)
+    }
+
     /// Whether the fault with this id hit a single process.
     pub fn is_of_process(&self, id: u64) -> bool {
         self.of_processes.contains(&id)
@@ -137,10 +182,15 @@ impl FaultLedger {
             // A restart is not a fault; the fault that it belongs to has its own line.
             ("restart", _) if other.value.get("of").is_some() => {}
             (_, Kind::Invoke) => self.begin(op, other, names),
-            (f, Kind::Fail) => self.failed(f, &other.value),
+            (f, Kind::Fail) => {
+                self.missed(f, &other.value);
+                self.failed(f, &other.value);
+            }
             (f, kind) => {
                 if kind == Kind::Ok {
-                    self.bit_now(f, &other.value);
+                    self.bit_now(f, &other.value)
+                } else {
+                    self.missed(f, &other.value)
                 }
                 if f != "pause" {
                     self.end(op, &other.value, named);
@@ -178,7 +228,12 @@ impl FaultLedger {
         let f = action(&other.f, &other.value).map_or(other.f.clone(), |name| format!("action {name} on"));
         let nodes = other.value["nodes"].as_array().into_iter().flatten().filter_map(|name| names.find(name.as_str()?));
         let (began, process) = (Moment::of(op), process.map(shortened));
-        let fault = RecordedFault { f, began, ended: None, node, nodes: nodes.collect(), links, process, is_change };
+        if other.value["class"] == "clock" && self.of_clocks.len() < KEPT {
+            self.of_clocks.entry(shortened(&f)).or_insert((began, id));
+        }
+        let (nodes, has_killed, is_idle) = (nodes.collect(), f == "kill", false);
+        let fault =
+            RecordedFault { id, f, began, ended: None, node, nodes, links, process, is_change, has_killed, is_idle };
         self.open.insert(id, fault);
     }
 
@@ -201,12 +256,40 @@ impl FaultLedger {
             return;
         }
         if !is_part {
-            *self.bites.entry(class.to_owned()).or_default() += 1;
+            self.count(class, value);
         }
-        let fault = text(value, "fault").filter(|_| OF_PROCESSES.contains(&f));
-        for name in [Some(class), Some(f), fault, action(f, value)].into_iter().flatten() {
-            self.bitten.insert(name.to_owned());
-            self.bitten.extend(text(value, "on").map(|aim| format!("{name}:{aim}")));
+        self.bitten.extend(names_of(f, value));
+    }
+
+    /// Counts a fault once, however many nodes it kills. If it has no other effect, it counts as a kill.
+    fn count(&mut self, class: &str, value: &Value) {
+        let whole = value["of"].as_u64();
+        if let Some(fault) = whole.and_then(|id| self.open.get_mut(&id)) {
+            fault.has_killed = true;
+        }
+        let earlier = whole.or(value["id"].as_u64()).and_then(|id| self.counted.insert(id, whole.is_some()));
+        match (earlier, whole) {
+            (Some(as_kill), Some(id)) => {
+                self.counted.insert(id, as_kill);
+                return;
+            }
+            (Some(true), None) => {
+                self.bites.entry("kill".to_owned()).and_modify(|kills| *kills = kills.saturating_sub(1));
+                self.bites.retain(|_, count| *count > 0);
+            }
+            _ => {}
+        }
+        *self.bites.entry(class.to_owned()).or_default() += 1;
+    }
+
+    /// A fault has ended without the effect that it was meant to have.
+    fn missed(&mut self, f: &str, value: &Value) {
+        let Some(id) = value["id"].as_u64() else { return };
+        self.open.entry(id).and_modify(|fault| fault.is_idle = !fault.has_killed && fault.f != "pause");
+        let status = || text(value, "status").filter(|_| f == "action").map(|status| format!("it ended with {status}"));
+        let reason = text(value, "reason").map(|reason| reason.chars().take(REASON_MAX).collect()).or_else(status);
+        if self.idle.len() < KEPT {
+            self.idle.push((names_of(f, value), reason.unwrap_or_else(|| unmet(value).to_owned())));
         }
     }
 
@@ -230,6 +313,27 @@ impl FaultLedger {
                 self.past.push(fault);
             }
         }
+    }
+}
+
+/// The names by which a fault can be requested, also with its aim.
+fn names_of(f: &str, value: &Value) -> Vec<String> {
+    let fault = text(value, "fault").filter(|_| OF_PROCESSES.contains(&f));
+    let names = [text(value, "class"), Some(f), fault, action(f, value)].into_iter().flatten();
+    names
+        .flat_map(|name| [Some(name.to_owned()), text(value, "on").map(|aim| format!("{name}:{aim}"))])
+        .flatten()
+        .collect()
+}
+
+/// Why a fault had no effect, if its op names no reason.
+fn unmet(value: &Value) -> &'static str {
+    match text(value, "class") {
+        Some("partition" | "link" | "connection") => "it met no message",
+        Some("clock") => "no program read the clock",
+        Some("disk" | "io") if value.get("kills").is_some() => "it changed no file",
+        Some("disk" | "io") => "it met no call that it could affect",
+        _ => "nothing was seen of it",
     }
 }
 

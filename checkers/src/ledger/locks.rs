@@ -9,9 +9,14 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::faults::Moment;
 use super::reads::whole;
 use super::requests::{NEVER, RecordedRequest};
-use crate::op::{Kind, Node};
+use crate::op::{ERROR_CODE, Kind, Node};
+
+/// The codes of errors for a lock that does not exist, and for a token that does not hold it.
+const NO_SUCH_KEY: u64 = 20;
+const MISMATCH: u64 = 22;
 
 /// A client holds a lock.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +31,8 @@ pub struct Hold {
     pub until_ns: u64,
     /// The line of the renewal that set this time, if any did.
     pub renewed: Option<u64>,
+    /// The line of its last acknowledged acquire or renewal, and the end of that lease, ns.
+    pub lease: (u64, u64),
     /// The time of the reply, ns.
     since_ns: u64,
     /// The line in which the client requested the release.
@@ -40,6 +47,18 @@ pub struct Clash {
     pub first: Hold,
     /// The second holder.
     pub second: Hold,
+}
+
+/// A client has lost its lock within the lease.
+#[derive(Clone, Copy, Debug)]
+pub struct Loss {
+    /// The holder.
+    pub hold: Hold,
+    /// The reply that shows it, and the node that sent it.
+    pub at: Moment,
+    pub node: Node,
+    /// Whether that is a refusal of its token. Otherwise it is a grant to another client.
+    pub is_refusal: bool,
 }
 
 /// A token that breaks fencing.
@@ -73,6 +92,8 @@ pub enum Misuse {
 pub struct LockHistory {
     /// Tokens that break fencing.
     pub unfenced: Vec<StaleToken>,
+    /// The refusals of tokens within their leases.
+    revoked: Vec<Loss>,
     /// Every grant, in the order of the history.
     grants: Vec<Hold>,
     /// By client: the positions of the grants that it has not released.
@@ -106,6 +127,8 @@ pub struct Locks {
     /// Replies that could have broken fencing: every grant of a lock after its first, and every reply to a release or a
     /// renewal with an old token.
     pub fenced: u64,
+    /// Replies to a holder's token within its lease.
+    pub presented: u64,
 }
 
 impl Locks {
@@ -140,6 +163,7 @@ impl Locks {
             line,
             until_ns,
             renewed: None,
+            lease: (line, until_ns),
             since_ns: at.time,
             released: NEVER,
             token,
@@ -161,19 +185,58 @@ impl Locks {
 
     /// Takes a client's renewal of its lease, or its reply.
     pub fn renew(&mut self, request: &RecordedRequest, value: &Value) {
+        self.present(request, value, &[NO_SUCH_KEY, MISMATCH]);
         let lock = lock(&mut self.locks, value);
         self.fenced += u64::from(lock.present_token(request, value));
         let latest = lock.unreleased.get(&request.client).and_then(|grants| grants.last());
         let Some(hold) = latest.map(|at| &mut lock.grants[*at]) else { return };
         let until_ns = lease_end_ns(request, value);
-        if request.kind == Kind::Ok && hold.token == value.get("token").and_then(whole) && hold.until_ns < until_ns {
+        if request.kind != Kind::Ok || hold.token != value.get("token").and_then(whole) {
+            return;
+        }
+        hold.lease = (request.at.index, until_ns);
+        if hold.until_ns < until_ns {
             (hold.until_ns, hold.renewed) = (until_ns, Some(request.at.index));
             lock.hold(request, until_ns);
+        }
+    }
+
+    /// Takes a client's request to the resource of a lock, or its reply.
+    pub fn access(&mut self, request: &RecordedRequest, value: &Value) {
+        self.present(request, value, &[MISMATCH]);
+    }
+
+    /// Takes an op with a token. These codes of errors mean that the token does not hold the lock.
+    fn present(&mut self, request: &RecordedRequest, value: &Value, refusals: &[u64]) {
+        let is_refused =
+            request.kind == Kind::Fail && value[ERROR_CODE].as_u64().is_some_and(|it| refusals.contains(&it));
+        let lock = self.locks.get_mut(&value["key"].to_string()).filter(|_| is_refused || request.kind == Kind::Ok);
+        let Some(lock) = lock else { return };
+        let latest = lock.unreleased.get(&request.client).and_then(|grants| grants.last()).map(|at| lock.grants[*at]);
+        let token = value.get("token").and_then(whole);
+        if let Some(hold) = latest.filter(|hold| hold.token == token && request.at.time < hold.lease.1) {
+            self.presented += 1;
+            lock.revoked.extend(is_refused.then_some(Loss {
+                hold,
+                at: request.at,
+                node: request.node,
+                is_refusal: true,
+            }));
         }
     }
 }
 
 impl LockHistory {
+    /// Each reply that shows a lock lost within its lease.
+    pub fn losses(&self) -> Vec<Loss> {
+        let taken = self.clashes().into_iter().filter(|clash| clash.second.since_ns < clash.first.lease.1);
+        let loss = |Clash { first, second }| {
+            let at = Moment { index: second.line, time: second.since_ns };
+            Loss { hold: first, at, node: second.node, is_refusal: false }
+        };
+        self.revoked.iter().copied().chain(taken.map(loss)).collect()
+    }
+
     /// Each grant to a client while another one held the lock.
     pub fn clashes(&self) -> Vec<Clash> {
         let (mut clashes, mut holds) = (Vec::new(), Vec::<Hold>::new());

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::bits::Bits;
 use super::delivery_log::DeliveryLog;
+use super::faults::Moment;
 use super::messages::Id;
 use crate::op::Node;
 
@@ -48,6 +49,15 @@ impl VersionChange {
     }
 }
 
+/// A fault of a node's disk.
+#[derive(Clone, Debug)]
+pub struct Impairment {
+    /// The line that says so.
+    pub at: Moment,
+    /// The fault in words: `disk-full #3`.
+    pub fault: String,
+}
+
 /// One node.
 #[derive(Default)]
 pub struct NodeState {
@@ -69,8 +79,22 @@ pub struct NodeState {
     pub down: Option<ExitCause>,
     /// Whether the heal did not reach it: it is down, or cut off, for good.
     pub unhealed: bool,
-    /// Whether its disk has reported an error or damaged a file. From then on it may stop.
-    pub impaired: bool,
+    /// The latest fault that made its disk report an error, or damaged a file. From then on it may stop.
+    pub impairment: Option<Impairment>,
+    /// Whether such a fault excuses it for good.
+    pub is_damaged: bool,
+    /// The ids of such faults that the system claims to recover from. Each excuses the node until it starts after the fault's end.
+    pub passing_errors: Vec<u64>,
+    /// The exit with which it has stopped again after such a start, with its status.
+    pub gave_up: Option<(Moment, String)>,
+    /// Its latest error since its disk failed or since the heal, in quotes: of a request, or in the end of its log.
+    pub error: Option<String>,
+    /// The line in which this life began.
+    pub started: u64,
+    /// Whether its daemons have got SIGTERM.
+    pub is_terminating: bool,
+    /// How often it has crashed while it joined.
+    pub crashes_in_join: u32,
     /// Whether the fault of one of its processes has made another one end. This life may stop.
     pub lacks_process: bool,
     /// The change that gave this life its version, if any.
@@ -91,6 +115,18 @@ pub struct NodeState {
 }
 
 impl NodeState {
+    /// Whether a fault of its disk lets it refuse to start or to serve.
+    pub fn is_excused(&self) -> bool {
+        self.is_damaged || !self.passing_errors.is_empty()
+    }
+
+    /// Takes the error of a request to it. That of a node which is down or dying is the harness's own.
+    pub fn take_error(&mut self, error: &str) {
+        if self.down.is_none() {
+            self.error = Some(error.to_owned());
+        }
+    }
+
     /// Whether it ever delivered this message.
     pub fn ever(&self, id: Id) -> bool {
         self.delivered.contains(id.at()) || self.earlier.contains(id.at())

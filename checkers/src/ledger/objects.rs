@@ -55,8 +55,8 @@ const OBJECTS: &[Object] = &[
     object("acquire", Needs::OneOf(&["key"]), |to, of, value| to.locks.acquire(of, value)),
     object("release", Needs::OneOf(&["key"]), |to, of, value| to.locks.release(of, value)),
     object("renew", Needs::Lately(&["token"]), |to, of, value| to.locks.renew(of, value)),
-    object("load", Needs::Lately(&["key"]), |to, of, value| to.resources.load(of, value)),
-    object("store", Needs::Lately(&["value"]), |to, of, value| to.resources.store(of, value)),
+    object("load", Needs::Lately(&["key"]), load),
+    object("store", Needs::Lately(&["value"]), store),
     object("put", Needs::Lately(&["value"]), |to, of, value| to.watches.change(of, value)),
     object("remove", Needs::Lately(&["key"]), |to, of, value| to.watches.change(of, value)),
     object("list", Needs::Lately(&["node"]), |to, of, value| to.watches.list(of, value)),
@@ -100,6 +100,16 @@ fn add(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
         Some(element) => ledger.reads.elements.add(request, element),
         None => ledger.counters.take(request, &value["delta"]),
     }
+}
+
+fn load(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
+    ledger.locks.access(request, value);
+    ledger.resources.load(request, value);
+}
+
+fn store(ledger: &mut Ledger, request: &RecordedRequest, value: &Value) {
+    ledger.locks.access(request, value);
+    ledger.resources.store(request, value);
 }
 
 fn charge(ledger: &mut Ledger, &RecordedRequest { kind, at, client, node, .. }: &RecordedRequest, value: &Value) {

@@ -42,12 +42,14 @@ pub enum ReportContent {
     Snapshot(Entry),
     /// The entries of its log up to this index are committed.
     Committed(u64),
-    /// A life of it ended; the status in the history's words.
-    Exited(ExitCause, String),
+    /// A life of it ended; the status in the history's words, and the daemon that ended it.
+    Exited(ExitCause, String, Option<String>),
     /// It reported the same delivery at the same position again.
     Repeated,
     /// Its delivery log changed.
     LogError(LogError),
+    /// Its log has a forbidden text, and no fault explains this: the text that follows the node's name, and the lines.
+    Logged(String, Vec<String>),
     /// It broke the protocol, and no fault explains this. The text follows the node's name.
     Misbehaved(Misbehaviour, String),
 }
@@ -91,4 +93,6 @@ pub enum Misbehaviour {
     Flood,
     /// It broke the contract of a virtual clock.
     Breach,
+    /// It crashed when it was only allowed to exit.
+    Crash,
 }

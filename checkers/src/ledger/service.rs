@@ -50,6 +50,13 @@ pub struct Replies {
     pub succeeded: u64,
 }
 
+/// What a reply is worth. [`Replies`] counts the same.
+#[derive(Clone, Copy, Debug)]
+pub struct Reply {
+    pub is_answer: bool,
+    pub is_success: bool,
+}
+
 /// The replies to each kind of request.
 #[derive(Clone, Debug)]
 pub struct ByKind(Vec<(RequestKind, Replies)>);
@@ -90,6 +97,12 @@ pub struct Service {
     pub unready: BTreeMap<Node, Moment>,
     /// Registers with an acknowledged write before the heal, and no successful read after it.
     pub unread: BTreeSet<u32>,
+    /// The times in which the harness or a node waited for a processor: from and to, ns.
+    pub late: Vec<(u64, u64)>,
+    /// A final request of a description's own workload that no node answered, in words.
+    pub unanswered_final: Option<String>,
+    /// How many faults the plan had, if the history says that one had to have an effect.
+    pub planned_faults: u64,
     /// Why the system never started, if it did not.
     pub unstarted: Option<String>,
     /// The kinds of requests that the adapter of a real system does not offer.
@@ -154,15 +167,21 @@ impl Service {
         self.open.insert(client, (kind, self.now));
     }
 
-    /// Takes a client's op.
-    pub fn take(&mut self, op: &Op, client: u32, names: &Names) {
+    /// For how long the harness or a node was late between these two times, in ns.
+    pub fn late_ns(&self, from_ns: u64, to_ns: u64) -> u64 {
+        let overlaps = self.late.iter().map(|(from, to)| to_ns.min(*to).saturating_sub(from_ns.max(*from)));
+        overlaps.fold(0, u64::saturating_add)
+    }
+
+    /// Takes a client's op. Returns what it is worth, if it ends a request.
+    pub fn take(&mut self, op: &Op, client: u32, names: &Names) -> Option<Reply> {
         if op.kind == Kind::Invoke {
             if let Some(kind) = kind_of(&op.event).filter(|_| !self.has_own_requests) {
                 self.open(client, kind);
             }
-            return;
+            return None;
         }
-        let Some((kind, period)) = self.open.remove(&client) else { return };
+        let (kind, period) = self.open.remove(&client)?;
         let is_about_data = || if kind < KINDS.len() { is_about_data(&op.event) } else { has_code_of_data(&op.event) };
         let is_answer = op.kind == Kind::Ok || op.kind == Kind::Fail && is_about_data();
         let is_success = op.kind == Kind::Ok || is_answer && kind < READS;
@@ -183,6 +202,7 @@ impl Service {
             }
             _ => {}
         }
+        Some(Reply { is_answer, is_success })
     }
 }
 
@@ -215,12 +235,6 @@ impl ByKind {
     /// All but some kinds.
     pub fn without(&self, is_left_out: impl Fn(&str) -> bool) -> Self {
         Self(self.0.iter().filter(|(kind, _)| !is_left_out(&kind.f)).cloned().collect())
-    }
-
-    /// Only the requests that were answered.
-    pub fn answered(mut self) -> Self {
-        self.0.iter_mut().for_each(|(_, replies)| replies.asked = replies.answered);
-        self
     }
 
     /// A kind in a sentence. Requests with the same `f` may read or write, as transactions do.

@@ -1,15 +1,18 @@
-//! Recovers: after the heal, every restarted node gets ready, and the system serves requests again.
+//! Recovers: after the heal, every restarted node gets ready, and all of the system serves requests again.
 //!
-//! Only a history whose clients kept asking can show this; its first line has `settle_us`. If the system serves reads but no writes,
-//! or the other way round, the property is unknown: the system is back, but the run can't show what the faults did to it.
+//! Only a history whose clients kept asking can show this; its first line has `settle_us`. A key, lock or log may be gone with a
+//! faulty node, so then the property is unknown. So it is if the attempts were too few to prove anything.
+
+mod parts;
 
 use crate::ledger::faults::Moment;
 use crate::ledger::nodes::VersionChange;
 use crate::ledger::service::Period;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, Property};
+use crate::property::{Ending, Finding, Property, Remark};
 use crate::tally::{Rank, Tally};
+use crate::text::seconds;
 
 /// Its name.
 pub const NAME: &str = "recovers";
@@ -24,13 +27,17 @@ pub fn recovers() -> Box<dyn Property> {
 impl Property for Recovers {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let (service, mut tally) = (&end.ledger.service, Tally::new());
-        let (Some(healed), Some(_)) = (service.healed, end.settle_us) else {
+        let (Some(healed), Some(settle_us)) = (service.healed, end.settle_us) else {
             let why = "the history does not show that clients kept asking after a heal";
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
             return Finding { unknown, ..Finding::of_safety(tally, 0) };
         };
-        for (node, restarted) in service.unready.iter().filter(|(node, _)| !end.ledger.faulty(**node)) {
-            tally.add(None, Rank::First, restarted.index, || never_ready(*node, *restarted, healed, end));
+        for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
+            match (&end.ledger.nodes.get(node).gave_up, service.unready.get(&node)) {
+                (Some((at, status)), _) => tally.add(None, Rank::First, at.index, || gave_up(node, *at, status, end)),
+                (None, Some(at)) => tally.add(None, Rank::First, at.index, || never_ready(node, *at, healed, end)),
+                (None, None) => {}
+            }
         }
         let before = service.of(Period::Calm).and(&service.of(Period::Faulty)).all();
         let after = service.of(Period::Healed).all();
@@ -38,22 +45,57 @@ impl Property for Recovers {
         if before.succeeded > 0 && after.asked > 0 && service.served(after) == 0 {
             tally.add(None, Rank::First, end.last.index, || serves_nothing(after.asked, healed, end));
         }
+        let doubt = unserved(healed, settle_us.saturating_mul(1_000), &mut tally, end);
         let is_back = tally.count(|_| true) == 0;
         let mut finding = end.finding_of_liveness(tally, u64::from(after.asked > 0));
-        finding.unknown =
-            finding.unknown.or_else(|| partly_served(end).or_else(|| left_behind(end)).filter(|_| is_back));
-        finding
+        let doubt = || partly_served(end).or(doubt).or_else(|| unread(end)).or_else(|| left_behind(end));
+        finding.unknown = finding.unknown.or_else(|| doubt().filter(|_| is_back));
+        Finding { remark: end.excused().map(Remark::Excused), ..finding }
     }
+}
+
+/// Adds the parts that are gone. Returns the doubt about the first one that may be.
+fn unserved(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
+    let ledger = end.ledger;
+    let is_missing = |node: &&Node| {
+        let state = ledger.nodes.get(**node);
+        let is_away = ledger.faulty(**node) || state.is_excused() || state.down.is_some();
+        is_away && (ledger.members.has(**node) || ledger.members.is_changing(**node))
+    };
+    let missing = end.processes.iter().find(is_missing).map(|node| format!("{} is faulty", end.name(*node)));
+    let mut doubt = None;
+    for part in parts::unserved(end) {
+        let is_late = ledger.parts.rewrite.is_some_and(|rewrite| {
+            part.began() > rewrite.index && ledger.service.late_ns(rewrite.time, end.last.time) > 0
+        });
+        let excuse = missing.clone().or(is_late.then(|| "the harness or a node waited for a processor".to_owned()));
+        match (part.proof(healed, settle_ns, end), excuse) {
+            (Some(proof), None) => tally.add(None, Rank::First, part.began(), || proof),
+            (Some(proof), Some(excuse)) => doubt = doubt.or(Some(format!("{}, but {excuse}", proof.sentence))),
+            (None, _) => doubt = doubt.or_else(|| part.doubt(end)),
+        }
+    }
+    doubt
 }
 
 fn partly_served(end: &Ending<'_>) -> Option<String> {
     let service = &end.ledger.service;
     let after = service.of(Period::Healed);
     let mut kinds = [(after.writes(), "write"), (after.reads(), "read")].into_iter();
-    match kinds.find(|(replies, _)| replies.asked > 0 && service.served(*replies) == 0) {
-        Some((_, what)) => Some(format!("no {what} succeeded after the heal (--settle gives the system more time)")),
-        None => service.unread.first().map(|key| format!("no read of key {key} succeeded after the heal")),
-    }
+    let (_, what) = kinds.find(|(replies, _)| replies.asked > 0 && service.served(*replies) == 0)?;
+    let advice = errors(end).unwrap_or("--settle gives the system more time".to_owned());
+    Some(format!("no {what} succeeded after the heal ({advice})"))
+}
+
+fn unread(end: &Ending<'_>) -> Option<String> {
+    end.ledger.service.unread.first().map(|key| format!("no read of key {key} succeeded after the heal"))
+}
+
+/// The latest error of some node, if any has one. Those of nodes with failed disks come first.
+fn errors(end: &Ending<'_>) -> Option<String> {
+    let each = end.processes.iter().map(|node| (node, end.ledger.nodes.get(*node)));
+    let each = each.filter_map(|(node, state)| Some((state.impairment.is_none(), *node, state.error.as_ref()?)));
+    each.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
 }
 
 /// In many systems only the leader serves. So a single node is missed only if all of them served at first.
@@ -75,8 +117,25 @@ fn never_ready(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) 
     ];
     let state = end.ledger.nodes.get(node);
     let cause = state.next_version.or(state.version).map_or("restart", VersionChange::name);
-    let sentence = format!("{name} was not ready {} after its {cause}", since(restarted, end));
+    let sentence = format!("{name} was not ready {} after its {cause}{}", since(restarted, end), error_of(node, end));
     Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-ready", consequence_of: None }
+}
+
+fn gave_up(node: Node, exited: Moment, status: &str, end: &Ending<'_>) -> Proof {
+    let (name, state) = (end.name(node), end.ledger.nodes.get(node));
+    let impairment = state.impairment.as_ref().expect("only such a node gives up");
+    let fault = &impairment.fault;
+    let points = vec![
+        Point::known(impairment.at, name, format!("gets an error from {fault}"), "it may stop"),
+        Point::find(OpRef::Line(state.started), "the fault is over, so it has to come back"),
+        Point::known(exited, name, format!("exits ({status})"), "it stays down"),
+    ];
+    let sentence = format!("{name} did not come back when it was restarted after {fault}{}", error_of(node, end));
+    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "never-opens", consequence_of: None }
+}
+
+fn error_of(node: Node, end: &Ending<'_>) -> String {
+    end.ledger.nodes.get(node).error.as_ref().map_or(String::new(), |error| format!(": {error}"))
 }
 
 fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
@@ -86,7 +145,9 @@ fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
         points.extend((first < last).then(|| Point::find(OpRef::Line(last), "the last attempt")));
     }
     points.push(end.last_point("no request has succeeded since the heal".to_owned()));
-    let sentence = format!("the system served none of {asked} requests in the {} after the heal", since(healed, end));
+    let errors = errors(end).map_or(String::new(), |errors| format!(" ({errors})"));
+    let sentence =
+        format!("the system served none of {asked} requests in the {} after the heal{errors}", since(healed, end));
     Proof {
         sentence,
         points,
@@ -102,5 +163,5 @@ fn heal(at: Moment) -> Point {
 }
 
 fn since(begin: Moment, end: &Ending<'_>) -> String {
-    format!("{:.1} s", end.last.time.saturating_sub(begin.time) as f64 / 1e9)
+    seconds(end.last.time.saturating_sub(begin.time))
 }

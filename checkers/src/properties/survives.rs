@@ -1,7 +1,8 @@
 //! Survives: no node exits, hangs or breaks the protocol, unless a fault caused it.
 //!
 //! Every node promises this. A fault explains an exit if the nemesis killed that node before and the exit status fits; each
-//! kill explains one exit. A node may also stop while it leaves or joins. A node that violates this still counts as correct, and must still deliver everything.
+//! kill explains one exit. `judge/exits.rs` has the other excuses, also for forbidden lines in a log. A node that violates this
+//! still counts as correct, and must still deliver everything.
 
 use crate::ledger::Ledger;
 use crate::ledger::faults::Moment;
@@ -24,6 +25,8 @@ struct Failure {
     at: Moment,
     shape: &'static str,
     what: String,
+    /// The lines of its log, if they are the proof.
+    lines: Vec<String>,
     consequence_of: Option<String>,
 }
 
@@ -34,13 +37,23 @@ pub fn survives() -> Box<dyn Property> {
 
 impl Property for Survives {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
+        let mut lines = Vec::new();
         let (shape, what) = match &report.what {
-            ReportContent::Exited(ExitCause::Kill, _) => return,
-            ReportContent::Exited(ExitCause::Itself, status) => ("exit", format!("exited by itself ({status})")),
+            ReportContent::Exited(ExitCause::Kill, ..) => return,
+            ReportContent::Exited(ExitCause::Itself, status, None) => ("exit", format!("exited by itself ({status})")),
+            ReportContent::Exited(ExitCause::Itself, status, Some(daemon)) => {
+                ("exit", format!("stopped because its daemon {daemon} exited by itself ({status})"))
+            }
+            ReportContent::Logged(what, logged) => {
+                lines.clone_from(logged);
+                ("forbidden-line", what.clone())
+            }
             ReportContent::Misbehaved(misdeed, what) => (shape_of(*misdeed), what.clone()),
             _ => return,
         };
         let what = match ledger.nodes.get(report.node).version {
+            // The history has the end of an upgrade's SIGTERM only after the next start.
+            Some(_) if shape == "crash" => what,
             Some(change) if shape == "exit" => format!("{what} after its {}", change.name()),
             Some(change) => format!("{what} (after its {})", change.name()),
             None => what,
@@ -51,7 +64,7 @@ impl Property for Survives {
         if consequence_of.is_none() {
             self.failed.push((report.node, what.clone()));
         }
-        let failure = Failure { node: report.node, at: report.at, shape, what, consequence_of };
+        let failure = Failure { node: report.node, at: report.at, shape, what, lines, consequence_of };
         self.tally.add(None, rank, report.at.index, || failure);
     }
 
@@ -66,9 +79,13 @@ impl Property for Survives {
 impl Failure {
     fn into_proof(self, end: &Ending<'_>) -> Proof {
         let name = end.name(self.node);
+        let point = match self.lines.is_empty() {
+            true => Point::known(self.at, name, self.what.clone(), "a correct node never does this"),
+            false => Point::known(self.at, name, "logs a forbidden text".to_owned(), self.lines.join(" ")),
+        };
         Proof {
             sentence: format!("{name} {}", self.what),
-            points: vec![Point::known(self.at, name, self.what, "a correct node never does this")],
+            points: vec![point],
             nodes: vec![self.node],
             messages: Vec::new(),
             shape: self.shape,
@@ -83,5 +100,6 @@ fn shape_of(misdeed: Misbehaviour) -> &'static str {
         Misbehaviour::Silent => "silent",
         Misbehaviour::Flood => "flood",
         Misbehaviour::Breach => "breach",
+        Misbehaviour::Crash => "crash",
     }
 }

@@ -10,13 +10,14 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::excerpt::{abridged, excerpt};
+use crate::guarantees::{self, Guarantees};
 use crate::header::{FORMAT, Header};
 use crate::seal::{CHECKSUM, checksum};
 
 /// The keys that every header has.
 const REQUIRED: [&str; 7] = ["format", "system", "nodes", "crashes", "faulty_max", "ok", "promises"];
 /// Optional keys.
-const OPTIONAL: [&str; 11] = [
+const OPTIONAL: [&str; 12] = [
     "requested",
     "beyond",
     "fanout",
@@ -27,6 +28,7 @@ const OPTIONAL: [&str; 11] = [
     "availability_ppm",
     "settle_us",
     "checker",
+    guarantees::KEY,
     CHECKSUM,
 ];
 
@@ -43,6 +45,7 @@ pub(super) fn header(value: &Value) -> Result<Header, String> {
     let header = Header::deserialize(value)
         .map_err(|error| format!("the first line is not a header: {}", abridged(&error.to_string())))?;
     has_one_role_each(&header)?;
+    Guarantees::read(value)?;
     Ok(header)
 }
 

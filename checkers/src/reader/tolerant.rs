@@ -13,6 +13,7 @@ use crate::header::Header;
 use crate::ledger::objects::{self, Needs};
 use crate::ledger::registers::Access;
 use crate::op::{ERROR_CODE, Event, Kind, MAX_MESSAGE, NULL, Op, Other, Process, error_code};
+use crate::text::quoted;
 
 /// The keys of a line. Unknown ones are ignored.
 #[derive(Deserialize)]
@@ -104,6 +105,13 @@ fn refused(mut event: Event, code: Option<u32>, context: &mut Context) -> Result
 fn code(error: &Value) -> Option<u32> {
     let first = error.get(0).unwrap_or(error);
     (!first.is_null()).then(|| first.as_str().and_then(error_code).unwrap_or(0))
+}
+
+/// The text of a line's error, or else its code.
+pub(super) fn error(line: &[u8]) -> Option<String> {
+    let error = serde_json::from_slice::<Line>(line).ok()?.error;
+    let words = [&error[1], &error[0], &error].into_iter().filter_map(Value::as_str).find(|words| !words.is_empty());
+    words.map(quoted)
 }
 
 /// The line as text, if it can be a JSON object.

@@ -127,9 +127,12 @@ fn agree_as_store(lines: &[String], crashes: Crashes) -> Result<(), TestCaseErro
     let header = Header { crashes, settle_us: Some(1_000), ..header(3, &OF_STORES.map(|(name, _)| name)) };
     let ops = ops(&lines.join("\n"));
     let verdict = judge(Some(&header), &ops, &Options::default());
+    // With so much time no single key is proven to be gone; `service.rs` has those.
+    let patient = judge(Some(&Header { settle_us: Some(1_000_000), ..header.clone() }), &ops, &Options::default());
     let (header, ops) = separated(&header, &ops);
     let past = Past::new(&header, &ops, FifoGaps::default());
     for (name, twin) in OF_STORES {
+        let verdict = if name == "recovers" { &patient } else { &verdict };
         let found = verdict.properties.iter().find(|property| property.property == name).expect("it is in the table");
         prop_assert_eq!(found.violations, twin(&past, ops[past.ops.len()].kind) as u64, "{}", name);
     }

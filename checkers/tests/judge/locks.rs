@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::judge::clients::{Turn, agree, runs};
+use crate::judge::script::ERROR_CODE;
 
 fn ask(turn: &Turn) -> (&'static str, Value) {
     let key = turn.numbers[0] / 4;
@@ -18,6 +19,13 @@ fn answer(turn: &Turn, f: &'static str, value: &mut Value) {
     if f == "acquire" {
         value["token"] = json!(turn.numbers[0] + turn.numbers[1] + turn.numbers[2]);
     }
+}
+
+/// One lock and few tokens, so that holders often meet a refusal.
+fn present(turn: &Turn) -> (&'static str, Value) {
+    let f = ["acquire", "acquire", "renew", "renew", "renew", "load", "release"][usize::from(turn.pick) % 7];
+    let code = [11, 20, 22, 22, 22][turn.numbers[0] as usize];
+    (f, json!({ "key": 0, "token": turn.numbers[2] / 4, "lease_ms": turn.numbers[1] * 5, ERROR_CODE: code }))
 }
 
 fn update(turn: &Turn) -> (&'static str, Value) {
@@ -40,6 +48,11 @@ proptest! {
     #[test]
     fn on_any_requests_for_locks_every_checker_agrees_with_its_twin(run in runs()) {
         agree(&run, ask, answer)?;
+    }
+
+    #[test]
+    fn on_any_refusals_of_tokens_every_checker_agrees_with_its_twin(run in runs()) {
+        agree(&run, present, |_, f, value| if f == "load" { value["value"] = Value::Null })?;
     }
 
     #[test]

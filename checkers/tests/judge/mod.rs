@@ -20,6 +20,7 @@ mod registers;
 mod replicas;
 mod script;
 mod served;
+mod service;
 mod sets;
 mod topics;
 mod twin;

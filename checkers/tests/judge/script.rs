@@ -12,6 +12,7 @@
 //! n2 follows n1 in 4     n1 in 4                n1 votes n2 in 4
 //! n1 appends 7 of 4 #5   n1 snapshots 7 of 4 #5 n1 truncates 7         n1 commits 7
 //! n1 starts              n1 exits signal 9    n1 silent                 n1 nonsense          n1 flood
+//! n1 ends store signal 6                      n1 logs panic: no such peer
 //! n1 installed {"through":2,"hash":"..."}
 //! c1 invoke add n1 {"element":17}                   c1 ok read n1 {"value":[17]}
 //! nemesis invoke kill {"id":1,"class":"kill","node":"n2"}               nemesis ok drained
@@ -23,6 +24,9 @@ use temblor_checkers::judge::{Judge, Tail};
 use temblor_checkers::op::{Event, Kind, NULL, Names, Node, Op, Other, Process};
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::{Judgement, Standing, Verdict};
+
+/// The key under which the reader puts the code of an error into the value of a `fail`.
+pub const ERROR_CODE: &str = "error_code";
 
 /// A header for `n` nodes in mode `stop`, with these promises, each `always`.
 pub fn header(n: usize, promises: &[&str]) -> Header {
@@ -142,6 +146,8 @@ fn op(line: &str) -> Option<(Process, Kind, Event)> {
         }
         "starts" => Event::Start { incarnation: 1 },
         "exits" => other("exit", serde_json::json!({ "status": words[2..].join(" ") })),
+        "logs" => other("forbidden-line", serde_json::json!({ "process": "store", "lines": [words[2..].join(" ")] })),
+        "ends" => other("exit", serde_json::json!({ "process": words[2], "status": words[3..].join(" ") })),
         "silent" => other("silent", serde_json::json!({ "reason": "3 requests in a row", "requests": 3 })),
         "nonsense" => other("nonsense", serde_json::json!({ "line": "hello", "count": 1 })),
         "flood" => other("flood", serde_json::json!({ "bytes": 1 << 30 })),

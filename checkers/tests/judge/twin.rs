@@ -14,7 +14,9 @@ mod leadership;
 mod linearizable;
 mod locks;
 mod log;
+pub mod majority;
 mod members;
+pub mod parts;
 mod past;
 mod payments;
 mod queue;
@@ -23,7 +25,7 @@ mod recovers;
 mod requests;
 mod single_value;
 mod stable_log;
-mod survives;
+pub mod survives;
 mod terms;
 mod topics;
 mod total_order;
@@ -142,6 +144,7 @@ pub const TWINS: &[(&str, Violations)] = &[
     ("commits-never-ahead", topics::commits_never_ahead),
     ("commits-never-behind", topics::commits_never_behind),
     ("mutual-exclusion", locks::mutual_exclusion),
+    ("lease-kept", locks::lease_kept),
     ("fencing", locks::fencing),
     ("no-lost-update", locks::no_lost_update),
     ("watch-order", watches::order),

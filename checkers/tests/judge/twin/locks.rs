@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use temblor_checkers::op::Kind;
 
 use super::Past;
 use super::requests::{Request, requests};
+use crate::judge::script::ERROR_CODE;
 
 /// A client holds a lock, from one line to another, but not once its lease has run out.
 struct Hold {
@@ -14,6 +16,9 @@ struct Hold {
     from: usize,
     to: usize,
     until_ns: u64,
+    token: Value,
+    /// Each acknowledged acquire or renewal: the line of its reply, and the end of its lease.
+    leases: Vec<(usize, u64)>,
 }
 
 fn key(value: &Value) -> String {
@@ -39,8 +44,10 @@ fn holds(past: &Past) -> Vec<Hold> {
             let held = later.take_while(|of| of.f != "release" && (of.f != "acquire" || of.ok().is_none()));
             let renewals =
                 held.filter(|of| of.f == "renew" && of.ok().is_some() && *of.part("token") == value["token"]);
-            let until_ns = renewals.map(end_ns).fold(end_ns(&acquire), u64::max);
-            Hold { client: acquire.client, key: key(value), from: at, to: usize::MAX, until_ns }
+            let leases =
+                Vec::from_iter([&acquire].into_iter().chain(renewals).map(|of| (of.ok().unwrap().0, end_ns(of))));
+            let (until_ns, token) = (leases.iter().map(|lease| lease.1).max().unwrap(), value["token"].clone());
+            Hold { client: acquire.client, key: key(value), from: at, to: usize::MAX, until_ns, token, leases }
         })
         .filter(|hold| hold.until_ns > past.ops[hold.from].time)
         .collect();
@@ -71,6 +78,29 @@ pub fn mutual_exclusion(past: &Past) -> Vec<Option<u16>> {
         both.extend(holds.iter().filter(is_held).map(|first| (&first.key, pair(first))));
     }
     vec![None; both.len()]
+}
+
+/// The grants whose tokens were refused, or whose locks went to another client, within their leases.
+pub fn lease_kept(past: &Past) -> Vec<Option<u16>> {
+    let (holds, all) = (holds(past), requests(past));
+    let is_lost = |hold: &&Hold| {
+        let is_held = |at: usize, known: usize| {
+            let lease = hold.leases.iter().rfind(|(line, _)| *line < known);
+            hold.from < at && at < hold.to && lease.is_some_and(|(_, end_ns)| past.ops[at].time < *end_ns)
+        };
+        let is_taken =
+            |other: &Hold| other.key == hold.key && other.client != hold.client && is_held(other.from, usize::MAX);
+        let is_refused = |of: &Request| {
+            let Some((Kind::Fail, at, value)) = of.end else { return false };
+            let is_definite = value[ERROR_CODE] == 22 && ["renew", "load", "store"].contains(&of.f)
+                || value[ERROR_CODE] == 20 && of.f == "renew";
+            is_definite
+                && (of.client, key(value), &value["token"]) == (hold.client, hold.key.clone(), &hold.token)
+                && is_held(at, at)
+        };
+        holds.iter().any(is_taken) || all.iter().any(is_refused)
+    };
+    holds.iter().filter(is_lost).map(|_| None).collect()
 }
 
 pub fn fencing(past: &Past) -> Vec<Option<u16>> {

@@ -1,4 +1,6 @@
-//! Survives: every exit that no fault explains, and every misdeed.
+//! Survives: every exit that no fault explains, every misdeed, and every crash or forbidden line that no disk excuses.
+
+use temblor_checkers::op::{Event, Kind};
 
 use super::Past;
 use super::past::{f, node};
@@ -10,5 +12,31 @@ pub fn survives(past: &Past) -> Vec<Option<u16>> {
         f(&past.ops[*at]) == "silent"
             && node(&past.ops[*at]).is_some_and(|p| past.is_impaired(p, *at) || !past.is_member(p, *at))
     };
-    exits.map(|_| None).chain(misdeeds.into_iter().filter(|at| !is_excused(at)).map(|_| None)).collect()
+    let count = exits.count() + misdeeds.into_iter().filter(|at| !is_excused(at)).count() + crashes(past);
+    vec![None; count]
+}
+
+/// The daemons that crashed after SIGTERM, and the forbidden lines outside of a shutdown.
+fn crashes(past: &Past) -> usize {
+    let crashed = ["4", "6", "7", "8", "11"].map(|n| format!("signal {n}"));
+    let crashed = [crashed, ["132", "134", "135", "136", "139"].map(|n| format!("code {n}"))].concat();
+    let shutdowns = |p: u16| {
+        past.ops.iter().enumerate().filter_map(move |(at, op)| match &op.event {
+            Event::Other(other) if other.f == "shutdown" && other.value["node"] == format!("n{}", p + 1) => {
+                Some((at, op.kind, &other.value))
+            }
+            _ => None,
+        })
+    };
+    let of_node = |p: u16| {
+        let statuses = shutdowns(p)
+            .filter(|(at, ..)| !past.is_impaired(p, *at))
+            .filter_map(|(.., value)| value["statuses"].as_object());
+        let is_terminating =
+            |line: usize| shutdowns(p).filter(|(at, ..)| *at < line).last().is_some_and(|of| of.1 == Kind::Invoke);
+        let lines = past.at(|op| node(op) == Some(p) && f(op) == "forbidden-line").into_iter();
+        statuses.flatten().filter(|(_, status)| crashed.iter().any(|it| *status == it)).count()
+            + lines.filter(|at| !past.is_impaired(p, *at) && past.is_member(p, *at) && !is_terminating(*at)).count()
+    };
+    past.nodes().into_iter().map(of_node).sum()
 }

@@ -1,0 +1,43 @@
+//! What a described system guarantees beyond its promises. It stands in the first line of a history, under one key.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::excerpt::abridged;
+use crate::header::Header;
+use crate::seal::{CHECKSUM, checksum};
+
+/// The key in the first line.
+pub const KEY: &str = "guarantees";
+
+/// The guarantees of a real system.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Guarantees {
+    /// The faults of disks and clocks that it claims to survive, by their names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub survives: Vec<String>,
+    /// The errors of a disk after which a node has to serve again, once it is restarted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub recovers_from: Vec<String>,
+    /// The bound of `majority-serves`, us.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serves_within_us: Option<u64>,
+}
+
+impl Guarantees {
+    /// Those in the value of a first line, if it has any.
+    pub(crate) fn read(header: &Value) -> Result<Option<Self>, String> {
+        let read = header.get(KEY).filter(|value| value.is_object()).map(Self::deserialize).transpose();
+        read.map_err(|error| format!("the first line has wrong `{KEY}`: {}", abridged(&error.to_string())))
+    }
+
+    /// The value of a first line with this header and these guarantees, with a checksum over both.
+    pub fn sealed_in(&self, header: &Header) -> Value {
+        let mut value = serde_json::json!(Header { checksum: None, ..header.clone() });
+        value[KEY] = serde_json::json!(self);
+        value[CHECKSUM] = checksum(&value).into();
+        value
+    }
+}

@@ -1,0 +1,96 @@
+//! The ends of nodes and daemons, and forbidden lines in their logs: which of them a fault excuses.
+//!
+//! A node may exit after SIGTERM, while it is no member, and while a daemon beside it is killed. It must not crash then. Only a
+//! fault of its disk excuses that too.
+
+use serde_json::Value;
+
+use super::Judge;
+use super::hold_back::WaitingLine;
+use crate::ledger::nodes::{ExitCause, VersionChange};
+use crate::op::{Kind, Names, Node, Other};
+use crate::property::{Misbehaviour, ReportContent};
+use crate::status::crash_signal;
+use crate::text::{quoted, shortened};
+
+/// How many lines of a log a witness shows.
+const LINES: usize = 6;
+
+impl Judge {
+    /// Takes the value of a node's `exit`.
+    pub(super) fn exit(&mut self, node: Node, value: &Value, names: &Names) {
+        let (status, daemon) = (value["status"].as_str(), value["process"].as_str().map(shortened));
+        let by_kill = self.ledger.faults.explains_exit(names.name(node), status);
+        let (status, may_stop) = (status.unwrap_or("status unknown"), self.ledger.may_stop(node));
+        let crash = self.crash(node, daemon.as_deref(), status);
+        let is_member = self.ledger.members.has(node);
+        let state = self.ledger.nodes.get_mut(node);
+        // It was restarted after an error that the system claims to recover from, so `recovers` judges it.
+        let gives_up = !by_kill && may_stop && is_member && !state.is_excused() && !state.lacks_process;
+        let cause = if by_kill || may_stop { ExitCause::Kill } else { ExitCause::Itself };
+        (state.gave_up, state.is_terminating) = (gives_up.then(|| (self.last, status.to_owned())), false);
+        self.ledger.exited(node, if gives_up { ExitCause::Itself } else { cause });
+        self.ledger.faults.exited(self.last);
+        if self.held.holds(node) {
+            self.held.push(node, WaitingLine::Exit);
+        } else {
+            self.ledger.left(node);
+        }
+        self.report(node, ReportContent::Exited(cause, status.to_owned(), daemon));
+        if let Some(crash) = crash {
+            self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, crash));
+        }
+        self.recount_majority(names);
+    }
+
+    /// The crash of a node that was allowed to exit, in words.
+    fn crash(&mut self, node: Node, daemon: Option<&str>, status: &str) -> Option<String> {
+        let (crashed, members) = (crashed(daemon, status)?, &self.ledger.members);
+        let state = self.ledger.nodes.get_mut(node);
+        let when = match members.has(node) {
+            _ if state.impairment.is_some() => return None,
+            true => state.lacks_process.then_some("after another of its daemons was killed")?,
+            false if members.has_left(node) => "while it was leaving",
+            false => {
+                // Some systems abort to give up an attempt to join.
+                state.crashes_in_join += 1;
+                (state.crashes_in_join > 1).then_some("again while it was joining")?
+            }
+        };
+        Some(format!("{crashed} {when}"))
+    }
+
+    /// Takes an op of the nemesis about a node, which may send SIGTERM, or say what became of the daemons.
+    pub(super) fn termination(&mut self, node: Node, kind: Kind, Other { f, value }: &Other) {
+        if f != "shutdown" && VersionChange::of(f, value).is_none() {
+            return;
+        }
+        let state = self.ledger.nodes.get_mut(node);
+        state.is_terminating = kind == Kind::Invoke;
+        let statuses = value["statuses"].as_object().filter(|_| state.impairment.is_none());
+        for (daemon, status) in statuses.into_iter().flatten() {
+            if let Some(crashed) = crashed(Some(&shortened(daemon)), status.as_str().unwrap_or_default()) {
+                self.report(node, ReportContent::Misbehaved(Misbehaviour::Crash, format!("{crashed} after SIGTERM")));
+            }
+        }
+    }
+
+    /// A forbidden line of a log, unless the node may exit now.
+    pub(super) fn forbidden_line(&self, node: Node, value: &Value) -> Option<ReportContent> {
+        let lines = value["lines"].as_array()?.iter().filter_map(Value::as_str).take(LINES).map(quoted);
+        let lines = Vec::from_iter(lines);
+        let lacks_daemon = self.ledger.faults.in_force().any(|of| of.f == "kill-process" && of.node == Some(node));
+        if self.ledger.may_stop(node) || self.ledger.nodes.get(node).is_terminating || lacks_daemon {
+            return None;
+        }
+        let daemon = shortened(value["process"].as_str().unwrap_or("a process"));
+        Some(ReportContent::Logged(format!("has a forbidden line in the log of {daemon}: {}", lines.first()?), lines))
+    }
+}
+
+/// `crashed (store: code 134, SIGABRT)`, if this status shows a crash.
+fn crashed(daemon: Option<&str>, status: &str) -> Option<String> {
+    let signal = crash_signal(status)?;
+    let daemon = daemon.map_or(String::new(), |daemon| format!("{daemon}: "));
+    Some(format!("crashed ({daemon}{status}, {signal})"))
+}

@@ -1,0 +1,57 @@
+//! Majority serves: some request at a healthy majority gets an answer within a bound. `ledger/majority.rs` says what healthy means.
+
+use crate::ledger::majority::Stall;
+use crate::proof::{OpRef, Point, Proof};
+use crate::property::{Ending, Finding, Property, listed};
+use crate::tally::{Rank, Tally};
+use crate::text::seconds;
+
+/// Its name.
+pub const NAME: &str = "majority-serves";
+
+struct MajorityServes;
+
+/// A checker of `majority-serves`.
+pub fn majority_serves() -> Box<dyn Property> {
+    Box::new(MajorityServes)
+}
+
+impl Property for MajorityServes {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let (ledger, mut tally) = (end.ledger, Tally::new());
+        let Some(bound_ns) = ledger.serves_within_ns() else {
+            let why = "the history has no bound for it; `serves-within` under [majority] in a description sets one";
+            return Finding {
+                unknown: end.promises.contains_key(NAME).then(|| why.to_owned()),
+                ..Finding::of_safety(tally, 0)
+            };
+        };
+        let is_excused = |Stall { since, until, .. }: &&Stall| {
+            (until.time - since.time).saturating_sub(ledger.service.late_ns(since.time, until.time)) <= bound_ns
+        };
+        let (excused, proven): (Vec<&Stall>, Vec<&Stall>) = ledger.majorities.stalls.iter().partition(is_excused);
+        let doubt = (proven.is_empty() && !excused.is_empty())
+            .then(|| "the harness or a node waited for a processor".to_owned());
+        for stall in if proven.is_empty() { excused } else { proven } {
+            tally.add(None, Rank::First, stall.since.index, || stalled(stall, bound_ns, end));
+        }
+        Finding { doubt, ..Finding::of_safety(tally, ledger.majorities.exercised) }
+    }
+}
+
+fn stalled(stall: &Stall, bound_ns: u64, end: &Ending<'_>) -> Proof {
+    let nodes = listed(stall.nodes.iter().map(|node| end.name(*node).to_owned()).collect());
+    let (length, bound) = (seconds(stall.until.time - stall.since.time), seconds(bound_ns));
+    let sentence = format!("a healthy majority ({nodes}) answered no request for {length}; the bound is {bound}");
+    let mut points = vec![Point::find(OpRef::Line(stall.since.index), "from here on no request gets an answer")];
+    let mut lines = stall.lines.clone();
+    lines.sort_unstable();
+    points.extend(lines.into_iter().filter(|(line, _)| *line != stall.since.index).map(|(line, has_ended)| {
+        let fact = if has_ended { "the bound has passed" } else { "it still waits when the bound has passed" };
+        Point::find(OpRef::Line(line), fact)
+    }));
+    // The fault behind it is usually outside the majority.
+    let others = end.processes.iter().filter(|node| !stall.nodes.contains(node));
+    let nodes = stall.nodes.iter().chain(others).copied().collect();
+    Proof { sentence, points, nodes, messages: Vec::new(), shape: "stalled", consequence_of: None }
+}

@@ -1,0 +1,128 @@
+//! Seeded runs of real systems, against the twins of crashes, single keys and healthy majorities. A line takes 1 ms.
+
+use serde_json::json;
+use temblor_checkers::header::{Crashes, Header};
+use temblor_checkers::options::{FifoGaps, Options};
+
+use crate::judge::script::{header, judge, ops};
+use crate::judge::twin::{Past, majority, parts, survives};
+use crate::linearizability::dice::Dice;
+
+const SEEDS: u64 = 400;
+const BOUND_US: u64 = 8_000;
+
+/// Holds a checker to its twin. Many of the runs have to violate the property, and many must not.
+fn agrees(name: &str, run: fn(&mut Dice) -> Vec<String>, twin: fn(&Past) -> usize) {
+    let header = Header { crashes: Crashes::Recover, settle_us: Some(BOUND_US), ..header(3, &[name]) };
+    let first =
+        format!("nemesis info run {}\nn1 n2 n3 start", json!({ "guarantees": { "serves_within_us": BOUND_US } }));
+    let mut violated = 0;
+    for seed in 0..SEEDS {
+        let script = format!("{first}\n{}\nnemesis ok drained", run(&mut Dice(seed)).join("\n"));
+        let ops = ops(&script);
+        let verdict = judge(Some(&header), &ops, &Options::default());
+        let found = verdict.properties.iter().find(|found| found.property == name).unwrap().violations;
+        assert_eq!(found, twin(&Past::new(&header, &ops, FifoGaps::default())) as u64, "seed {seed}:\n{script}");
+        violated += u64::from(found > 0);
+    }
+    assert!((SEEDS / 10..SEEDS * 9 / 10).contains(&violated), "{violated}");
+}
+
+/// Clients that put keys.
+#[derive(Default)]
+struct Clients {
+    open: Vec<(u32, u32, u32)>,
+    made: u32,
+}
+
+impl Clients {
+    /// A request or a reply. `serves` has the chance of success for a key, in percent.
+    fn step(&mut self, dice: &mut Dice, serves: impl Fn(u32) -> u32) -> String {
+        let at = dice.below(3) as usize;
+        if at >= self.open.len() {
+            self.made += 1;
+            let (node, key) = (1 + dice.below(3), dice.below(3));
+            self.open.push((self.made, node, key));
+            return format!("c{} invoke put n{node} {}", self.made, json!({ "key": key, "value": self.made }));
+        }
+        let (client, node, key) = self.open.remove(at);
+        let kind = if dice.chance(serves(key)) { "ok" } else { ["fail", "info"][dice.below(2) as usize] };
+        format!("c{client} {kind} put n{node} {}", json!({ "key": key, "value": client, "revision": client }))
+    }
+}
+
+#[test]
+fn a_healthy_majority_is_judged_as_by_its_twin() {
+    let run = |dice: &mut Dice| {
+        let (mut clients, mut lines, mut endings) = (Clients::default(), Vec::new(), Vec::<String>::new());
+        let (serves, mut down) = ([5, 20, 90][dice.below(3) as usize], None);
+        for id in 1..dice.below(150) {
+            let (p, q, r) =
+                (format!("n{}", 1 + id % 3), format!("n{}", 1 + (id + 1) % 3), format!("n{}", 1 + (id + 2) % 3));
+            let (f, value) = match dice.below(100) {
+                0..2 => ("partition", json!({ "id": id, "cut": [[p, q], [q, p], [p, r], [r, p]] })),
+                2 => ("partition", json!({ "id": id, "cut": [[p, q], [p, r], [r, p]] })),
+                3 => ("loss", json!({ "id": id, "links": [[p, q]] })),
+                4 => ("disk-slow", json!({ "id": id, "node": p })),
+                5..7 => {
+                    lines.push(down.take().unwrap_or_else(|| {
+                        down = Some(format!("{p} starts"));
+                        format!("nemesis kills {p} #{id}")
+                    }));
+                    continue;
+                }
+                7..14 => {
+                    lines.extend(endings.pop());
+                    continue;
+                }
+                _ => {
+                    lines.push(clients.step(dice, |_| serves));
+                    continue;
+                }
+            };
+            lines.push(format!("nemesis invoke {f} {value}"));
+            endings.push(format!("nemesis ok {f} {value}"));
+        }
+        [lines, vec!["nemesis ok heal {}".to_owned()]].concat()
+    };
+    agrees(majority::NAME, run, |past| majority::stalls(past, BOUND_US * 1_000));
+}
+
+#[test]
+fn single_keys_are_judged_as_by_their_twin() {
+    let run = |dice: &mut Dice| {
+        let (mut clients, serves) =
+            (Clients::default(), [[0, 0, 90], [0, 50, 50], [10, 90, 90]][dice.below(3) as usize]);
+        let mut lines = Vec::from_iter((0..dice.below(40)).map(|_| clients.step(dice, |_| 80)));
+        lines.push("nemesis ok heal {}".to_owned());
+        lines.extend(
+            [r#"c0 invoke put n1 {"key":9,"value":0}"#, r#"c0 ok put n1 {"key":9,"value":0,"revision":999}"#]
+                .map(str::to_owned),
+        );
+        lines.extend((0..dice.below(80)).map(|_| clients.step(dice, |key| serves[key as usize])));
+        lines
+    };
+    agrees("recovers", run, |past| parts::gone(past, BOUND_US * 1_000));
+}
+
+#[test]
+fn crashes_and_forbidden_lines_are_judged_as_by_their_twin() {
+    let run = |dice: &mut Dice| {
+        let line = |id: u32| {
+            let node = format!("n{}", 1 + dice.below(2));
+            let status =
+                format!("{} {}", ["signal", "code"][dice.below(2) as usize], dice.below(16) + 128 * dice.below(2));
+            match dice.below(6) {
+                0 => format!("nemesis info impaired {}", json!({ "of": id, "node": node })),
+                1 => format!("{node} logs panic: at {id}"),
+                2 => format!("nemesis invoke shutdown {}", json!({ "id": id, "node": node })),
+                _ => format!(
+                    "nemesis ok shutdown {}",
+                    json!({ "id": id, "node": node, "statuses": { "store": status } })
+                ),
+            }
+        };
+        (1..7).map(line).collect()
+    };
+    agrees("survives", run, |past| survives::survives(past).len());
+}
