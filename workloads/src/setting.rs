@@ -97,6 +97,8 @@ pub struct Features {
     pub roles: Vec<RoleSetting>,
     /// Whether an upgraded node can go back to the old version.
     pub downgrades: bool,
+    /// The lease of its locks, ms, if it names one.
+    pub lease_ms: Option<u64>,
 }
 
 /// The shape of drawn transactions. Each plan chooses what is absent.

@@ -16,6 +16,7 @@ use crate::plan::{
     Aim, Anchor, AroundLeader, Bite, Fault, Kind, LEADER, Link, Plan, PlannedFate, Seen, When, check_time,
 };
 use crate::setting::Setting;
+use crate::workloads::LEASES_MS;
 
 #[doc(hidden)]
 pub use crate::compat::TIME_MAX_US;
@@ -189,6 +190,10 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         }
     }
     within_a_year(plan.surroundings.disk.map_or(0, |disk| disk.sync_us), Place::Whole("surroundings"))?;
+    if !LEASES_MS.contains(&plan.surroundings.lease_ms()) {
+        let (least, most) = LEASES_MS.into_inner();
+        return Err(Place::Whole("surroundings").flaw(format!("lease_ms must be from {least} to {most}")));
+    }
     within_a_year(plan.length_us, Place::Whole("length_us"))
 }
 

@@ -28,9 +28,9 @@ use request::RequestType;
 
 pub use crate::setting::Transactions;
 pub use asked::{Asked, RequestContext};
-pub use locks::LEASE_MS;
+pub use locks::{LEASE_MS, LEASES_MS};
 pub use logs::Positions;
-pub use own::own;
+pub use own::{FINALS_MAX, own};
 
 /// What clients do.
 #[derive(Debug)]

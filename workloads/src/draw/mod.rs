@@ -223,6 +223,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     }
     draft.shape_data();
     draft.surround();
+    draft.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
     draft.draw_disk();
     if let Some(bodies) = workload.bodies {
         (bodies.draw)(&mut draft.plan, setting, &mut draft.chance);

@@ -74,6 +74,12 @@ impl Draft<'_> {
         }
     }
 
+    /// Holders of long leases keep their locks for longer, so there are so many times more locks, which live so much longer.
+    fn stretch(&self) -> u64 {
+        let lease_ms = self.setting.features.lease_ms.filter(|_| self.setting.asks == Ask::Acquire);
+        lease_ms.map_or(1, |ms| (ms / crate::workloads::LEASE_MS).max(1))
+    }
+
     /// The kind and key of the request with this number.
     pub(super) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
         let principal = self.setting.asks;
@@ -94,7 +100,8 @@ impl Draft<'_> {
         });
         // Where there are few requests, one of them changes something.
         let ask = asked.filter(|_| number > 1).unwrap_or(principal);
-        let key = if ask.is_keyed() { number / self.life() * KEYS + self.chance.random_range(0..KEYS) } else { 0 };
+        let (life, keys) = (self.life().saturating_mul(self.stretch()), KEYS * self.stretch());
+        let key = if ask.is_keyed() { number / life * keys + self.chance.random_range(0..keys) } else { 0 };
         (ask, key)
     }
 }

@@ -21,6 +21,9 @@ pub struct Surroundings {
     /// The disks of the nodes, if temblor serves them. Absent: it serves the usual ones if a fault needs them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
+    /// The lease that clients ask for with a lock, ms. Absent: that of the system's description, or else a second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease_ms: Option<u64>,
 }
 
 /// How the time varies that a frame takes.
@@ -37,6 +40,11 @@ pub enum Latency {
 }
 
 impl Surroundings {
+    /// The lease of a lock, ms.
+    pub fn lease_ms(&self) -> u64 {
+        self.lease_ms.unwrap_or(crate::workloads::LEASE_MS)
+    }
+
     pub(super) fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -33,7 +33,7 @@ pub struct RequestTemplate {
     /// Whether it only reads. Then its success does not show that the system has recovered.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub reads: bool,
-    /// Whether every node gets it at the end of a run.
+    /// Whether every node gets it at the end of a run, once for each combination of its fields' values.
     #[serde(default, rename = "final", skip_serializing_if = "Not::not")]
     pub is_final: bool,
     /// Its other fields.
@@ -71,12 +71,42 @@ impl RequestTemplate {
         }
     }
 
+    /// How many different requests its ranges and lists of values allow.
+    pub fn combinations(&self) -> u64 {
+        let mut count = 1_u64;
+        self.filled(0, &mut |choices| {
+            count = count.saturating_mul(choices.map_or(1, |choices| u64::try_from(choices).unwrap_or(u64::MAX)));
+            0
+        });
+        count
+    }
+
     /// The body of the request with this number, with its `type`, as a function of the seed.
     pub(crate) fn instance(&self, number: u64, mut seed: u64) -> Value {
-        let fields = self.fields.iter().map(|(name, value)| (name.clone(), drawn(value, number, &mut seed)));
+        self.filled(number, &mut |choices| {
+            seed = mix(seed, &[number]);
+            (u128::from(seed) % choices.unwrap_or(1)) as u64
+        })
+    }
+
+    /// The same for the combination at this position.
+    pub(crate) fn combination(&self, number: u64, nth: u64) -> Value {
+        let mut rest = u128::from(nth);
+        self.filled(number, &mut |choices| {
+            let choice = rest % choices.unwrap_or(1);
+            rest /= choices.unwrap_or(1);
+            choice as u64
+        })
+    }
+
+    fn filled(&self, number: u64, choose: &mut Chooser<'_>) -> Value {
+        let fields = self.fields.iter().map(|(name, value)| (name.clone(), drawn(value, number, choose)));
         std::iter::once(("type".to_owned(), self.name.clone().into())).chain(fields).collect()
     }
 }
+
+/// It is called for each value of a template, with the number of its choices if it has any, and returns the position of one.
+type Chooser<'a> = dyn FnMut(Option<u128>) -> u64 + 'a;
 
 fn range(text: &str) -> Option<RangeInclusive<i64>> {
     let (first, last) = text.split_once("..")?;
@@ -99,22 +129,22 @@ fn check(value: &Value, depth: usize) -> Result<(), String> {
     }
 }
 
-fn drawn(value: &Value, number: u64, seed: &mut u64) -> Value {
-    *seed = mix(*seed, &[number]);
+fn drawn(value: &Value, number: u64, choose: &mut Chooser<'_>) -> Value {
+    if let Some(range) = value.as_str().and_then(range) {
+        let offset = choose(Some(u128::from(range.end().abs_diff(*range.start())) + 1));
+        return range.start().wrapping_add_unsigned(offset).into();
+    }
+    if let Some(choices) = value.get(CHOICE).and_then(Value::as_array).filter(|all| !all.is_empty()) {
+        return choices[choose(Some(choices.len() as u128)) as usize].clone();
+    }
+    choose(None);
     match value {
         Value::String(text) if text == NUMBER => number.into(),
-        Value::String(text) => match range(text) {
-            Some(range) => {
-                let offset = u128::from(*seed) % (u128::from(range.end().abs_diff(*range.start())) + 1);
-                range.start().wrapping_add_unsigned(offset as u64).into()
-            }
-            None => text.replace(NUMBER, &number.to_string()).into(),
-        },
-        Value::Array(items) => items.iter().map(|item| drawn(item, number, seed)).collect(),
-        Value::Object(fields) => match fields.get(CHOICE).and_then(Value::as_array).filter(|all| !all.is_empty()) {
-            Some(choices) => choices[(*seed % choices.len() as u64) as usize].clone(),
-            None => fields.iter().map(|(name, field)| (name.clone(), drawn(field, number, seed))).collect(),
-        },
+        Value::String(text) => text.replace(NUMBER, &number.to_string()).into(),
+        Value::Array(items) => items.iter().map(|item| drawn(item, number, choose)).collect(),
+        Value::Object(fields) => {
+            fields.iter().map(|(name, field)| (name.clone(), drawn(field, number, choose))).collect()
+        }
         constant => constant.clone(),
     }
 }

@@ -271,6 +271,15 @@ impl Asked {
         }
     }
 
+    /// The log that it polls, or what tells the final requests of a description's own workload apart.
+    pub fn part_read(self) -> Option<u64> {
+        match self {
+            Self::Poll { key, .. } => Some(key),
+            Self::Body(body) if own::is_final(body.key) && body.of.effect == Effect::Read => Some(body.key),
+            _ => None,
+        }
+    }
+
     /// The `f` of its ops.
     pub fn f(self) -> &'static str {
         self.request_type().f
@@ -300,6 +309,11 @@ impl Asked {
     pub fn value_in(self, plan: &Plan) -> Value {
         match self {
             Self::Body(Body { of, number, key }) => (of.fields)(plan, number, key),
+            Self::Acquire(_) | Self::Renew { .. } => {
+                let mut value = self.value();
+                value["lease_ms"] = plan.surroundings.lease_ms().into();
+                value
+            }
             _ => self.value(),
         }
     }

@@ -29,8 +29,10 @@ pub(super) const LOCK: Workload = Workload {
     ..BASE
 };
 
-/// The lease of a lock, in ms.
+/// The usual lease of a lock, in ms. The times below are for it, and grow with the lease.
 pub const LEASE_MS: u64 = 1_000;
+/// The leases that a plan can have, in ms.
+pub const LEASES_MS: std::ops::RangeInclusive<u64> = 100..=600_000;
 /// The longest time for holding a lock, in us: every other one only for a twentieth of it, and one in [`FORGETFUL`] for longer
 /// than its lease.
 const HELD_US: u64 = 600_000;
@@ -65,11 +67,12 @@ impl Clients for Holders {
     fn completed(
         &mut self,
         &Completion { client, node, asked, outcome }: &Completion<'_>,
-        _: &RunState<'_>,
+        run: &RunState<'_>,
     ) -> Reaction {
         let Some(mut holder) = self.0.remove(&client) else { return Reaction::default() };
         let Some((pause_us, next)) = holder.after(client, asked, outcome) else { return Reaction::default() };
         self.0.insert(client, Holder { next: Some((node, next)), ..holder });
+        let pause_us = pause_us * run.plan.surroundings.lease_ms() / LEASE_MS;
         Reaction { next: Next::Pause(pause_us * 1_000), ..Reaction::default() }
     }
 

@@ -17,6 +17,11 @@ use crate::setting::Setting;
 pub(super) const REQUEST: RequestType =
     RequestType { record: Record::Reply, fields, ..RequestType::new("request", "request_ok", "") };
 
+/// The most different requests that a final template stands for. Of more, so many are sent, evenly spread.
+pub const FINALS_MAX: u64 = 1_000;
+/// The key of a final request has its position among them, from 1, above so many bits.
+const TEMPLATE_BITS: u32 = 32;
+
 pub(super) const OWN: Workload = Workload {
     name: "own",
     what: "clients send the requests that the description defines",
@@ -79,23 +84,41 @@ fn choose(templates: &[RequestTemplate], fits: impl Fn(&RequestTemplate) -> bool
     templates.iter().position(|template| left.checked_sub(weight(template)).map(|rest| left = rest).is_none())
 }
 
+/// Whether this is the key of a final request.
+pub(super) fn is_final(key: u64) -> bool {
+    key >> TEMPLATE_BITS > 0
+}
+
 /// The body in the plan, or else that of a probe or a final request.
-fn fields(plan: &Plan, number: u64, template: u64) -> Value {
-    let drawn = || Some(plan.requests.get(template as usize)?.instance(number, mix(plan.seed, &[number, template])));
+fn fields(plan: &Plan, number: u64, key: u64) -> Value {
+    let drawn = || {
+        let template = plan.requests.get(key as u32 as usize)?;
+        let Some(nth) = (key >> TEMPLATE_BITS).checked_sub(1) else {
+            return Some(template.instance(number, mix(plan.seed, &[number, key])));
+        };
+        let count = u128::from(template.combinations());
+        Some(template.combination(number, (u128::from(nth) * count / count.min(FINALS_MAX.into())) as u64))
+    };
     let mut body = plan.bodies.get(&number).cloned().or_else(drawn).unwrap_or_else(|| Map::new().into());
     body.as_object_mut().map(|fields| fields.shift_remove("type"));
     body
 }
 
-/// Each final request goes to every node.
+/// Each final request goes to every node, with each combination of its fields' values.
 fn finals(plan: &Plan) -> Vec<(usize, Asked)> {
     // Far from the numbers of probes, which follow those of the plan.
-    let mut numbers = plan.operations.iter().map(|operation| operation.number).max().unwrap_or(0) + 1_000_000..;
-    let templates = plan.requests.iter().zip(0..).filter(|(template, _)| template.is_final);
-    let each = templates.flat_map(|(template, at)| (0..plan.nodes.len()).map(move |node| (node, template, at)));
-    each.zip(&mut numbers)
-        .map(|((node, template, at), number)| (node, type_of(template, Effect::Read).with(number, at)))
-        .collect()
+    let mut number = plan.operations.iter().map(|operation| operation.number).max().unwrap_or(0) + 1_000_000;
+    let mut finals = Vec::new();
+    for (template, at) in plan.requests.iter().zip(0..).filter(|(template, _)| template.is_final) {
+        let of = type_of(template, Effect::Read);
+        for nth in 1..=template.combinations().min(FINALS_MAX) {
+            for node in 0..plan.nodes.len() {
+                finals.push((node, of.with(number, nth << TEMPLATE_BITS | at)));
+                number += 1;
+            }
+        }
+    }
+    finals
 }
 
 fn draw(plan: &mut Plan, setting: &Setting, chance: &mut Generator) {
