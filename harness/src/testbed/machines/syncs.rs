@@ -12,13 +12,11 @@ use crate::host::containment::fork;
 use crate::testbed::disk::mount::sync_all;
 use crate::testbed::seccomp::{Abi, Call, Listener, Rule};
 
-/// `sync` and `syncfs`.
-const CALLS: [(Abi, i64); 4] = [
-    (Abi::Native, libc::SYS_sync),
-    (Abi::Native, libc::SYS_syncfs),
-    (Abi::Compat, 36),
-    (Abi::Compat, if cfg!(target_arch = "x86_64") { 344 } else { 373 }),
-];
+/// `syncfs`.
+const SYNCFS: [(Abi, i64); 2] =
+    [(Abi::Native, libc::SYS_syncfs), (Abi::Compat, if cfg!(target_arch = "x86_64") { 344 } else { 373 })];
+/// That and `sync`.
+const CALLS: [(Abi, i64); 4] = [(Abi::Native, libc::SYS_sync), SYNCFS[0], (Abi::Compat, 36), SYNCFS[1]];
 
 /// The syncs that are under way.
 pub(super) struct Syncs<'a> {
@@ -45,6 +43,9 @@ impl<'a> Syncs<'a> {
 
     /// Begins to sync the disk.
     pub fn begin(&mut self, listener: &Listener, call: Call) {
+        if SYNCFS.iter().any(|(abi, number)| call.is(*abi, *number)) && call.lacks_descriptor(call.arguments[0]) {
+            return listener.answer(&call, Err(Errno::EBADF));
+        }
         match fork() {
             Ok(Some(child)) => drop(self.running.insert(child, call)),
             Ok(None) => {

@@ -17,6 +17,9 @@ use nix::unistd::Pid;
 
 pub(crate) use filter::{Abi, Rule};
 
+/// Makes kcmp(2) compare two descriptors.
+const KCMP_FILE: libc::c_int = 0;
+
 /// What a signal does to a call that the listener has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signals {
@@ -49,6 +52,14 @@ impl Call {
     /// Whether this is the call with this number.
     pub fn is(&self, abi: Abi, number: i64) -> bool {
         (self.abi, self.number) == (Some(abi), number)
+    }
+
+    /// Whether the caller is known to have no descriptor with this number.
+    pub fn lacks_descriptor(&self, number: u64) -> bool {
+        let (thread, number) = (self.thread.as_raw(), libc::c_ulong::from(number as u32));
+        // SAFETY: this type of comparison takes numbers only.
+        Errno::result(unsafe { libc::syscall(libc::SYS_kcmp, thread, thread, KCMP_FILE, number, number) })
+            == Err(Errno::EBADF)
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use temblor_workloads::plan::Profile;
 
 use super::contents::{Contents, Meter, PAGE, pieces, within};
+use super::ranges::Ranges;
 use crate::testbed::disk::survival::{Survival, appended};
 
 /// The most sizes to remember between two syncs.
@@ -21,8 +22,8 @@ pub(crate) struct File {
     dropped: BTreeSet<u64>,
     /// Its sizes since it was last synced or cut.
     sizes: Vec<u64>,
-    /// The pages from the beginning that `fallocate` has reserved.
-    reserved: u64,
+    /// The pages that `fallocate` has reserved.
+    reserved: Ranges,
     /// The room that it takes on the disk, in pages.
     pub blocks: u64,
 }
@@ -33,7 +34,7 @@ impl File {
         let (mut written, mut has_grown) = (0, false);
         for (number, within) in pieces(from..from + bytes.len() as u64) {
             let is_new = !self.live.has(number);
-            if is_new && number >= self.reserved {
+            if is_new && !self.reserved.contains(number) {
                 let Some(left) = room.checked_sub(1) else { break };
                 (room, self.blocks) = (left, self.blocks + 1);
             }
@@ -65,7 +66,7 @@ impl File {
         self.dirty.split_off(&pages);
         self.dropped.split_off(&pages);
         self.sizes = vec![size];
-        self.reserved = self.reserved.min(pages);
+        self.reserved.remove(pages..u64::MAX);
         self.count_blocks();
     }
 
@@ -82,15 +83,23 @@ impl File {
         *self = Self { durable: std::mem::take(&mut self.durable), ..Self::default() };
     }
 
-    /// The room that it would take if its bytes up to this size were reserved, in pages.
-    pub(super) fn blocks_with(&self, size: u64) -> u64 {
-        let reserved = self.reserved.max(size.div_ceil(PAGE));
-        reserved + self.live.numbers(reserved..u64::MAX).count() as u64
+    /// How many of these pages take room.
+    pub(super) fn blocks_in(&self, pages: Range<u64>) -> u64 {
+        let written = self.live.numbers(pages.clone()).filter(|number| !self.reserved.contains(*number));
+        self.reserved.count(pages) + written.count() as u64
     }
 
-    pub(super) fn reserve(&mut self, size: u64) {
-        self.reserved = self.reserved.max(size.div_ceil(PAGE));
-        self.count_blocks();
+    pub(super) fn reserve(&mut self, pages: Range<u64>) {
+        self.blocks += pages.end - pages.start - self.blocks_in(pages.clone());
+        self.reserved.insert(pages);
+    }
+
+    /// Frees the whole pages within these bytes, and fills the rest with zeros.
+    pub(super) fn punch(&mut self, bytes: Range<u64>, meter: &Meter) {
+        let pages = bytes.start.div_ceil(PAGE)..bytes.end / PAGE;
+        self.zero(bytes, meter);
+        self.blocks -= self.reserved.count(pages.clone());
+        self.reserved.remove(pages);
     }
 
     pub(super) fn zero(&mut self, bytes: Range<u64>, meter: &Meter) {
@@ -100,7 +109,7 @@ impl File {
             self.change(number, meter)[hole.clone()].fill(0);
             if hole.len() == PAGE as usize {
                 self.live.share(number, &Contents::default());
-                self.blocks -= u64::from(number >= self.reserved);
+                self.blocks -= u64::from(!self.reserved.contains(number));
             }
         }
     }
@@ -147,7 +156,8 @@ impl File {
             }
             left.resize(size);
         }
-        let reserved = self.reserved.min(left.size.div_ceil(PAGE));
+        let mut reserved = self.reserved.clone();
+        reserved.remove(left.size.div_ceil(PAGE)..u64::MAX);
         let mut file = Self { live: left.clone(), durable: left, reserved, ..Self::default() };
         file.count_blocks();
         file
@@ -167,6 +177,6 @@ impl File {
     }
 
     fn count_blocks(&mut self) {
-        self.blocks = self.blocks_with(0);
+        self.blocks = self.blocks_in(0..u64::MAX);
     }
 }

@@ -8,6 +8,7 @@ mod file;
 mod journal;
 mod names;
 mod power;
+mod ranges;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +68,8 @@ pub(crate) struct Inode {
     /// Its type and its permissions, which are always durable.
     pub mode: u32,
     pub modified: SystemTime,
+    /// When anything of it changed last, which no program can set.
+    pub touched: SystemTime,
     /// The target of a symbolic link.
     pub target: OsString,
     pub file: File,
@@ -130,7 +133,7 @@ impl Volume {
     pub fn touch(&mut self, ino: Ino) -> Result<&mut Inode> {
         self.latest += 1;
         let inode = self.inodes.get_mut(&ino).ok_or(Errno::ENOENT)?;
-        inode.changed = self.latest;
+        (inode.changed, inode.touched) = (self.latest, SystemTime::now());
         Ok(inode)
     }
 
@@ -172,16 +175,23 @@ impl Volume {
         })
     }
 
-    /// Reserves room up to this size, so that a full disk can't refuse it later.
-    pub fn reserve(&mut self, ino: Ino, size: u64) -> Result<()> {
-        check_size(size, 0)?;
-        let file = &self.get(ino)?.file;
-        if file.blocks_with(size) - file.blocks > self.free() {
+    /// Reserves room for these bytes, so that a full disk can't refuse them later.
+    pub fn reserve(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
+        check_size(bytes.end, 0)?;
+        let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
+        if pages.end - pages.start - self.get(ino)?.file.blocks_in(pages.clone()) > self.free() {
             self.refused = Some(ino);
             return Err(Errno::ENOSPC);
         }
         self.modify(ino, |file, _| {
-            file.reserve(size);
+            file.reserve(pages);
+            true
+        })
+    }
+
+    pub fn punch(&mut self, ino: Ino, bytes: Range<u64>) -> Result<()> {
+        self.modify(ino, |file, meter| {
+            file.punch(bytes, meter);
             true
         })
     }
@@ -206,7 +216,7 @@ impl Volume {
         if change(&mut inode.file, &meter) {
             inode.grown = inode.changed;
         }
-        inode.modified = SystemTime::now();
+        inode.modified = inode.touched;
         inode.dirty_since.get_or_insert(now);
         let after = inode.file.blocks;
         self.room = self.room.map(|room| (room + before).saturating_sub(after));
@@ -219,6 +229,7 @@ impl Inode {
         Self {
             mode,
             modified: SystemTime::now(),
+            touched: SystemTime::now(),
             target: OsString::new(),
             file: File::default(),
             entries: BTreeMap::new(),

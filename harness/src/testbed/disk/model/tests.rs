@@ -329,11 +329,11 @@ fn a_sync_after_a_failed_one_writes_nothing() {
 #[test]
 fn a_full_disk_takes_what_fits_and_what_was_reserved() {
     let (mut volume, ino) = with_file(Profile::Ext4, b"data");
-    volume.reserve(ino, 8192).unwrap();
+    volume.reserve(ino, 0..8192).unwrap();
     volume.room = Some(1);
     assert_eq!(volume.write(ino, 4, &[1; 20_000]), Ok(3 * 4096 - 4));
     assert_eq!((volume.write(ino, 3 * 4096, b"x"), volume.refused), (Err(Errno::ENOSPC), Some(ino)));
-    assert_eq!(volume.reserve(ino, 1 << 20), Err(Errno::ENOSPC));
+    assert_eq!(volume.reserve(ino, 0..1 << 20), Err(Errno::ENOSPC));
     volume.unlink(real((ROOT, "f"))).unwrap();
     assert_eq!(volume.free(), 3);
 }

@@ -32,6 +32,7 @@ const TRUSTED: Duration = Duration::from_secs(86_400);
 const WHOLE: FileHandle = FileHandle(0);
 /// Files need no handle of their own.
 const FILE: FileHandle = FileHandle(1);
+const SECTOR: u64 = 512;
 const NEW: Generation = Generation(0);
 const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 
@@ -277,10 +278,13 @@ impl Filesystem for Mount {
         _: FileHandle,
         from: u64,
         length: u32,
-        _: OpenFlags,
+        opened: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
+        if is_misaligned(opened, from, length.into()) {
+            return reply.error(fuser::Errno::EINVAL);
+        }
         let io = Some(Io { call: None, subject: Subject::Inode(ino.0), is_mapped: false });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
         serve!(self, io, reply, move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())), answer);
@@ -294,11 +298,14 @@ impl Filesystem for Mount {
         from: u64,
         bytes: &[u8],
         flags: WriteFlags,
-        _: OpenFlags,
+        opened: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let (bytes, is_mapped) = (bytes.to_vec(), flags.contains(WriteFlags::FUSE_WRITE_CACHE));
+        if !is_mapped && is_misaligned(opened, from, bytes.len() as u64) {
+            return reply.error(fuser::Errno::EINVAL);
+        }
         let io = Some(Io { call: Some(Call::Write), subject: Subject::Inode(ino.0), is_mapped });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
@@ -382,14 +389,22 @@ impl Filesystem for Mount {
         let end = from.saturating_add(length);
         self.empty(None, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
-                0 => volume.reserve(ino.0, end)?,
-                FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE => volume.zero(ino.0, from..end)?,
+                0 => volume.reserve(ino.0, from..end)?,
+                FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, from..end)?,
+                FALLOC_FL_ZERO_RANGE => {
+                    volume.reserve(ino.0, from..end).and_then(|()| volume.zero(ino.0, from..end))?
+                }
                 _ => return Err(Errno::EOPNOTSUPP),
             }
             let extends = mode & FALLOC_FL_KEEP_SIZE == 0 && end > volume.get(ino.0)?.file.live.size;
             if extends { volume.truncate(ino.0, end) } else { Ok(()) }
         });
     }
+}
+
+/// With `O_DIRECT`, a disk takes whole sectors only.
+fn is_misaligned(opened: OpenFlags, from: u64, length: u64) -> bool {
+    opened.0 & libc::O_DIRECT != 0 && !(from.is_multiple_of(SECTOR) && length.is_multiple_of(SECTOR))
 }
 
 fn named(call: Call, names: &[(INodeNo, &OsStr)]) -> Option<Io> {
@@ -410,7 +425,7 @@ fn attributes(volume: &Volume, ino: Ino) -> Result<FileAttr> {
         blocks: inode.file.blocks * PAGE / 512,
         atime: inode.modified,
         mtime: inode.modified,
-        ctime: inode.modified,
+        ctime: inode.touched,
         crtime: inode.modified,
         kind: kind(inode.mode),
         perm: (inode.mode & 0o7777) as u16,
