@@ -313,3 +313,23 @@ fn a_node_that_cannot_be_started_is_5() {
     let error = "error: the run in results/RUN failed: failed to start node n1: FOLDER/prose: No such file or directory (os error 2)";
     assert!(said.ends_with(error), "{said}");
 }
+
+#[test]
+fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
+    let temblor = Temblor::new();
+    let run = "run zab --nemesis all --time-limit 5s --nodes 3 -w burst --burst-size 40 -x sim";
+    let last_line = |words: &str, code| {
+        let out = temblor.run(words).expect(code).out;
+        out.rsplit("\n\n").next().unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    // Seeds 700117 and 700123 get hardly any answer, and 700147 none.
+    for first in [700_108, 700_140] {
+        let line = last_line(&format!("{run} --seed {first} --runs 10"), 0);
+        assert_eq!(line, "10 of 10 runs, 0 with a violation, 1 that tested little or nothing");
+    }
+    expect!["10 of 10 runs, 0 with a violation, 2 that tested little or nothing; inconclusive, because more than 1 in 10 tested little or nothing"]
+        .assert_eq(&last_line(&format!("{run} --seed 700115 --runs 10"), 3));
+    temblor.write("plan.json", PLAN);
+    let line = last_line("run best-effort --plan plan.json -x sim --runs 2", 3);
+    assert!(line.ends_with("because `partition` never had an effect"), "{line}");
+}

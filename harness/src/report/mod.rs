@@ -5,6 +5,7 @@ pub mod explanation;
 pub mod html;
 pub mod log_excerpt;
 pub mod mermaid;
+pub(crate) mod outages;
 pub(crate) mod reading;
 pub(crate) mod roster;
 pub mod serve;

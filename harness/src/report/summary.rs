@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use temblor_checkers::isolation;
+use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
 use temblor_checkers::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
 
@@ -16,8 +17,13 @@ const REQUESTS_MIN: u64 = 20;
 
 /// The whole verdict: a summary of the run, each property, the violations, and a closing line.
 pub fn verdict(verdict: &Verdict) -> String {
+    verdict_with(verdict, None)
+}
+
+/// The same with the outages of a real system.
+pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
     let mut text = String::new();
-    figures(verdict).iter().for_each(|figure| line(&mut text, figure));
+    figures_with(verdict, outages).iter().for_each(|figure| line(&mut text, figure));
     text.push('\n');
     let shown = verdict.properties.iter().filter(|property| is_worth_a_line(property, &verdict.counts));
     let shown: Vec<&PropertyVerdict> = shown.collect();
@@ -31,13 +37,19 @@ pub fn verdict(verdict: &Verdict) -> String {
 
 /// The run in figures: requests, faults, recovery, and what became of the clients' data.
 pub fn figures(verdict: &Verdict) -> Vec<String> {
+    figures_with(verdict, None)
+}
+
+/// The same with the outages of a real system.
+pub(crate) fn figures_with(verdict: &Verdict, outages: Option<&[Outage]>) -> Vec<String> {
+    let outages = outages.filter(|_| verdict.counts.invoked > 0);
     let always = [happened(&verdict.counts), faults(&verdict.counts)];
     let disks =
         verdict.disk_profile().map(|profile| format!("disks: served by temblor, with the guarantees of {profile}"));
     always
         .into_iter()
         .chain(disks)
-        .chain(recoveries(&verdict.counts))
+        .chain(outages.map_or_else(|| Vec::from_iter(recoveries(&verdict.counts)), super::outages::figures))
         .chain(visibility(verdict))
         .chain(unseen(verdict))
         .chain(strongest_isolation(verdict))
@@ -182,7 +194,7 @@ fn strongest_isolation(verdict: &Verdict) -> Option<String> {
 }
 
 /// Microseconds as whole milliseconds, or with one decimal below ten.
-fn ms(us: u64) -> String {
+pub(super) fn ms(us: u64) -> String {
     if us < 10_000 { format!("{}.{} ms", us / 1_000, us / 100 % 10) } else { format!("{} ms", us / 1_000) }
 }
 

@@ -1,6 +1,7 @@
 //! The nodes as a cluster: their roles, their leaders, and which of them take requests.
 
 use serde_json::{Value, json};
+use temblor_checkers::guarantees::Guarantees;
 
 use super::conductor::Conductor;
 use super::node::MemberState;
@@ -10,6 +11,11 @@ impl Conductor<'_> {
     /// The same run in a cluster with roles and set-up steps.
     pub(crate) fn with_layout(self, layout: Layout) -> Self {
         Self { layout, ..self }
+    }
+
+    /// The same run of a system with these guarantees.
+    pub(crate) fn with_guarantees(self, guarantees: Guarantees) -> Self {
+        Self { guarantees, ..self }
     }
 
     /// What changes of the members have done so far.

@@ -6,20 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
+use temblor_checkers::guarantees::Guarantees;
 use temblor_checkers::header::{Crashes, Header};
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Aim, Plan};
 use temblor_workloads::workloads::{self, Workload};
 
 use super::clients::Clients;
+use super::lateness::Samples;
 use super::nemesis::Active;
 use super::node::{ClusterNode, Stage};
 use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
 use super::phases::{PATIENCE, Phase};
 use super::reached::Reached;
+use super::reads::FinalReads;
 use super::recorder::{Recorder, Type};
 use super::recovery::{Extent, Recovery};
+use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
 use super::setup::Startup;
@@ -59,6 +63,10 @@ pub struct Conductor<'a> {
     pub(super) waiting: Waiting,
     pub(super) obligations: Obligations,
     pub(super) recovery: Recovery,
+    pub(super) finals: FinalReads,
+    pub(super) rewrite: Rewrite,
+    pub(super) guarantees: Guarantees,
+    pub(super) samples: Samples,
     pub(super) scenes: Scenes,
     pub(super) triggers: Triggers<'a>,
     pub(super) reached: Reached,
@@ -130,6 +138,10 @@ impl<'a> Conductor<'a> {
             waiting: Waiting::default(),
             obligations: Obligations::new(nodes).promised_by(task.header),
             recovery: Recovery::default(),
+            finals: FinalReads::default(),
+            rewrite: Rewrite::default(),
+            guarantees: Guarantees::default(),
+            samples: Samples::default(),
             scenes: Scenes::default(),
             triggers: Triggers::default(),
             reached: Reached::default(),
@@ -238,6 +250,7 @@ impl<'a> Conductor<'a> {
     pub fn wake(&mut self, now_ns: u64) -> bool {
         self.set_time(now_ns);
         self.end_overdue_waits();
+        self.sample_lateness();
         let due = self.schedule.pop(now_ns);
         if let Some(due) = due {
             self.act(due);
@@ -248,7 +261,7 @@ impl<'a> Conductor<'a> {
 
     /// When the next entry is due, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        self.schedule.next_ns().into_iter().chain(self.triggers.next_ns()).min()
+        self.schedule.next_ns().into_iter().chain(self.triggers.next_ns()).chain(self.samples.next_ns).min()
     }
 
     /// The orders for the ground. Their causes have already been written.
@@ -371,12 +384,18 @@ impl<'a> Conductor<'a> {
         self.nodes[node].stage = Stage::Down;
         let killed_by = self.nodes[node].killed_by.take();
         let of_daemon = self.blame_daemon_fault(node, killed_by.is_none());
+        let (mut value, daemon) = (json!({ "status": status }), self.nodes[node].ended_daemon.take());
+        let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
         if killed_by.is_none() && self.nodes[node].impaired_by.is_none() && self.is_member(node) && of_daemon.is_none()
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
-            self.explain(node, format!("exited by itself ({status}){why}"));
+            self.explain(node, format!("exited by itself ({how}){why}"));
         }
-        self.recorder.node(self.name(node), "exit", &BTreeMap::from([("status", status)]));
+        self.note_crash_in_join(node, status, &how);
+        if let Some(daemon) = daemon {
+            value["process"] = daemon.into();
+        }
+        self.recorder.node(self.name(node), "exit", &value);
         self.obligations.exited(node);
         if self.task.header.crashes == Crashes::Stop {
             self.obligations.crashed(node);
@@ -391,11 +410,12 @@ impl<'a> Conductor<'a> {
         self.end_shutdown_of(node);
         self.end_daemon_faults_of(node, of_daemon);
         self.change_meets_exit(node, killed_by, status);
+        self.end_probation_of(node);
         if killed_by.is_none() && of_daemon.is_none() && self.is_member(node) {
-            self.stopped_itself(node, status);
+            self.stopped_itself(node, &how);
         }
         if is_unstarted {
-            self.never_started(node, &format!("exited during the start ({status})"));
+            self.never_started(node, &format!("exited during the start ({how})"));
         }
     }
 

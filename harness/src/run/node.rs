@@ -21,6 +21,17 @@ pub struct ClusterNode {
     pub impaired_by: Option<u32>,
     /// The last such fault after which it stopped.
     pub stopped_after: Option<u32>,
+    /// When the last error of its disk ended, in ns, if the system claims to recover from that.
+    pub restored_ns: Option<u64>,
+    /// The numbers of the latest write that it served, and of the latest one that it did not.
+    pub written: u64,
+    pub unwritten: u64,
+    /// The daemon whose end is ending this life.
+    pub ended_daemon: Option<String>,
+    /// The latest error in its logs, if it is not ready.
+    pub error: Option<String>,
+    /// How many forbidden lines of this life are recorded, by whether it was a member.
+    pub forbidden_lines: [u32; 2],
     /// The durable bytes of each file, as the node reported them.
     pub synced: BTreeMap<String, u64>,
     /// Whether it reports its syncs; if so, all other data is not durable.
@@ -80,7 +91,7 @@ impl ClusterNode {
     pub fn begin(&mut self, now_ns: u64) {
         self.incarnation += 1;
         (self.stage, self.started_ns) = (Stage::Starting, now_ns);
-        self.refusal = None;
+        (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
         self.ignored.clear();
         self.timed_out.clear();
     }

@@ -1,10 +1,10 @@
 //! The phases of a run: the nodes start; the plan's entries are due (the main phase); all faults are lifted; the run waits until
-//! nothing is owed (the drain); the nodes' content is read. Each phase ends by a condition, and has a time limit.
+//! nothing is owed (the drain); the nodes' content is read, and written again. Each phase ends by a condition, and has a time limit.
 
 use serde_json::json;
-use temblor_workloads::plan::{Fault, Plan};
+use temblor_workloads::plan::Fault;
 
-use super::clients::Pending;
+use super::closing::Conclusion;
 use super::conductor::Conductor;
 use super::order::{Lateness, Order};
 use super::reads::ReadSchedule;
@@ -61,6 +61,10 @@ pub(super) enum Phase {
     Reading(u64, bool),
     /// All have been read, or had their time. The ground was asked whether harness or nodes were late.
     Closing(bool),
+    /// Keys are being written again. Holds the time of the next check, in ns.
+    Rewriting(u64, Conclusion),
+    /// That is over. The ground was asked whether harness or nodes were late.
+    Rewritten(Conclusion),
     /// The run is over.
     Over,
 }
@@ -104,6 +108,7 @@ impl Conductor<'_> {
             Phase::Main(until_ns) => return *until_ns,
             Phase::Waiting(wait) => return wait.look_ns,
             Phase::Draining(drain) => return drain.look_ns,
+            Phase::Rewriting(look_ns, _) => return *look_ns,
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
@@ -117,6 +122,7 @@ impl Conductor<'_> {
             | Phase::ExcusingRestart { .. }
             | Phase::Weighing { .. }
             | Phase::Closing(_)
+            | Phase::Rewritten(_)
             | Phase::Over => return u64::MAX,
         };
         let is_idle = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
@@ -151,14 +157,23 @@ impl Conductor<'_> {
             }
             Phase::Healing { .. } => self.drain(),
             Phase::Draining(drain) => self.look_at_drain(drain),
+            Phase::Reading(_, met) if self.read_next_finals() => {
+                self.phase = Phase::Reading(self.now_ns + READ_TIMEOUT_NS, met)
+            }
             Phase::Reading(_, met) => {
                 self.orders.push(Order::Weigh);
                 self.phase = Phase::Closing(met);
             }
+            Phase::Rewriting(_, conclusion) if self.look_at_rewrite() => {
+                self.orders.push(Order::Weigh);
+                self.phase = Phase::Rewritten(conclusion);
+            }
+            Phase::Rewriting(_, conclusion) => self.phase = Phase::Rewriting(self.now_ns + LOOK_NS, conclusion),
             phase @ (Phase::Excusing
             | Phase::ExcusingRestart { .. }
             | Phase::Weighing { .. }
             | Phase::Closing(_)
+            | Phase::Rewritten(_)
             | Phase::Over) => self.phase = phase,
         }
         true
@@ -190,6 +205,9 @@ impl Conductor<'_> {
 
     /// Handles the ground's report of its lateness.
     pub(super) fn weighed(&mut self, lateness: Lateness) {
+        if self.take_sample(lateness) {
+            return;
+        }
         match self.phase {
             Phase::Excusing => self.excuse_start(lateness),
             Phase::ExcusingRestart { again } => {
@@ -221,7 +239,15 @@ impl Conductor<'_> {
                     self.phase = Phase::Draining(Drain::begin(self.now_ns, true));
                     return;
                 }
-                self.drained(is_met, lateness.of_settled_nodes());
+                self.close(is_met, lateness.of_settled_nodes());
+            }
+            Phase::Rewritten(_) => {
+                if self.rewrite.has_given_up {
+                    self.record_lateness(lateness, self.rewrite.begun_ns, self.task.bound_ms * 1_000_000);
+                }
+                if let Phase::Rewritten(conclusion) = std::mem::replace(&mut self.phase, Phase::Over) {
+                    self.drained(conclusion);
+                }
             }
             _ => {}
         }
@@ -267,12 +293,14 @@ impl Conductor<'_> {
         if !anchors.is_empty() {
             self.orders.push(Order::LookOut(anchors));
         }
+        self.begin_samples();
         self.play_from(0);
     }
 
     /// Lifts all faults, so that all nodes run again.
     pub(super) fn heal(&mut self) {
         self.leave_faulty();
+        self.sample_lateness();
         for id in self.faults.keys() {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
         }
@@ -306,6 +334,11 @@ impl Conductor<'_> {
         let lacking: Vec<&str> = lacking.map(|(f, _)| *f).collect();
         if !lacking.is_empty() {
             value["unsupported"] = json!(lacking);
+        }
+        // Maelstrom's tests pass whatever their partitions met.
+        let plan = self.task.plan;
+        if !plan.faults.is_empty() && !plan.maelstrom && !self.recorder.has_effect {
+            value["planned_faults"] = json!(plan.faults.len());
         }
         self.recorder.nemesis(kind, "heal", &value);
         self.orders.push(Order::Watch);
@@ -347,71 +380,5 @@ impl Conductor<'_> {
         self.ask_again(now_ns - drain.begun_ns);
         drain.look_ns = now_ns + LOOK_NS;
         self.phase = Phase::Draining(drain);
-    }
-
-    /// Ends the run, with notes about everything that is still open. `of_reads` is the lateness during the last reads.
-    fn drained(&mut self, met: bool, of_reads: Lateness) {
-        let of_restart = self.restart_lateness.filter(|_| self.awaits_restart());
-        let lateness = of_restart.unwrap_or(self.report.lateness);
-        // A node that still works through old requests is overloaded, not silent.
-        let is_behind = |node: &usize| self.nodes[*node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS);
-        let owes_replies = |node: &usize| !self.nodes[*node].ignored.is_empty() || self.is_asked_since(*node, 0);
-        let overloaded = (0..self.nodes.len()).filter(is_behind).find(owes_replies);
-        let is_late = of_restart.is_some()
-            || overloaded.is_some()
-            || lateness.excuses(self.task.bound_ms * 1_000_000)
-            || of_reads.excuses(READ_TIMEOUT_NS);
-        if !is_late {
-            self.report_silence();
-        }
-        self.abandon(None, ("timeout", "no answer by the end of the drain"));
-        self.note_errors();
-        self.note_skipped_faults();
-        self.note_forced_scenes();
-        self.note_versions();
-        self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
-        // The others may serve without it. If they don't, that is the worse finding, which this must not hide.
-        if let Some(reason) = self.unready_daemon.take().filter(|_| met) {
-            self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
-        }
-        let unmet = self.obligations.unmet();
-        let (kind, value) = match (met, is_late) {
-            (true, _) => (Type::Ok, json!({})),
-            (false, false) => (Type::Ok, json!({ "unmet": unmet })),
-            (false, true) => {
-                let late_us = lateness.worst_us().max(of_reads.worst_us());
-                let mut value = json!({ "unmet": unmet, "late_us": late_us });
-                if let Some(node) = overloaded {
-                    value["overloaded"] = json!(self.name(node));
-                }
-                (Type::Info, value)
-            }
-        };
-        self.recorder.nemesis(kind, "drained", &value);
-        self.phase = Phase::Over;
-    }
-
-    /// The running nodes that have left requests unanswered beyond the bound.
-    fn report_silence(&mut self) {
-        for node in 0..self.nodes.len() {
-            let unanswered = self.clients.unanswered(Some(node));
-            let open = unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count()
-                + self.nodes[node].ignored.len();
-            // A node that has not answered its first `init` was judged by that.
-            let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
-            if open > 0 && is_known && !self.is_restarting(node) && self.is_reached(node) {
-                let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
-                self.recorder.node(self.name(node), "silent", &value);
-                self.explain(node, format!("left {} unanswered", counted(open, "request", "requests")));
-            }
-        }
-    }
-
-    /// Whether an unanswered request counts against its node. A user's node may lose a request during a fault, if it answers later
-    /// ones.
-    pub(super) fn is_missed(&self, pending: &Pending) -> bool {
-        let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
-        let may_lose = *maelstrom || settle_us.is_some() && !faults.is_empty();
-        !may_lose || pending.msg_id > self.nodes[pending.node].answered
     }
 }

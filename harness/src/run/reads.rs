@@ -1,9 +1,9 @@
 //! Reads after the heal: with growing pauses during the drain if nodes report nothing, and once more in the end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use temblor_workloads::plan::Ask;
-use temblor_workloads::workloads::Finals;
+use temblor_workloads::workloads::{FINALS_MAX, Finals};
 
 use super::conductor::Conductor;
 use super::schedule::ScheduleEntry;
@@ -13,6 +13,30 @@ use crate::run::client_op::Asked;
 const READ_EVERYWHERE: usize = 16;
 /// The first time, in ns since the drain began.
 const FIRST_NS: u64 = 100_000_000;
+
+/// The most final requests of a description's own workload that a node gets at a time.
+const FINALS_AT_ONCE: usize = 32;
+
+/// The final requests that name a part of the system, which no other request makes up for.
+#[derive(Debug, Default)]
+pub(super) struct FinalReads {
+    /// Those that each node has yet to get.
+    waiting: BTreeMap<usize, VecDeque<Asked>>,
+    /// One request for each part.
+    asked: BTreeMap<u64, Asked>,
+    /// The parts for which some node has answered.
+    pub answered: BTreeSet<u64>,
+    /// The nodes that have answered since they last got some.
+    answering: BTreeSet<usize>,
+}
+
+impl FinalReads {
+    /// Takes a node's answer to any request.
+    pub fn answer(&mut self, node: usize, asked: Asked) {
+        self.answered.extend(asked.part_read());
+        self.answering.insert(node);
+    }
+}
 
 /// The schedule of these reads.
 #[derive(Debug)]
@@ -48,11 +72,49 @@ impl Conductor<'_> {
 
     /// Sends the workload's final requests.
     pub(super) fn read_in_the_end(&mut self) {
+        self.finals = FinalReads::default();
         match self.workload.finals {
-            Finals::Once(all) => all(self.task.plan).into_iter().for_each(|(node, asked)| self.read_soon(node, asked)),
+            Finals::Once(all) => self.read_each(all(self.task.plan)),
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
         }
+    }
+
+    fn read_each(&mut self, all: Vec<(usize, Asked)>) {
+        let mut sent = vec![0; self.nodes.len()];
+        for (node, asked) in all {
+            self.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
+            sent[node] += 1;
+            match asked.part_read().is_some() && sent[node] > FINALS_AT_ONCE {
+                true => self.finals.waiting.entry(node).or_default().push_back(asked),
+                false => self.read_soon(node, asked),
+            }
+        }
+        for template in self.task.plan.requests.iter().filter(|of| of.is_final && of.combinations() > FINALS_MAX) {
+            let (name, count) = (&template.name, template.combinations());
+            let note = format!(
+                "the final {name} stands for {count} requests; each node got {FINALS_MAX} of them, evenly spread"
+            );
+            self.report.notes.extend((!self.report.notes.contains(&note)).then_some(note));
+        }
+    }
+
+    /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were any.
+    pub(super) fn read_next_finals(&mut self) -> bool {
+        let answering = std::mem::take(&mut self.finals.answering);
+        self.finals.waiting.retain(|node, waiting| answering.contains(node) && !waiting.is_empty());
+        let mut next = Vec::new();
+        for (node, waiting) in &mut self.finals.waiting {
+            next.extend(waiting.drain(..FINALS_AT_ONCE.min(waiting.len())).map(|asked| (*node, asked)));
+        }
+        next.iter().for_each(|(node, asked)| self.read_soon(*node, *asked));
+        !next.is_empty()
+    }
+
+    /// The first of them that no node has answered, in words.
+    pub(super) fn unanswered_final(&self) -> Option<String> {
+        let (_, asked) = self.finals.asked.iter().find(|(part, _)| !self.finals.answered.contains(part))?;
+        Some(format!("`{}` {}", asked.f(), asked.value_in(self.task.plan)))
     }
 
     /// Reads everything that each node has, if that is judged.

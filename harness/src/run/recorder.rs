@@ -32,6 +32,8 @@ pub struct Recorder {
     server: Option<String>,
     /// The aims of the faults that have begun, by their ids.
     aims: BTreeMap<u64, String>,
+    /// Whether an op of the nemesis has ended as `ok`.
+    pub(super) has_effect: bool,
 }
 
 /// A completion's or an indication's type.
@@ -76,12 +78,18 @@ impl Recorder {
     /// # Errors
     /// The first line can't be written.
     pub fn begin(file: Option<Box<dyn Write>>, piece: usize, header: &Header) -> io::Result<Self> {
+        Self::begin_with(file, piece, &header.sealed())
+    }
+
+    /// The same with this value in the first line.
+    pub(crate) fn begin_with(file: Option<Box<dyn Write>>, piece: usize, first: &impl Serialize) -> io::Result<Self> {
         let (buffer, failure) = (Vec::with_capacity(64 << 10), None);
         let (server, aims) = (None, BTreeMap::new());
-        let mut recorder = Self { file, piece, buffer, index: 0, now_ns: 0, last_ns: 0, failure, server, aims };
+        let mut recorder =
+            Self { file, piece, buffer, index: 0, now_ns: 0, last_ns: 0, failure, server, aims, has_effect: false };
         recorder.begin_op();
         recorder.string("nemesis");
-        recorder.line(Type::Info, "run", &header.sealed());
+        recorder.line(Type::Info, "run", first);
         recorder.flush();
         match recorder.failure.take() {
             Some(error) => Err(error),
@@ -243,6 +251,7 @@ impl Recorder {
     pub fn nemesis(&mut self, kind: Type, f: &str, value: &impl Serialize) {
         self.begin_op();
         self.string("nemesis");
+        self.has_effect |= kind == Type::Ok;
         if self.aims.is_empty() {
             return self.rest(kind, f, value);
         }

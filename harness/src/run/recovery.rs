@@ -28,14 +28,18 @@ const UNWRITTEN_MAX: u64 = 20;
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
     /// The number of the last request before the heal.
-    since: u64,
+    pub since: u64,
     owes_write: bool,
     /// The nodes that have served a read.
     readers: BTreeSet<usize>,
     /// Whether each node has to serve a read of a key, because each did before the heal.
     owes_every_node: bool,
     /// The keys that nobody has read yet.
-    unread: BTreeSet<u64>,
+    pub unread: BTreeSet<u64>,
+    /// Where the next reads begin among them, so that keys which are gone don't hide the others.
+    next_key: u64,
+    /// Whether any request has succeeded since the heal.
+    pub is_served: bool,
     /// Whether clients had to ask again.
     is_repeated: bool,
     /// The number of the latest write that succeeded, also before the heal.
@@ -48,7 +52,7 @@ pub(super) struct Recovery {
 /// The numbers and keys that a plan uses.
 #[derive(Debug)]
 pub(super) struct Extent {
-    last_number: u64,
+    pub last_number: u64,
     pub keys: BTreeSet<u64>,
 }
 
@@ -67,6 +71,7 @@ impl Extent {
 impl Recovery {
     /// Records a request that succeeded.
     pub fn served(&mut self, now_ns: u64, pending: Pending) {
+        self.is_served |= pending.msg_id > self.since && pending.asked.request_type().effect != Effect::Stream;
         match (pending.asked.request_type().effect, pending.asked.key_read()) {
             _ if pending.msg_id <= self.since => {}
             (_, Some(key)) => {
@@ -154,13 +159,20 @@ impl Conductor<'_> {
         let bound_ns = self.task.bound_ms * 1_000_000;
         self.recovery.is_repeated = true;
         self.probe_rounds += 1;
-        self.recovery.next_ns = self.now_ns + PAUSE_NS.max(bound_ns / ROUNDS);
+        self.recovery.next_ns = self.now_ns + self.pause_ns();
         let hides_nothing = self.obligations.met() || !self.is_every_node_read() && waited_ns > bound_ns / 2;
+        let Recovery { unread, next_key, .. } = &self.recovery;
+        let keys =
+            Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
+        let has_more = unread.len() > READS_AT_ONCE;
         for node in 0..self.nodes.len() {
             if self.is_asked_since(node, self.recovery.since) {
                 continue;
             }
-            let mut unread: Vec<u64> = self.recovery.unread.iter().copied().take(READS_AT_ONCE).collect();
+            if has_more && self.takes_requests(node) {
+                self.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
+            }
+            let mut unread = keys.clone();
             if unread.is_empty() && self.recovery.owes_every_node && !self.recovery.readers.contains(&node) {
                 unread.extend(self.keys().last());
             }
@@ -171,6 +183,11 @@ impl Conductor<'_> {
                 self.probe(node);
             }
         }
+    }
+
+    /// The pause between two rounds of attempts, in ns.
+    pub(super) fn pause_ns(&self) -> u64 {
+        PAUSE_NS.max(self.task.bound_ms * 1_000_000 / ROUNDS)
     }
 
     /// Whether a node has an open request that is newer than the one with this number.
@@ -199,6 +216,10 @@ impl Conductor<'_> {
     /// own, and those after the heal another.
     pub(super) fn probed_key(&self) -> u64 {
         let last = self.extent.keys.last().copied().unwrap_or(0);
+        // A lock of the plan, or of an earlier probe, may be taken for longer than the time to settle.
+        if self.awaits_recovery() && self.lease_ns() > 0 {
+            return last.saturating_add(1 + self.probe_rounds);
+        }
         let is_second = self.heals && !self.task.plan.scenes.is_empty();
         last.saturating_add(if self.key_read().is_some() { 1 + u64::from(is_second) } else { 0 })
     }

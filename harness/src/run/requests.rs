@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use temblor_workloads::workloads::clients::{Outcome, Turn};
-use temblor_workloads::workloads::request::Record;
+use temblor_workloads::workloads::request::{Effect, Record};
 
 use super::clients::Pending;
 use super::conductor::Conductor;
@@ -24,6 +24,8 @@ const REST_NS: u64 = 50_000_000;
 const NOT_SUPPORTED: &str = "code 10";
 /// The error for a key that does not exist.
 const NO_SUCH_KEY: &str = "code 20";
+/// The errors that a node gives because of its data.
+const OF_DATA: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
 
 /// How many different errors are counted, and how much of each, in characters.
 const ERRORS_MAX: usize = 1_000;
@@ -177,7 +179,7 @@ impl Conductor<'_> {
             return self.after_request(client, pending, Outcome::Unknown);
         }
         large_values::restore(pending.asked, value, &self.task.plan.sizes);
-        self.count(pending.asked, None);
+        self.count(pending, None);
         self.recovery.served(self.now_ns, pending);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
         self.recorder.returned_in(self.task.plan, request, of.result, value);
@@ -219,7 +221,7 @@ impl Conductor<'_> {
             let kind = text.chars().filter(|c| !c.is_ascii_digit()).collect();
             self.errors.entry(kind).or_insert((0, text)).0 += 1;
         }
-        self.count(pending.asked, error);
+        self.count(pending, error);
         if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
             self.recovery.served(self.now_ns, pending);
         }
@@ -227,8 +229,17 @@ impl Conductor<'_> {
         self.recorder.client_in(self.task.plan, kind, request, error);
     }
 
-    /// Counts a request that ended, by its name.
-    fn count(&mut self, asked: Asked, error: Option<(&str, &str)>) {
+    /// Counts a request that ended, by its name and by its node.
+    fn count(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
+        let is_answer = error.is_none_or(|(code, _)| OF_DATA.contains(&code));
+        if is_answer {
+            self.finals.answer(node, asked);
+        }
+        if asked.request_type().effect == Effect::Write {
+            let state = &mut self.nodes[node];
+            state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
+            state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
+        }
         let (ended, refused, latest) = self.unsupported.entry(asked.f()).or_default();
         *ended += 1;
         if let Some((_, text)) = error.filter(|(code, _)| *code == NOT_SUPPORTED) {

@@ -28,7 +28,9 @@ impl Conductor<'_> {
     pub(super) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
         let reaction = self.consult(|clients, run| clients.completed(&completion, run));
-        for fact in reaction.facts {
+        self.rewritten(client, pending.node, outcome);
+        // Nobody reads what is written after the final reads.
+        for fact in reaction.facts.into_iter().filter(|_| !self.rewrite.is_writing) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
                 Fact::Holds(element) => self.obligations.delivered(pending.node, element),
@@ -56,6 +58,9 @@ impl Conductor<'_> {
 
     /// Sends the next request of a client whose pause is over.
     pub(super) fn resume_client(&mut self, client: u32) {
+        if matches!(self.phase, Phase::Rewritten(_)) {
+            return;
+        }
         if let Some((node, asked)) = self.consult(|clients, run| clients.resume(client, run)) {
             self.ask_as(client, node, asked);
         }
@@ -71,7 +76,9 @@ impl Conductor<'_> {
     /// Takes the next step of a task.
     pub(super) fn wake_task(&mut self, task: u64) {
         let step = match self.phase {
-            Phase::Reading(..) | Phase::Closing(_) => Step::Pause(CLOSING_NS),
+            Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) | Phase::Rewritten(_) => {
+                Step::Pause(CLOSING_NS)
+            }
             _ => self.consult(|clients, run| clients.wake(task, run)),
         };
         match step {

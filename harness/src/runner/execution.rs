@@ -120,6 +120,10 @@ pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interr
         launch.in_machines = true;
         plan.to_mut().surroundings.disk = system.disk(&plan, executor);
     }
+    let lease_ms = system.real().and_then(|real| real.description.features().lease_ms);
+    if lease_ms.is_some() && plan.surroundings.lease_ms.is_none() {
+        plan.to_mut().surroundings.lease_ms = lease_ms;
+    }
     // A smaller plan may have lost its upgrades. Its run is one of the old version.
     let launch = launch.for_plan(&plan);
     let foreign = if launch.upgrade.is_some() {
@@ -160,9 +164,13 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
         true => error,
         false => error.context(format!("the run in {} failed", folder.path().display())),
     })?;
-    let kept = keep(&folder, record, &ended);
+    let mut kept = keep(&folder, record.clone(), &ended);
     let history = History::open(folder.path())?;
     let verdict = history.judge(options)?;
+    if let Some(outages) = history.outages() {
+        ended.facts["outages"] = json!(outages);
+        kept = kept.and_then(|()| keep(&folder, record, &ended));
+    }
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(&verdict)) {
         watch.check(&verdict)?;
     }

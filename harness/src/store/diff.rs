@@ -27,24 +27,40 @@ impl Difference {
         let pairs = (1..).map(|line| (line, first.next(), second.next()));
         let (line, a, b) = pairs
             .take_while(|(_, a, b)| a.is_some() || b.is_some())
-            .find(|(line, a, b)| a != b && !(*line == 1 && is_same_header(*a, *b)))?;
+            .find(|(line, a, b)| a != b && !(*line == 1 && is_same_header(*a, *b)) && !is_same_heal(*a, *b))?;
+        // Earlier versions ended a run before its keys were written again.
+        if op(a, "drained").is_some() && op(b, "rewrite").is_some() {
+            return None;
+        }
         Some(Self { line, recorded: text(a), now: text(b) })
     }
 }
 
+/// The op in a line, if it is this one of the nemesis.
+fn op(line: Option<&[u8]>, f: &str) -> Option<Value> {
+    serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == f && op["process"] == "nemesis")
+}
+
+/// Earlier versions did not say how many faults a plan had if none took effect.
+fn is_same_heal(recorded: Option<&[u8]>, now: Option<&[u8]>) -> bool {
+    let (Some(recorded), Some(mut now)) = (op(recorded, "heal"), op(now, "heal")) else { return false };
+    now["value"].as_object_mut().map(|value| value.shift_remove("planned_faults"));
+    recorded == now
+}
+
 fn is_same_header(first: Option<&[u8]>, second: Option<&[u8]>) -> bool {
-    let op = |line: Option<&[u8]>| serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == "run");
-    let (Some(mut first), Some(mut second)) = (op(first), op(second)) else { return false };
+    let (Some(mut first), Some(mut second)) = (op(first, "run"), op(second, "run")) else { return false };
     align_headers(&mut first, &mut second);
     first == second
 }
 
 /// Removes the keys that earlier versions did not write from the first ops of two histories, unless both have a value to compare.
 pub(crate) fn align_headers(first: &mut Value, second: &mut Value) {
-    let both_settle = [&*first, &*second].iter().all(|op| op["value"].get("settle_us").is_some());
+    let is_lacking = |key: &&str| [&*first, &*second].iter().any(|op| op["value"].get(key).is_none());
+    let lacking: Vec<&str> = ["settle_us", temblor_checkers::guarantees::KEY].into_iter().filter(is_lacking).collect();
     let headers = [first, second].into_iter().filter(|op| op["f"] == "run");
     for header in headers.filter_map(|op| op.get_mut("value")?.as_object_mut()) {
-        header.retain(|key, _| key != "checksum" && (both_settle || key != "settle_us"));
+        header.retain(|key, _| key != "checksum" && !lacking.contains(&key.as_str()));
     }
 }
 

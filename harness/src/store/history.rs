@@ -13,6 +13,7 @@ use temblor_checkers::foreign::{Reading, Settings, Utf8};
 use temblor_checkers::header::Header;
 use temblor_checkers::judge::{Judge, JudgeError};
 use temblor_checkers::options::{FifoGaps, Options};
+use temblor_checkers::outage::Outage;
 use temblor_checkers::own::OwnChecker;
 use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
 use temblor_checkers::steps::{TypedSteps, TypedVerdict};
@@ -106,6 +107,11 @@ impl History {
             self.judge(&Options::default())?;
         }
         Ok(judged().as_ref().and_then(|typed| typed.steps_of(witness)).cloned().unwrap_or_default())
+    }
+
+    /// The outages that its latest verdict has found, the longest first; `None` unless it is of a real system.
+    pub(crate) fn outages(&self) -> Option<Vec<Outage>> {
+        self.judged.lock().unwrap_or_else(PoisonError::into_inner).as_ref()?.outages.clone()
     }
 
     /// Its content from the beginning, as JSON lines.

@@ -58,6 +58,17 @@ pub(crate) fn first_error(path: &Path) -> Option<String> {
     text.lines().find(|line| is_error(line)).or_else(plainly).map(printable)
 }
 
+/// The last line near the end of a log that reports an error; without one, its last line if that is wanted.
+pub(crate) fn last_error(path: &Path, or_last: bool) -> Option<String> {
+    let lines = last_lines(path, usize::MAX);
+    let lines = || lines.iter().enumerate().rev().filter(|(_, line)| !line.trim().is_empty());
+    let error = lines().take(BACKTRACE).find(|(_, line)| is_error(line) || line.contains("error"));
+    let (at, line) = error.or_else(|| lines().next().filter(|_| or_last))?;
+    // A Rust panic has its message in the next line.
+    let message = lines().find(|(next, _)| *next == at + 1 && line.ends_with(':'));
+    Some(message.map_or(line, |(_, message)| message).trim().to_owned())
+}
+
 /// Whether a line of a log reports an error.
 pub(crate) fn is_error(line: &str) -> bool {
     let words =

@@ -28,9 +28,9 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'] }\n\
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
-/// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles and membership
-/// have them.
-const OF_COMMANDS: [&str; 12] = [
+/// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
+/// crashes and recovery have them.
+const OF_COMMANDS: [&str; 17] = [
     "about",
     "install",
     "breaks",
@@ -43,6 +43,11 @@ const OF_COMMANDS: [&str; 12] = [
     "ready",
     "after",
     "joined",
+    "recovers-from",
+    "lock",
+    "majority",
+    "forbidden",
+    "allowed",
 ];
 
 pub fn trials() -> Vec<Trial> {
@@ -62,10 +67,9 @@ fn every_key() {
         let refusal = Description::parse(&changed(section, "?", 1.into()), None).unwrap_err().message;
         let keys: Vec<&str> = refusal.split('`').skip(3).step_by(2).collect();
         assert!(keys.len() >= 2, "{refusal}");
-        for key in keys
-            .into_iter()
-            .filter(|key| !sections.contains(key) && (!OF_COMMANDS.contains(key) || section == "adapter"))
-        {
+        for key in keys.into_iter().filter(|key| {
+            !sections.contains(key) && (!OF_COMMANDS.contains(key) || (section, *key) == ("adapter", "ready"))
+        }) {
             let value = changes.get(section).map_or(changes.get(key), |section| section.get(key));
             let text = changed(section, key, value.unwrap_or_else(|| panic!("{section} {key} needs a change")).clone());
             match effects(folder.path(), &text) {

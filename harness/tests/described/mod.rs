@@ -2,9 +2,11 @@
 
 mod admin;
 mod application;
+mod crashes;
 mod keys;
 mod membership;
 mod own;
+mod recovery;
 mod requests;
 mod roles;
 mod schema;
@@ -23,6 +25,7 @@ pub fn trials() -> Vec<Trial> {
     [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials(), own::trials()]
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
+        .chain([crashes::trials(), recovery::trials()])
         .flatten()
         .collect()
 }
@@ -64,6 +67,20 @@ fn plan_with_kill(temblor: &Temblor, words: &str) {
     plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1_700_000 }, "fault": { "kill": { "node": "n1" } } }]);
     (plan["length_us"], plan["rules"], plan["unprobed"]) = (json!(1_900_000), json!([]), json!([]));
     temblor.write("plan.json", plan.to_string());
+}
+
+/// The same with another fault of n1.
+fn plan_with(temblor: &Temblor, fault: &str) {
+    plan_with_kill(temblor, "store.toml");
+    temblor.write("plan.json", temblor.read("plan.json").replace("\"kill\"", &format!("{fault:?}")));
+}
+
+/// The end of a script that runs until a signal ends it.
+const IDLE: &str = "while :; do sleep 0.05; done";
+
+/// The line of a description for a daemon `d` with this script, and with these further keys.
+fn daemon(script: &str, keys: &str) -> String {
+    format!("process = [{{ {keys} name = 'd', command = ['sh', '-c', {script:?}] }}]")
 }
 
 #[track_caller]

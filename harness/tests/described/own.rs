@@ -16,6 +16,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("own_workload_of_the_docs_holds_for_a_correct_store", the_example_holds),
         trial("own_workload_of_the_docs_finds_explains_and_shrinks_a_flaw", the_example_finds_a_flaw),
+        trial("own_final_request_covers_its_range", a_final_request_covers_its_range),
         trial("own_workload_runs_in_a_campaign", a_campaign_reports_the_property),
         trial("own_requests_may_have_the_names_of_ours", names_mean_nothing),
         trial("own_checker_that_misbehaves_never_gives_ok", a_misbehaving_checker_is_unknown),
@@ -51,6 +52,27 @@ fn the_example_holds() {
     change(&temblor, "check.py", "len(sold)", "100");
     assert_says(&temblor.run(RUN).expect(3), "`book` requests succeeded");
     temblor.nothing_is_left();
+}
+
+fn a_final_request_covers_its_range() {
+    let temblor = super::store("echo", "echoes-exact", "none");
+    temblor.write("check.sh", r#"cat >/dev/null; echo '{"valid":true,"checked":1}'"#);
+    let finals = |range: &str| {
+        let requests = format!(
+            "[{{ type = 'tick' }}, {{ type = 'get', final = true, slot = '{range}', of.one_of = ['a', 'b'] }}]"
+        );
+        let workload = format!("workload.echo = {{ requests = {requests}, check = ['sh', '{{here}}/check.sh'] }}");
+        super::describe(&temblor, &format!("nodes = 2\npromises.echo = []\n{workload}"));
+        let ended = temblor.run_in_time("run store.toml --nemesis none --time-limit 500ms --settle 300ms --seed 1", 0);
+        let history = temblor.json_lines("results/latest/history.jsonl");
+        let gets =
+            history.iter().filter(|op| op["f"] == "get" && op["type"] == "invoke").map(|op| op["value"].to_string());
+        (std::collections::BTreeSet::from_iter(gets).len(), ended)
+    };
+    assert_eq!(finals("1..50").0, 2 * 50 * 2);
+    let (count, ended) = finals("1..5000");
+    assert_eq!(count, 2 * 1_000);
+    assert_says(&ended, "the final get stands for 10000 requests");
 }
 
 fn the_example_finds_a_flaw() {

@@ -58,6 +58,11 @@ fn aimed() {
 fn lost_reply() {
     let temblor = tiers();
     plan_with(&temblor, "proxy/db", json!({ "delay": { "delay_us": 200_000, "links": [["db1", "proxy1"]] } }));
+    // A run in which no request gets an answer is never OK.
+    let mut plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
+    (plan["faults"][0]["for_us"], plan["operations"][4]["when"]["at_us"]) = (json!(600_000), json!(1_400_000));
+    plan["length_us"] = json!(1_500_000);
+    temblor.write("plan.json", plan.to_string());
     assert_says(&temblor.run_in_time(&format!("{RUN} --variant retries"), 1), "VIOLATION of reads-repeat-nothing");
     // A failed run keeps its data.
     assert_eq!(temblor.shell("cd out/latest/nodes/db1; stat -c %a copy; cat copy").expect(0).out, "600\ndb 1 of 2");

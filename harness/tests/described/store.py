@@ -63,6 +63,8 @@ def watch(watcher: int, first: int, opens: bool) -> dict[str, object]:
 def hold(kind: str, key: str, body: dict[str, Any]) -> dict[str, object] | int:
     """Serves the holder of a lock. The resource refuses a token once it has seen a higher one."""
     if kind == "renew":
+        if flaw == "takes-leases-back":
+            state["held"].pop(key, None)
         if state["held"].get(key, [0])[0] != body["token"]:
             return 22
         state["held"][key][1] = now() + body["lease_ms"] / 1000 * (flaw != "ignores-renewals")
@@ -160,6 +162,15 @@ def serve(kind, key, body):
     return {"echo": STRANGE if invents else body.get("echo"), "id": count}
 
 
+def keys(body):
+    named = [body.get("key", -1), *body.get("offsets", []), *(op[1] for op in body.get("txn", []))]
+    return [int(key) for key in named]
+
+
+def is_write(body):
+    return body["type"] not in READS and any(op[0] != "r" for op in body.get("txn", ["w"]))
+
+
 def answer(body):
     kind = body["type"]
     if kind in ("init", "topology"):
@@ -170,6 +181,8 @@ def answer(body):
     time.sleep(0.25 if flaw == "overloaded" else 0)
     is_away = flaw in ("stays-away", "stops-" + kind) or flaw == "slow-service" and time.time() < begun + 1
     if flaw in ("refuses", "refuses-" + kind) or restarted and is_away or flaw == "rarely" and state["asked"] % 25 != 1:
+        return 11
+    if restarted and 0 in keys(body) and (flaw == "dead-key" or flaw == "frozen-key" and is_write(body)):
         return 11
     if flaw == "wears-out" and state["asked"] > 50:
         return 13
@@ -184,6 +197,9 @@ begun = time.time()
 for line in sys.stdin:
     request = json.loads(line)
     body = request["body"]
+    if flaw == "loses-a-request" and state["asked"] == 140:
+        state["asked"] += 1
+        continue
     reply = answer(body)
     reply = {"type": "error", "code": reply} if isinstance(reply, int) else {"type": body["type"] + "_ok", **reply}
     # A store that works hard for a mere read waits for a processor on a busy machine, and that would excuse its flaw.

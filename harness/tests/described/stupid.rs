@@ -4,7 +4,7 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use temblor_workloads::workloads::WORKLOADS;
 
-use super::{assert_says, describe, plan_with_kill, registers, store, trial};
+use super::{IDLE, assert_says, daemon, describe, plan_with, plan_with_kill, registers, store, trial};
 
 const RUN: &str = "run store.toml --plan plan.json";
 
@@ -35,6 +35,9 @@ pub fn trials() -> Vec<Trial> {
         let flaws = [("none", Some(0)), ("refuses", None), ("stays-away", Some(1)), ("invents", Some(1))].into_iter();
         let flaws = flaws.chain((workload != "echo").then_some(("forgets", Some(1))));
         let flaws = flaws.map(|(flaw, code)| (flaw.to_owned(), code));
+        let has_keys = ["lin-kv", "kafka", "lock", "watch", "txn-list-append", "txn-rw-register"].contains(&workload);
+        let flaws = flaws
+            .chain(["dead-key", "frozen-key"].map(|flaw| (flaw.to_owned(), Some(1))).into_iter().filter(|_| has_keys));
         for (flaw, code) in flaws.chain(kinds.iter().map(|kind| (format!("refuses-{kind}"), None))) {
             trials.push(trial(format!("{workload} with the flaw {flaw}"), move || {
                 judged(workload, promises, &flaw, code)
@@ -77,7 +80,29 @@ pub fn trials() -> Vec<Trial> {
             assert_says(&temblor.run_in_time(&format!("run store.toml {flags} --seed 1"), code), words);
         }));
     }
+    for (workload, signal, code, words) in [
+        ("lin-kv", "ABRT", 1, "n1 crashed (d: signal 6, SIGABRT) after SIGTERM"),
+        ("g-set", "SEGV", 1, "n1 crashed (d: signal 11, SIGSEGV) after SIGTERM"),
+        ("queue", "TERM", 0, "OK"),
+    ] {
+        trials.push(trial(format!("{workload} with a daemon that ends by SIG{signal} at a shutdown"), move || {
+            let temblor = store(workload, row(workload).0, "none");
+            describe(&temblor, &daemon(&format!("trap 'trap - TERM; kill -{signal} $$' TERM; {IDLE}"), ""));
+            plan_with(&temblor, "shutdown");
+            assert_says(&temblor.run_in_time(RUN, code), words);
+        }));
+    }
+    for (flaw, code, words) in [("none", 0, "ok lease-kept held,"), ("takes-leases-back", 1, "before the lease ended")]
+    {
+        trials.push(trial(format!("lease-kept with the flaw {flaw}"), move || {
+            let temblor = store("lock", "mutual-exclusion,lease-kept", flaw);
+            describe(&temblor, "adapter.supports = ['renew']\nlock.lease = '600ms'");
+            assert_says(&temblor.run_in_time("run store.toml --nemesis none --time-limit 3s --seed 1", code), words);
+            assert!(temblor.read("results/latest/history.jsonl").contains(r#""lease_ms":600"#));
+        }));
+    }
     trials.push(trial("each node is asked until it serves again", one_node_away));
+    trials.push(trial("an adapter may lose a request before the heal, if it answers later ones", lost_request));
     trials.push(trial("a fault of a late scene waits for its node", late_scene));
     trials.push(trial("one register is written only at the beginning", cold_register));
     trials.push(trial("a write counts though its node is gone for good", lost_with_node));
@@ -120,6 +145,13 @@ fn one_node_away() {
         temblor.write("plan.json", plan.to_string());
         assert_says(&temblor.run_in_time(RUN, code), words);
     }
+}
+
+fn lost_request() {
+    let temblor = store("echo", "echoes-exact", "loses-a-request");
+    plan_with(&temblor, "pause");
+    describe(&temblor, "model.settle = '6s'");
+    temblor.run_in_time(RUN, 0);
 }
 
 fn late_scene() {

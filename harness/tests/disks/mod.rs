@@ -2,6 +2,7 @@
 
 mod faults;
 mod limits;
+mod recovery;
 
 use std::fs::File;
 
@@ -37,10 +38,12 @@ const TWINS: [(&str, &str); 9] = [
 ];
 
 pub fn trials() -> Vec<Trial> {
-    let caught = MISTAKES
-        .map(|(way, flags, why)| trial(format!("{way} is caught by {flags}"), move || is_caught(way, flags, why)));
+    let caught = MISTAKES.map(|(way, flags, why)| {
+        trial(format!("{way} is caught by chance, in 30 runs with {flags}"), move || is_caught(way, flags, why))
+    });
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));
-    let others = faults::CASES.into_iter().chain(limits::CASES).map(|(name, case)| trial(name, case));
+    let others =
+        faults::CASES.into_iter().chain(limits::CASES).chain(recovery::CASES).map(|(name, case)| trial(name, case));
     caught.into_iter().chain(passing).chain(others).collect()
 }
 

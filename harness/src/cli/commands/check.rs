@@ -39,7 +39,10 @@ pub fn check(args: &CheckArgs) -> Result<Exit> {
             // A name with a newline could look like a verdict.
             let title = format!("{}{system}", path.display()).replace('\n', "\\n");
             let (reading, nodes) = (reading::text(&history), roster::text(&history)?);
-            answer(&format!("{title}\n{reading}{nodes}{}", summary::verdict(&verdict)))?;
+            answer(&format!(
+                "{title}\n{reading}{nodes}{}",
+                summary::verdict_with(&verdict, history.outages().as_deref())
+            ))?;
         }
     }
     Ok(exit)

@@ -1,12 +1,14 @@
 //! `temblor run`: from the command line to files in a run folder and a verdict.
 
 mod cost;
+mod series;
 
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
 use temblor_checkers::isolation::is_level;
+use temblor_checkers::outage::Outage;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::class_of;
 use temblor_workloads::lectures;
@@ -23,8 +25,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::info;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::html::run::REPORT;
-use crate::report::roster;
-use crate::report::summary;
+use crate::report::{outages, roster, summary};
 use crate::runner::execution::{Execution, RunSpec, block_on, die_of_panics, execute, open};
 use crate::runner::generator;
 use crate::runner::trial::Trials;
@@ -35,6 +36,7 @@ use crate::store::ranking::broken;
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System, upgrade};
 use cost::{Cost, available};
+use series::Series;
 
 /// Runs one plan, or one plan per seed, and judges each run.
 pub fn run(args: &RunArgs) -> Result<Exit> {
@@ -145,33 +147,27 @@ fn is_for_real_time(plan: &Plan) -> Result<()> {
 async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Result<Exit> {
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let program = info::program(&subject.launch.program)?;
-    let (mut exit, mut finished, mut violations, mut idle) = (Exit::Clean, 0, 0, 0);
+    let mut series = Series::default();
     let in_brief = args.runs > 1 && !args.judge.json;
     let (mut shown, mut reached): (Option<FinishedRun>, Option<Reached>) = (None, None);
     for at in 0..args.runs {
         let plan = plans.plan(subject.system, at)?;
         let run = run_one(args, subject, &program, &plan, &interrupts, at == 0 || !in_brief).await?;
         if in_brief {
-            answer(&brief(&plan, &run.verdict))?;
+            answer(&brief(&plan, &run))?;
             // The first violation is shown in full, with its notes, at the end.
-            if run.exit != Exit::Violation || violations > 0 {
+            if run.exit != Exit::Violation || series.violations > 0 {
                 run.notes.iter().for_each(|text| note(text));
             }
         } else {
             report(args, &run)?;
         }
         // `latest` stays at the first violation.
-        if violations == 0 {
+        if series.violations == 0 {
             run.folder.make_latest()?;
         }
-        finished += 1;
+        series.add(run.exit, &run.verdict);
         reached = Reached::sum([&reached, &run.reached].into_iter());
-        violations += u64::from(run.exit == Exit::Violation);
-        if run.exit == Exit::Nothing && !run.verdict.never_started() {
-            idle += 1;
-        } else {
-            exit = exit.worst(run.exit);
-        }
         let over =
             run.exit == Exit::Violation && !args.keep_going || run.exit == Exit::Failed || run.verdict.never_started();
         if shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
@@ -181,18 +177,13 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
             break;
         }
     }
-    if interrupts.count() > 0 && finished < args.runs {
+    let mut exit = series.exit();
+    if interrupts.count() > 0 && series.finished < args.runs {
         // Some requested runs are missing.
         exit = exit.worst(Exit::Inconclusive);
     }
-    // Some drawn plan may leave every node down; the others make up for it.
-    if idle == finished {
-        exit = exit.worst(Exit::Nothing);
-    }
     if args.runs > 1 {
-        let idle = if idle > 0 { format!(", {idle} in which nothing could go wrong") } else { String::new() };
-        let runs = counted(args.runs, "run", "runs");
-        let text = format!("{finished} of {runs}, {violations} with a violation{idle}");
+        let text = wrap(&series.in_words(args.runs), 2);
         if in_brief {
             answer(&format!("\n{text}\n"))?
         } else {
@@ -202,7 +193,7 @@ async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Res
     }
     // The first violation, or what to do next.
     match shown.filter(|_| in_brief) {
-        Some(run) if violations > 0 => {
+        Some(run) if series.violations > 0 => {
             answer("\n")?;
             report(args, &run)?;
         }
@@ -220,7 +211,7 @@ fn note_reached(label: &str, reached: Option<&Reached>) {
 }
 
 /// One of several runs in a line.
-fn brief(plan: &Plan, verdict: &Verdict) -> String {
+fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &FinishedRun) -> String {
     let text = match &verdict.outcome {
         Outcome::Clean => {
             let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
@@ -228,7 +219,9 @@ fn brief(plan: &Plan, verdict: &Verdict) -> String {
         }
         _ => summary::closing(verdict),
     };
-    format!("{}\n", wrap(&format!("seed {}: {text}", plan.seed), 2))
+    let outages = outages.as_deref().filter(|_| verdict.counts.invoked > 0);
+    let outage = outages.map_or(String::new(), |outages| format!("  {}\n", wrap(&outages::longest(outages), 4)));
+    format!("{}\n{outage}", wrap(&format!("seed {}: {text}", plan.seed), 2))
 }
 
 /// Runs the plan of `args` repeatedly without output on stdout; an interrupt ends this.
@@ -267,6 +260,7 @@ pub struct FinishedRun {
     notes: Vec<String>,
     cost: Option<Cost>,
     reached: Option<Reached>,
+    outages: Option<Vec<Outage>>,
     /// The promises that its system is known to break.
     breaks: Vec<String>,
 }
@@ -313,7 +307,8 @@ async fn run_one(
     let breaks = system.real().map(|real| real.description.breaks.clone()).unwrap_or_default();
     // A note has the skipped faults, with their reasons.
     let reached = Reached::of_run(&ended.facts).map(|reached| Reached { skipped_faults: 0, ..reached });
-    Ok(FinishedRun { folder, verdict, exit, notes, cost, reached, breaks })
+    let outages = serde_json::from_value(ended.facts["outages"].clone()).ok();
+    Ok(FinishedRun { folder, verdict, exit, notes, cost, reached, outages, breaks })
 }
 
 /// A note within the width of a terminal. A path or a command stays in one line, so that it can be pasted.
@@ -381,7 +376,7 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     } else {
         // The verdict matters more than these lines.
         let nodes = History::open(folder.path()).and_then(|history| roster::text(&history)).unwrap_or_default();
-        answer(&format!("{nodes}{}", summary::verdict(verdict)))?;
+        answer(&format!("{nodes}{}", summary::verdict_with(verdict, run.outages.as_deref())))?;
     }
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;

@@ -4,7 +4,7 @@ use std::io;
 
 use super::Machine;
 use crate::run::order::{Admin, Event, Outcome};
-use crate::systems::daemons::{AdminCommand, Membership};
+use crate::systems::daemons::{AdminCommand, Extent, Membership};
 use crate::testbed::machines::control::{Request, Response};
 
 impl Machine<'_> {
@@ -40,7 +40,13 @@ impl Machine<'_> {
 
     /// Passes a machine's response on to the conductor.
     pub(super) fn responded(&mut self, node: usize, response: Response) {
+        // What was logged until now belongs to the time of the fault.
+        self.read_logs(node, Extent::Piece);
         let (fault, outcome) = match response {
+            Response::Ended { daemon, status, is_terminated: true } => {
+                return self.conductor.add_status(node, &daemon, &status);
+            }
+            Response::Ended { daemon, status, .. } => return self.seats[node].ended_daemon = Some((daemon, status)),
             Response::Ran { fault, status: Some(status), output } => (fault, Outcome::Ran { status, output }),
             Response::Ran { fault, status: None, output } => (fault, Outcome::Refused(output)),
             Response::Done { fault, effect } => (fault, effect.map_or_else(Outcome::Refused, Outcome::Done)),

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
 
+use temblor_workloads::chance::mix;
 use tokio::process::Command;
 
 use super::network::Network;
@@ -12,7 +13,7 @@ use super::{Launch, Setup};
 use crate::systems::daemons::{MemberView, Membership};
 use crate::testbed::clock::WallClock;
 use crate::testbed::disk::served::ServedDisk;
-use crate::testbed::machines::{self, Blueprint, Namespace, Program, address};
+use crate::testbed::machines::{self, BOOT_VARIABLE, Blueprint, Namespace, Program, address, boot_id};
 
 /// The variable that tells adapters and commands the workload.
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
@@ -25,6 +26,8 @@ pub struct Berth<'a> {
     unset: Vec<OsString>,
     disk: Option<&'a ServedDisk>,
     clock: Option<&'a WallClock>,
+    /// Decides its boot id.
+    seed: u64,
 }
 
 impl<'a> Berth<'a> {
@@ -49,7 +52,7 @@ impl<'a> Berth<'a> {
                 real.blueprint_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
             blueprint.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
             disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&blueprint.data))?;
-            return Ok(Some(Self { unset: real.unset(), disk, ..Self::begin(network, node, &blueprint)? }));
+            return Ok(Some(Self { unset: real.unset(), disk, ..Self::begin(network, plan.seed, node, &blueprint)? }));
         }
         let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
         let blueprint = Blueprint {
@@ -61,13 +64,14 @@ impl<'a> Berth<'a> {
             adapter: Program { name: "node".to_owned(), command, environment: launch.environment.clone() },
             logs,
         };
-        Ok(Some(Self { disk, ..Self::begin(network, node, &blueprint)? }))
+        Ok(Some(Self { disk, ..Self::begin(network, plan.seed, node, &blueprint)? }))
     }
 
-    fn begin(network: &machines::MachineNetwork, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
+    fn begin(network: &machines::MachineNetwork, seed: u64, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
         let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
         std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
-        Ok(Self { network: network.begin_life(node)?, blueprint: path, unset: Vec::new(), disk: None, clock: None })
+        let (network, seed) = (network.begin_life(node)?, mix(seed, &[node as u64]));
+        Ok(Self { network, blueprint: path, unset: Vec::new(), disk: None, clock: None, seed })
     }
 
     /// The same, with a clock of its own if there is one.
@@ -75,10 +79,16 @@ impl<'a> Berth<'a> {
         Self { clock, ..self }
     }
 
+    /// The same after so many losses of power.
+    pub fn after(self, boots: u64) -> Self {
+        Self { seed: mix(self.seed, &[boots]), ..self }
+    }
+
     /// The command that starts the machine.
     pub fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("machine").arg(self.blueprint);
+        command.env(BOOT_VARIABLE, boot_id(u128::from(self.seed) << 64 | u128::from(mix(self.seed, &[0]))));
         for name in self.unset {
             command.env_remove(name);
         }

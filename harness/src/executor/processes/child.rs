@@ -15,6 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufRea
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
 
 use super::berth::Berth;
 use super::events::ControllerEvent;
@@ -80,7 +81,8 @@ impl NodeProcess {
             None => command(launch),
         };
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
-        let control = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
+        let connected = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
+        let (control, responses) = connected.unzip();
         furnish(&mut command, launch, place);
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
@@ -91,10 +93,12 @@ impl NodeProcess {
         let (inbox, requests) = mpsc::channel(INBOX_MAX);
         tokio::task::spawn_local(write(stdin.expect("stdin was asked to be a pipe"), requests));
         let shown = launch.log_stderr.then(|| place.name());
-        tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
+        let logged = tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
+        // The exit of a real system's node is judged by its responses and its log.
+        let readers = responses.map_or_else(Vec::new, |responses| vec![responses, logged]);
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), events };
-        tokio::task::spawn_local(watch(child, family, listener));
+        tokio::task::spawn_local(watch(child, family, listener, readers));
         Ok(Self { pid, output, inbox, control })
     }
 
@@ -134,12 +138,16 @@ fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     end_with_parent(command.as_std_mut());
 }
 
-/// Serves the harness's end of a machine's control channel. Returns the queue for its requests.
-fn connect(channel: Channel, node: usize, events: mpsc::Sender<ControllerEvent>) -> io::Result<mpsc::Sender<Vec<u8>>> {
+/// Serves the harness's end of a machine's control channel. Returns the queue for its requests, and the task that reads.
+fn connect(
+    channel: Channel,
+    node: usize,
+    events: mpsc::Sender<ControllerEvent>,
+) -> io::Result<(mpsc::Sender<Vec<u8>>, JoinHandle<()>)> {
     let (control, requests) = mpsc::channel(INBOX_MAX);
     let mut lines = BufReader::new(pipe::Receiver::from_owned_fd(channel.input)?).lines();
     tokio::task::spawn_local(write(pipe::Sender::from_owned_fd(channel.output)?, requests));
-    tokio::task::spawn_local(async move {
+    let responses = tokio::task::spawn_local(async move {
         while let Ok(Some(line)) = lines.next_line().await {
             // A kill may have cut the line short, and there is no receiver after the end of the run.
             if let Ok(response) = serde_json::from_str(&line) {
@@ -147,7 +155,7 @@ fn connect(channel: Channel, node: usize, events: mpsc::Sender<ControllerEvent>)
             }
         }
     });
-    Ok(control)
+    Ok((control, responses))
 }
 
 /// Writes the queued lines to the node, many at once, until the queue or the node is closed.
@@ -212,7 +220,7 @@ struct Listener {
 }
 
 /// Reads the output to its end, waits for the process, ends its leftover children, and reports output and end in this order.
-async fn watch(mut child: Child, family: Family, listener: Listener) {
+async fn watch(mut child: Child, family: Family, listener: Listener, readers: Vec<JoinHandle<()>>) {
     let (gone, is_gone) = oneshot::channel();
     let wait = async {
         let status = child.wait().await;
@@ -222,6 +230,9 @@ async fn watch(mut child: Child, family: Family, listener: Listener) {
         status
     };
     let ((), status) = tokio::join!(read(&listener, is_gone), wait);
+    for reader in readers {
+        let _ = tokio::time::timeout(LINGER, reader).await;
+    }
     let status = status.unwrap_or_else(|_| ExitStatus::from_raw(0));
     // The receiver only disappears at the end of the run.
     let _ = listener.events.send(ControllerEvent::Exited { node: listener.node, status }).await;

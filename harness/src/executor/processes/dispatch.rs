@@ -12,9 +12,9 @@ use super::wakes::HALTED;
 use crate::host::containment::status_text;
 use crate::run::envelope::{self, Body, CONTROLLER};
 use crate::run::order::{self, Misdeed};
-use crate::run::said::{self, Indication, Said};
+use crate::run::said::{self, Said};
 use crate::run::services::{self, Call};
-use crate::systems::daemons::Leadership;
+use crate::systems::daemons::Extent;
 
 /// How long a plain node may take to confirm its neighbours, in us, or half of what is left of its time to start. Some never
 /// do.
@@ -35,6 +35,8 @@ impl Machine<'_> {
             }
             // After a kill, an incomplete line is normal.
             ControllerEvent::Torn { node, .. } if self.seats[node].is_killed || self.traps.have_killed(node) => {}
+            // A thread may end its process while another one writes. The exit is judged, not the line.
+            ControllerEvent::Torn { line, .. } if is_cut_short(&line) => {}
             ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
             ControllerEvent::Flood { node, bytes } => {
                 self.notify(order::Event::Misbehaved { node, misdeed: Misdeed::Flood(bytes) });
@@ -46,10 +48,15 @@ impl Machine<'_> {
                 }
                 // An error of its disk may be why it ended.
                 self.heed_disks();
+                self.read_logs(node, Extent::All);
                 self.disks.of(node).inspect(|disk| disk.end_life());
                 (self.seats[node].life, self.seats[node].shim) = (None, None);
                 self.network.down(node);
-                self.notify(order::Event::Exited { node, status: status_text(status), why: None });
+                // The machine passes a daemon's status on as well as an exit code can.
+                let of_daemon = self.seats[node].ended_daemon.clone().filter(|_| status.code().is_some());
+                let status = of_daemon.as_ref().map_or_else(|| status_text(status), |(_, status)| status.clone());
+                self.conductor.blame_daemon(node, of_daemon.map(|(daemon, _)| daemon));
+                self.notify(order::Event::Exited { node, status, why: None });
             }
             ControllerEvent::Unplaced { node } => {
                 if self.seats[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
@@ -66,18 +73,6 @@ impl Machine<'_> {
                 if self.traps.take(fault) {
                     self.notify(order::Event::Wrote(fault));
                 }
-            }
-            ControllerEvent::Leads { node, log, claim } => {
-                self.claiming.insert(log);
-                let indication = match claim {
-                    Leadership { term: Some(term), group: None } => Indication::Leader(term),
-                    claim => Indication::Other("leader".to_owned(), serde_json::json!(claim)),
-                };
-                self.notify(order::Event::Said { node, said: Said::Indication(indication) });
-            }
-            ControllerEvent::Logged { node, event } => {
-                let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
-                self.notify(order::Event::Said { node, said: Said::Indication(indication) });
             }
             ControllerEvent::Responded { node, response } => self.responded(node, response),
             ControllerEvent::Disk => self.heed_disks(),
@@ -245,4 +240,11 @@ impl Machine<'_> {
             (None, _) => Err(format!("an envelope for {dest} on stdout, though the node accepted TCP for its peers")),
         }
     }
+}
+
+/// Whether a line is the beginning of a message.
+fn is_cut_short(line: &[u8]) -> bool {
+    let is_incomplete = |error: serde_json::Error| error.is_eof();
+    line.trim_ascii_start().starts_with(b"{")
+        && serde_json::from_slice::<serde::de::IgnoredAny>(line).is_err_and(is_incomplete)
 }

@@ -55,22 +55,6 @@ pub enum ControllerEvent {
         /// The fault's id.
         fault: u32,
     },
-    /// A node's daemon has logged that it leads, and perhaps its term.
-    Leads {
-        /// The node.
-        node: usize,
-        /// The position of its daemon in the description.
-        log: usize,
-        /// What the log says.
-        claim: crate::systems::daemons::Leadership,
-    },
-    /// A node's daemon has logged the event with this name.
-    Logged {
-        /// The node.
-        node: usize,
-        /// The name in the description.
-        event: String,
-    },
     /// A node's machine has responded on its control channel.
     Responded {
         /// The node.

@@ -13,6 +13,7 @@ mod dispatch;
 mod events;
 mod interrupts;
 mod log_times;
+mod logs;
 mod network;
 mod orders;
 mod output;
@@ -34,6 +35,7 @@ use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
 
 pub use crate::host::containment::status_text;
 pub use crate::systems::launch::Launch;
@@ -52,7 +54,7 @@ use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::logs::{first_error, last_lines};
-use crate::systems::daemons::Layout;
+use crate::systems::daemons::{Extent, Layout};
 use crate::testbed::machines::ended_daemon;
 use clocks::Clocks;
 use disks::Disks;
@@ -141,8 +143,13 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
     let path = setup.folder.file("history.jsonl");
     let unwritten = || format!("failed to write {}", path.display());
     let file = create(&path).with_context(unwritten)?;
-    let recorder = Recorder::begin(Some(Box::new(file)), 0, setup.header).with_context(unwritten)?;
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
+    let guarantees = launch.real.as_ref().map(|real| real.description.guarantees());
+    let recorder = match &guarantees {
+        Some(guarantees) => Recorder::begin_with(Some(Box::new(file)), 0, &guarantees.sealed_in(header)),
+        None => Recorder::begin(Some(Box::new(file)), 0, header),
+    };
+    let recorder = recorder.with_context(unwritten)?;
     let clock = RunClock::start();
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
@@ -152,7 +159,8 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
         ..real.description.layout(&plan.nodes, &header.spares)
     });
     let conductor =
-        Conductor::new(Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() }, recorder);
+        Conductor::new(Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() }, recorder)
+            .with_guarantees(guarantees.unwrap_or_default());
     let mut machine = Machine {
         setup,
         clock,
@@ -183,6 +191,8 @@ impl Machine<'_> {
     async fn go_through(&mut self) {
         let interrupts = self.setup.interrupts;
         let mut heeded = 0;
+        let mut logs_due = tokio::time::interval(logs::PAUSE);
+        logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.conductor.begin(self.clock.now_ns());
         loop {
             self.serve();
@@ -200,6 +210,7 @@ impl Machine<'_> {
                     }
                 }
                 event = self.events.recv() => self.handle_all(event),
+                _ = logs_due.tick(), if self.setup.launch.real.is_some() => self.read_all_logs(Extent::Piece),
                 () = tokio::time::sleep_until(self.clock.at_ns(next_ns.min(self.services.next_ns()))) => {}
             }
         }

@@ -22,12 +22,9 @@ use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transpor
 use crate::run::large_values::wire_body;
 use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled};
 use crate::run::schedule::FrameAnchor;
-use crate::systems::daemons::{Claims, Real, Sign};
+use crate::systems::daemons::Extent;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::proxy::Awaited;
-
-/// The interval for reading a daemon's log.
-const LOG_PAUSE: Duration = Duration::from_millis(10);
 
 impl<'a> Machine<'a> {
     /// Carries out an order, which has already been recorded.
@@ -36,11 +33,16 @@ impl<'a> Machine<'a> {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.ask(node, request),
             Order::CutPower(node) => {
+                self.read_last_lines(node);
+                self.seats[node].boots += 1;
                 self.network.unplug(node);
                 self.disks.of(node).inspect(|disk| disk.cut_power());
             }
             Order::WriteBack => self.disks.write_back(),
-            Order::Kill(node) => self.kill(node),
+            Order::Kill(node) => {
+                self.read_last_lines(node);
+                self.kill(node);
+            }
             Order::Stop { fault, node } => self.signal(fault, node, ExpectedState::Stopped),
             Order::Inspect { fault } => {
                 let restless = self.stills.get(&fault).map_or(0, Still::restless);
@@ -89,6 +91,8 @@ impl<'a> Machine<'a> {
                 self.crowded_ns = crowded_ns();
             }
             Order::Weigh => {
+                self.read_all_logs(Extent::Lines);
+                self.quote_errors();
                 let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
                 // A small crowd is normal, so half of the time counts.
                 let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
@@ -112,19 +116,17 @@ impl<'a> Machine<'a> {
         let name = &plan.nodes[node];
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
         // Before the start, or a daemon's first lines would count as old ones.
-        let launch = self.launch_of(node);
-        let claims =
-            |real: &Real| real.daemons_of(name).into_iter().zip(real.claims(&folder.file("nodes"), name)).collect();
-        let logs = launch.real.as_deref().map(claims);
+        let (launch, logs) = (self.launch_of(node), self.open_logs(node));
         let berth =
             Berth::prepare(&self.network, self.disks.of(node), self.setup, (launch, self.conductor.view()), node);
-        let berth = berth.map(|berth| berth.map(|berth| berth.with_clock(self.clocks.of(node))));
+        let berth =
+            berth.map(|berth| berth.map(|berth| berth.with_clock(self.clocks.of(node)).after(self.seats[node].boots)));
         match berth.and_then(|berth| child::NodeProcess::start(launch, &place, berth, self.sender.clone())) {
             Ok(process) => {
                 // The pid outside, which is different in a PID namespace.
                 let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
                 self.seats[node].begin(process, pid.as_raw(), self.clock.now_ns());
-                self.read_logs(node, logs.unwrap_or_default());
+                self.seats[node].logs = logs;
                 self.notify(order::Event::Started(node));
                 self.conductor.flush();
                 // The queue of a new process is empty.
@@ -133,26 +135,6 @@ impl<'a> Machine<'a> {
             Err(error) => {
                 self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") });
             }
-        }
-    }
-
-    /// Begins to search the logs of a real system's daemons for the leader and for named events.
-    fn read_logs(&mut self, node: usize, logs: Vec<(usize, Claims)>) {
-        for (log, mut claims) in logs {
-            let events = self.sender.clone();
-            self.seats[node].tasks.spawn_local(async move {
-                loop {
-                    tokio::time::sleep(LOG_PAUSE).await;
-                    for sign in claims.signs() {
-                        let event = match sign {
-                            Sign::Leads(claim) => ControllerEvent::Leads { node, log, claim },
-                            Sign::Event(event) => ControllerEvent::Logged { node, event },
-                        };
-                        // There is no receiver after the end of the run.
-                        let _ = events.send(event).await;
-                    }
-                }
-            });
         }
     }
 

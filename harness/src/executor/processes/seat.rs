@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use tokio::task::JoinSet;
 
 use super::child::NodeProcess;
+use super::logs::Log;
 use super::shim::Shim;
 
 /// One node.
@@ -18,6 +19,14 @@ pub struct Seat {
     pub begun_ns: u64,
     /// Whether this process got SIGKILL; then it may have been in the middle of a line.
     pub is_killed: bool,
+    /// Whether it got SIGKILL, or its machine has lost power.
+    pub is_dying: bool,
+    /// The daemon that has ended its machine, and its status.
+    pub ended_daemon: Option<(String, String)>,
+    /// How often its machine has lost power.
+    pub boots: u64,
+    /// The logs of a real system.
+    pub logs: Vec<Log>,
     /// Whether this life has answered `init`.
     pub is_introduced: bool,
     /// Whether it got its neighbours and has not confirmed that yet. If so: whether it reports its syncs.
@@ -26,7 +35,7 @@ pub struct Seat {
     pub reported: u64,
     /// Its address for peers.
     pub listen: Option<SocketAddr>,
-    /// The tasks of this life: they read its daemons' logs, and limit how long it may take to confirm its neighbours.
+    /// The tasks of this life: they limit how long it may take to confirm its neighbours.
     pub tasks: JoinSet<()>,
     /// Its connections, if the harness makes them.
     pub shim: Option<Shim>,
@@ -35,7 +44,7 @@ pub struct Seat {
 impl Seat {
     /// Begins a life with this outside pid.
     pub fn begin(&mut self, life: NodeProcess, pid: i32, begun_ns: u64) {
-        *self = Self { life: Some(life), pid: Some(pid), begun_ns, ..Self::default() };
+        *self = Self { life: Some(life), pid: Some(pid), begun_ns, boots: self.boots, ..Self::default() };
     }
 
     /// Queues a line for the node; `false` if that failed, so the line is never sent.

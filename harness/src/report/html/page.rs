@@ -1,6 +1,7 @@
 //! The page itself: head, violations, every property, the environment.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use temblor_checkers::outage::Outage;
 use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
 
@@ -49,11 +50,11 @@ pub struct Page<'a> {
 impl Page<'_> {
     /// The page as HTML.
     pub fn html(&self) -> String {
-        self.html_with(&[], None)
+        self.html_with(&[], None, None)
     }
 
     /// The same, with sentences on how a history of another tool was read, and a table of the nodes.
-    pub(crate) fn html_with(&self, reading: &[String], nodes: Option<&Table>) -> String {
+    pub(crate) fn html_with(&self, reading: &[String], nodes: Option<&Table>, outages: Option<&[Outage]>) -> String {
         let (_, word, _) = self.word();
         let markup = html! {
             (DOCTYPE)
@@ -77,7 +78,7 @@ impl Page<'_> {
                         @if self.more > 0 {
                             p class="faint" { (counted(self.more, "more violation is", "more violations are")) " not shown; " code { "temblor explain --all" } " shows them." }
                         }
-                        (self.properties())
+                        (self.properties(outages))
                         @if let Some(nodes) = nodes {
                             section {
                                 h2 { "Nodes" }
@@ -153,7 +154,7 @@ impl Page<'_> {
         }
     }
 
-    fn properties(&self) -> Markup {
+    fn properties(&self, outages: Option<&[Outage]>) -> Markup {
         let shown =
             self.verdict.properties.iter().filter(|property| summary::is_worth_a_line(property, &self.verdict.counts));
         html! {
@@ -165,7 +166,7 @@ impl Page<'_> {
                         tbody { @for property in shown { (self::property(property)) } }
                     }
                 }
-                @for figures in summary::figures(self.verdict) { p class="figures" { (super::sentence(&figures)) "." } }
+                @for figures in summary::figures_with(self.verdict, outages) { p class="figures" { (super::sentence(&figures)) "." } }
             }
         }
     }

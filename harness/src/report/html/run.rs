@@ -70,7 +70,11 @@ fn html(history: &History, verdict: &Verdict, folder: &Path) -> Result<String> {
     let (packed, pulse) = (packed?, pulse?);
     let page =
         Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &pulse, trace: &packed };
-    Ok(page.html_with(&crate::report::reading::sentences(history), roster::table(history.roster()?).as_ref()))
+    Ok(page.html_with(
+        &crate::report::reading::sentences(history),
+        roster::table(history.roster()?).as_ref(),
+        history.outages().as_deref(),
+    ))
 }
 
 /// The lines of the run's files, as the page holds them.

@@ -12,6 +12,7 @@ use super::{AWAITED_MAX_NS, AWAITED_NS, Active, What};
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
 use crate::run::order::Order;
+use crate::run::phases::Phase;
 use crate::run::recorder::Type;
 use crate::run::schedule::ScheduleEntry;
 
@@ -57,10 +58,16 @@ impl Conductor<'_> {
     pub(in crate::run) fn restored(&mut self, id: u32, evidence: Value, has_bitten: bool) {
         let Some(Active { what: What::Machine(degradation), value, f }) = self.faults.get_mut(&id) else { return };
         merge(value, evidence);
-        let (f, Degradation { node, has_stopped, .. }) = (*f, degradation.clone());
+        let (f, Degradation { node, has_failed, has_stopped }) = (*f, degradation.clone());
         self.conclude(id, has_bitten);
-        if has_stopped && self.task.header.crashes == Crashes::Recover {
+        let is_claimed = has_failed && self.recovers_from(f);
+        if is_claimed && self.nodes[node].impaired_by == Some(id) {
+            self.nodes[node].restored_ns = Some(self.now_ns);
+        }
+        if has_stopped && self.task.header.crashes == Crashes::Recover && self.nodes[node].stage == Stage::Down {
             self.restart_stopped(id, f, node);
+        } else if is_claimed && self.nodes[node].is_up() {
+            self.begin_probation(id, f, node);
         }
     }
 
@@ -69,7 +76,7 @@ impl Conductor<'_> {
         if let Some(Active { what: What::Machine(degradation), .. }) = self.faults.get_mut(&id) {
             degradation.has_failed = true;
         }
-        self.nodes[node].impaired_by = Some(id);
+        (self.nodes[node].impaired_by, self.nodes[node].restored_ns) = (Some(id), None);
         self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));
     }
 
@@ -78,6 +85,10 @@ impl Conductor<'_> {
         let Some(cause) = self.nodes[node].impaired_by else { return };
         let fault = self.task.plan.faults.iter().find(|fault| fault.id == cause).map(|fault| &fault.fault);
         let (name, f) = (self.name(node), fault.map_or("fault", name_of));
+        let restored_ns = self.nodes[node].restored_ns;
+        if restored_ns.is_some_and(|restored_ns| self.nodes[node].started_ns >= restored_ns) {
+            return self.explain(node, format!("exited ({status}) when it was restarted after {f} #{cause}"));
+        }
         let note =
             format!("{name} stopped ({status}) after {f} #{cause}; a node may do so, and is faulty while it is down");
         if !self.report.notes.contains(&note) {
@@ -94,7 +105,9 @@ impl Conductor<'_> {
         // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
         let is_error = fault.is_some_and(|kind| !kind.damages());
         let is_first = self.nodes[node].stopped_after.replace(cause) != Some(cause);
-        if is_error && is_first && !is_awaited && !self.heals && self.task.header.crashes == Crashes::Recover {
+        let is_in_time = !self.heals || restored_ns.is_some() && matches!(self.phase, Phase::Healing { .. });
+        let is_due = is_first || restored_ns.is_some();
+        if is_error && is_due && !is_awaited && is_in_time && self.task.header.crashes == Crashes::Recover {
             self.restart_stopped(cause, f, node);
         }
     }

@@ -10,6 +10,7 @@ mod links;
 mod machines;
 mod membership;
 mod pauses;
+mod probation;
 mod reboots;
 mod versions;
 
@@ -30,6 +31,7 @@ use links::Flap;
 use machines::Degradation;
 use membership::Change;
 use pauses::{Pause, Stutter};
+use probation::Probation;
 use reboots::Reboot;
 
 /// A fault in force.
@@ -53,6 +55,7 @@ enum What {
     Reboot(Reboot),
     Action(Action),
     Machine(Degradation),
+    Probation(Probation),
     Daemon(DaemonFault),
     Change(Change),
 }
@@ -156,6 +159,7 @@ impl Conductor<'_> {
             Some(What::Reboot(_)) => self.lift_reboot(id),
             Some(What::Action(_)) => self.lift_action(id),
             Some(What::Machine(_)) => self.lift_degradation(id),
+            Some(What::Probation(_)) => self.lift_probation(id),
             Some(What::Daemon(_)) => self.lift_daemon_fault(id),
             Some(What::Change(_)) => self.lift_change(id),
             None => {}

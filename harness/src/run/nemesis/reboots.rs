@@ -98,6 +98,15 @@ impl Conductor<'_> {
         self.go_on(id);
     }
 
+    /// Kills and restarts a node for a fault whose op has ended.
+    pub(super) fn restart_running(&mut self, id: u32, f: &'static str, node: usize) {
+        let name = self.name(node).to_owned();
+        let mut reboot = Reboot::new(&Kind::Kill { node: name.clone() }, [RebootStep::Kill(name)].into(), true);
+        (reboot.is_lifted, reboot.is_told) = (true, true);
+        self.faults.insert(id, Active { f, value: Value::Null, what: What::Reboot(reboot) });
+        self.go_on(id);
+    }
+
     /// Whether a fault is still killing and restarting nodes.
     pub(in crate::run) fn is_rebooting(&self) -> bool {
         self.faults.values().any(|active| matches!(&active.what, What::Reboot(reboot) if reboot.is_under_way()))
@@ -118,9 +127,16 @@ impl Conductor<'_> {
                 (value["statuses"], value["stopped_us"]) = (json!(statuses), json!((self.now_ns - since_ns) / 1_000));
             }
             Outcome::Refused(why) => value["reason"] = json!(why),
-            _ => value["reason"] = json!("the daemons did not end after SIGTERM, and were killed"),
+            _ => value["reason"] = json!("the daemons did not end within 10 s of SIGTERM, and were killed"),
         }
         self.go_on(id);
+    }
+
+    /// Records how a process has ended after SIGTERM. The shutdown may never be complete.
+    pub(crate) fn add_status(&mut self, node: usize, daemon: &str, status: &str) {
+        if let Some(active) = self.stopped_by(node).and_then(|id| self.faults.get_mut(&id)) {
+            active.value["statuses"][daemon] = json!(status);
+        }
     }
 
     /// Ends the shutdown of a node that has exited meanwhile.
@@ -131,7 +147,7 @@ impl Conductor<'_> {
     }
 
     /// The shutdown that waits for the daemons of a node.
-    pub(super) fn stopped_by(&self, node: usize) -> Option<u32> {
+    pub(in crate::run) fn stopped_by(&self, node: usize) -> Option<u32> {
         let stops = |reboot: &Reboot| reboot.stopping.is_some_and(|(its, _)| its == node);
         self.faults.iter().find_map(|(id, active)| matches!(&active.what, What::Reboot(of) if stops(of)).then_some(*id))
     }

@@ -26,10 +26,13 @@ struct Export<'a, W> {
 /// Writes a history, which `open` returns from its beginning. Returns the number of reports of nodes that were left out.
 pub(crate) fn jepsen<R: Read>(open: impl Fn() -> io::Result<R>, out: &mut impl Write) -> io::Result<u64> {
     let mut export = Export { out, index: 0, finals: finals(open()?)?, parts: BTreeMap::new() };
-    let mut left_out = 0;
+    let (mut left_out, mut is_rewriting) = (0, false);
     for op in ops(open()?) {
         let op = op?;
+        // No poll follows what is sent from here on, so Jepsen would take it for lost.
+        is_rewriting |= op["process"] == "nemesis" && op["f"] == "rewrite";
         match &op["process"] {
+            Value::Number(_) if is_rewriting && op["f"] == "send" => {}
             Value::Number(_) => export.request(op)?,
             process if process == "nemesis" => export.fault(&op)?,
             _ => left_out += 1,

@@ -13,6 +13,7 @@ use toml::{Spanned, Table, Value};
 
 use super::downgrades::Upgrade;
 use super::features::{Disk, Rate, Support};
+use super::guarantees::{DiskError, Lock, Majority};
 use super::mistakes::{near, of_reader};
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP};
 use super::workload::OwnWorkload;
@@ -105,6 +106,13 @@ pub struct Description {
     /// The faults of disks and clocks that it claims to survive.
     #[serde(default)]
     pub(crate) survives: Vec<Spanned<String>>,
+    /// The errors of a disk after which a restarted node has to serve again.
+    #[serde(default)]
+    pub(super) recovers_from: Vec<DiskError>,
+    /// Its locks.
+    pub(super) lock: Option<Lock>,
+    /// What a healthy majority of its nodes does.
+    pub(super) majority: Option<Majority>,
     /// The disks of its machines, where temblor serves them.
     #[serde(default)]
     pub(crate) disk: Disk,
@@ -175,6 +183,12 @@ pub struct Process {
     /// Further texts whose lines help to explain a violation.
     #[serde(default)]
     pub(crate) notable: Vec<String>,
+    /// Texts that must never be in its log.
+    #[serde(default)]
+    pub(super) forbidden: Vec<Spanned<String>>,
+    /// Texts whose lines are exceptions to that.
+    #[serde(default)]
+    pub(super) allowed: Vec<Spanned<String>>,
     /// Further arguments on a node that has joined the running cluster.
     #[serde(default)]
     pub(crate) joined: Vec<String>,
@@ -216,6 +230,12 @@ pub struct Adapter {
     /// Its optional abilities.
     #[serde(default)]
     pub(crate) supports: Vec<Support>,
+    /// Texts that must never be in its log.
+    #[serde(default)]
+    pub(super) forbidden: Vec<Spanned<String>>,
+    /// Texts whose lines are exceptions to that.
+    #[serde(default)]
+    pub(super) allowed: Vec<Spanned<String>>,
     /// Whether the description has it.
     #[serde(skip, default = "yes")]
     pub(super) is_given: bool,
@@ -309,6 +329,7 @@ impl Description {
                 return Err(Mistake::at(property, error.to_string()));
             }
         }
+        self.check_guarantees()?;
         self.check_features(text)
     }
 
@@ -333,8 +354,8 @@ fn yes() -> bool {
 }
 
 fn no_adapter() -> Adapter {
-    let (command, asks, environment, supports) = Default::default();
-    Adapter { command, asks, ready: ready(), environment, venv: None, supports, is_given: false }
+    let (command, asks, environment, supports, forbidden, allowed) = Default::default();
+    Adapter { command, asks, ready: ready(), environment, venv: None, supports, forbidden, allowed, is_given: false }
 }
 
 fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {

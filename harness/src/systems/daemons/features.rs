@@ -72,6 +72,7 @@ impl Description {
         features.events = events.into_iter().cloned().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
+        features.lease_ms = self.lock.map(|lock| lock.lease);
         features
     }
 

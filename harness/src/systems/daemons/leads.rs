@@ -1,11 +1,13 @@
-//! Finds the leader and named events in the daemons' logs. Requests for their status would be late, and some daemons return an older term.
+//! Finds the leader, named events and forbidden texts in the daemons' logs. Requests for their status would be late, and some daemons return an older term.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
 use serde::Serialize;
+
+use super::forbidden::{Forbidden, Hit};
 
 /// The placeholder for the number of a term.
 const TERM: &str = "<term>";
@@ -23,6 +25,9 @@ pub struct Claims {
     patterns: Vec<Pattern>,
     /// The name of each event, with its texts.
     events: Vec<(String, Vec<String>)>,
+    forbidden: Option<Forbidden>,
+    /// A text from whose line on nothing is forbidden.
+    last: Option<&'static str>,
     /// The position of the reading, in bytes.
     at: u64,
 }
@@ -46,6 +51,19 @@ pub(crate) enum Sign {
     Leads(Leadership),
     /// The event with this name.
     Event(String),
+    /// A text that is forbidden, or that looks like a crash.
+    Hit(Hit),
+}
+
+/// How much of a log to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    /// One piece. A line whose message follows waits for that.
+    Piece,
+    /// All complete lines.
+    Lines,
+    /// All, because nobody writes any more.
+    All,
 }
 
 /// A `leader` text.
@@ -60,7 +78,8 @@ impl Claims {
     /// Begins at the current end of the log.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
         let at = path.metadata().map_or(0, |facts| facts.len());
-        Self { path, patterns: patterns.iter().filter_map(|text| Pattern::new(text)).collect(), events: Vec::new(), at }
+        let patterns = patterns.iter().filter_map(|text| Pattern::new(text)).collect();
+        Self { path, patterns, events: Vec::new(), forbidden: None, last: None, at }
     }
 
     /// Also looks for the texts of these events.
@@ -68,34 +87,71 @@ impl Claims {
         Self { events, ..self }
     }
 
+    /// Also looks for these texts.
+    pub(super) fn forbidding(self, forbidden: Forbidden) -> Self {
+        Self { forbidden: Some(forbidden), ..self }
+    }
+
+    /// Does so only until a line has this text.
+    pub(super) fn until(self, last: &'static str) -> Self {
+        Self { last: Some(last), ..self }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
         let term = |sign| if let Sign::Leads(claim) = sign { Some(claim.term) } else { None };
-        self.signs().into_iter().filter_map(term).collect()
+        self.signs(Extent::Piece).into_iter().filter_map(term).collect()
     }
 
-    /// What the new lines show. An incomplete line is read next time.
-    pub(crate) fn signs(&mut self) -> Vec<Sign> {
-        if self.patterns.is_empty() && self.events.is_empty() {
-            return Vec::new();
+    /// What the new lines show.
+    pub(crate) fn signs(&mut self, extent: Extent) -> Vec<Sign> {
+        let (mut signs, length) = (Vec::new(), self.path.metadata().map_or(0, |facts| facts.len()));
+        while self.at < length
+            && let Some(text) = self.next_piece(extent)
+        {
+            self.search(&text, &mut signs);
+            if extent == Extent::Piece {
+                break;
+            }
         }
-        let mut bytes = Vec::new();
-        let Ok(mut file) = File::open(&self.path) else { return Vec::new() };
-        if file.seek(SeekFrom::Start(self.at)).is_err() || file.take(PIECE).read_to_end(&mut bytes).is_err() {
-            return Vec::new();
+        signs
+    }
+
+    /// The next lines, if there are any.
+    fn next_piece(&mut self, extent: Extent) -> Option<String> {
+        let (mut bytes, mut file) = (Vec::new(), File::open(&self.path).ok()?);
+        file.seek(SeekFrom::Start(self.at)).and_then(|_| file.take(PIECE).read_to_end(&mut bytes)).ok()?;
+        let after_last = |bytes: &[u8]| memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1);
+        let (mut whole, is_full) = (after_last(&bytes), bytes.len() as u64 == PIECE);
+        let announces = bytes[..whole].ends_with(b":\n") && (extent == Extent::Piece || is_full);
+        let last_line = after_last(&bytes[..whole.saturating_sub(1)]);
+        let may_match = |of: &Forbidden| of.may_match(&String::from_utf8_lossy(&bytes[last_line..whole]));
+        if announces && self.forbidden.as_ref().is_some_and(may_match) {
+            whole = last_line;
         }
-        let whole = memchr::memrchr(b'\n', &bytes).map_or(0, |at| at + 1);
-        // A line that is longer than one read is skipped.
-        let heard = if whole == 0 && bytes.len() as u64 == PIECE { bytes.len() } else { whole };
-        self.at += heard as u64;
-        let text = String::from_utf8_lossy(&bytes[..whole]);
-        let mut signs = Vec::new();
-        for line in text.lines() {
+        // A line that is longer than one read is taken in parts.
+        if if is_full { whole == 0 } else { extent == Extent::All } {
+            whole = bytes.len();
+        }
+        self.at += whole as u64;
+        (whole > 0).then(|| String::from_utf8_lossy(&bytes[..whole]).into_owned())
+    }
+
+    fn search(&mut self, text: &str, signs: &mut Vec<Sign>) {
+        let lines = Vec::from_iter(text.lines());
+        let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
+        for (at, line) in lines.iter().enumerate() {
             signs.extend(self.patterns.iter().find_map(|pattern| pattern.claim(line)).map(Sign::Leads));
             let shown = self.events.iter().filter(|(_, texts)| texts.iter().any(|text| line.contains(text)));
             signs.extend(shown.map(|(name, _)| Sign::Event(name.clone())));
+            self.forbidden.take_if(|_| self.last.is_some_and(|last| line.contains(last)));
+            let forbidden = self.forbidden.as_ref().filter(|_| may_match);
+            signs.extend(forbidden.and_then(|forbidden| forbidden.hit(&lines[at..])).map(Sign::Hit));
         }
-        signs
     }
 }
 

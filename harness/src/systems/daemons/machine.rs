@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf, absolute};
 use std::{env, fs, io};
 
 use super::description::Process;
+use super::forbidden::Forbidden;
 use super::roles::Role;
 use super::words::Words;
 use super::{Claims, MemberView, Real};
-use crate::testbed::machines::{Blueprint, Program, address, seen_inside};
+use crate::testbed::machines::{Blueprint, EXITED, Program, address, seen_inside};
 
 /// The folder of daemons that are not in the usual `PATH`.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
@@ -216,9 +217,18 @@ impl Real {
         let claims = |process: &Process| {
             let events = process.events.iter().map(|(name, texts)| (name.get_ref().clone(), texts.clone()));
             let log = logs.join(format!("{node}.{}.log", process.name));
-            Claims::new(log, process.leader.clone()).with_events(events.collect())
+            let forbidden = Forbidden::new(&process.name, &process.forbidden, &process.allowed);
+            Claims::new(log, process.leader.clone()).with_events(events.collect()).forbidding(forbidden)
         };
         self.description.processes_of(self.role(node)).map(|(_, process)| claims(process)).collect()
+    }
+
+    /// The same for a node's stderr, if it has an adapter.
+    pub(crate) fn adapter_log(&self, stderr: PathBuf, node: &str) -> Option<Claims> {
+        let adapter = self.role(node).adapter.as_ref()?;
+        let forbidden = Forbidden::new("adapter", &adapter.forbidden, &adapter.allowed);
+        // From there on the machine quotes a daemon.
+        Some(Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED))
     }
 
     /// The positions of a node's daemons in the description.

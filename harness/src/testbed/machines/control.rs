@@ -52,6 +52,8 @@ pub(crate) enum Response {
     Ran { fault: u32, status: Option<String>, output: String },
     /// The daemons have ended with these statuses, or have had their time.
     Terminated { fault: u32, statuses: BTreeMap<String, String>, is_complete: bool },
+    /// A daemon has ended, after SIGTERM or by itself. In the second case the machine ends too.
+    Ended { daemon: String, status: String, is_terminated: bool },
     /// An order for one daemon has had this effect, or was impossible for this reason.
     Done { fault: u32, effect: Result<String, String> },
 }

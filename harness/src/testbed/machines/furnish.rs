@@ -21,6 +21,17 @@ const SHARED: &str = "/dev/shm";
 /// A second name for the folder of the nodes.
 const PLAIN: &str = "/tmp/temblor-nodes";
 
+/// The variable with a machine's boot id.
+pub(crate) const BOOT_VARIABLE: &str = "TEMBLOR_BOOT_ID";
+/// Where programs read it. Some stores trust their unsynced pages as long as it stays the same.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+
+/// The boot id for this random number, as the kernel writes one: a UUID of version 4.
+pub(crate) fn boot_id(bits: u128) -> String {
+    let digits = format!("{:032x}", bits & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62);
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
+}
+
 /// The name that programs get for a path below `logs`. Each format of configuration has its own rules for spaces, quotes and
 /// other letters, so a folder with any of them gets a plain second name.
 pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
@@ -65,7 +76,7 @@ fn ordinary(id: u32) -> u32 {
     if id == 0 { ORDINARY } else { id }
 }
 
-/// /tmp, /dev/shm, /proc, /etc/hosts, and an /etc/passwd with the user. Returns the failed step, if any.
+/// /tmp, /dev/shm, /proc with a boot id, /etc/hosts, and an /etc/passwd with the user. Returns the failed step, if any.
 fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     let at = |path: &str| {
         let path = PathBuf::from(path);
@@ -84,6 +95,11 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     shown.dedup();
     let shown: Vec<(PathBuf, File)> =
         shown.into_iter().filter_map(|path| Some((path.clone(), File::open(path).ok()?))).collect();
+    // A program with a sandbox may mount /proc only while the machine has one in which no file is replaced. This one gets covered.
+    if mount(Some("tmpfs"), SHARED, Some("tmpfs"), MsFlags::empty(), none).is_ok() {
+        let whole = Path::new(SHARED).join("proc");
+        fs::create_dir(&whole).map(|()| mount_proc(&whole)).map_err(|error| (whole, error))?;
+    }
     for folder in ["/tmp", SHARED] {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some("mode=1777")).map_err(at(folder))?;
@@ -99,10 +115,19 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     {
         replace(Path::new(path), &text).map_err(|error| (PathBuf::from(path), error))?;
     }
-    // Systems with a masked /proc, such as most containers, refuse this; then programs see the processes of others.
+    mount_proc(Path::new("/proc"));
+    match std::env::var(BOOT_VARIABLE) {
+        Ok(id) if Path::new(BOOT_ID).exists() => {
+            replace(Path::new(BOOT_ID), &format!("{id}\n")).map_err(|error| (BOOT_ID.into(), error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Systems with a masked /proc, such as most containers, refuse this; then programs see the processes of others.
+fn mount_proc(folder: &Path) {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    let _ = mount(Some("proc"), "/proc", Some("proc"), flags, none);
-    Ok(())
+    let _ = mount(Some("proc"), folder, Some("proc"), flags, None::<&str>);
 }
 
 /// The entry of `folder` below which a path lies.

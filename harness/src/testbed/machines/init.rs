@@ -24,7 +24,7 @@ use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
 
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, VARIABLE};
-use super::furnish::{furnish, part, seen_inside};
+use super::furnish::{BOOT_VARIABLE, furnish, part, seen_inside};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::refusal::Refusal;
 use super::supervisor::Supervisor;
@@ -39,7 +39,7 @@ pub const UNFURNISHED: u8 = 125;
 /// The number of lines to show from the log of a daemon that exited.
 const LOG_LINES: usize = 4;
 /// What follows the name of such a daemon.
-const EXITED: &str = " exited by itself ";
+pub(crate) const EXITED: &str = " exited by itself ";
 
 /// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this before there
 /// is any other thread.
@@ -160,6 +160,7 @@ fn command(program: &Program) -> Command {
         .args(arguments)
         .env_remove(VARIABLE)
         .env_remove(DISK_VARIABLE)
+        .env_remove(BOOT_VARIABLE)
         .env_remove(CLOCK_VARIABLE)
         .envs(&program.environment);
     command

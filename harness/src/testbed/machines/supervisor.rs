@@ -1,7 +1,7 @@
 //! The loop of a machine's first process: it reaps the programs that end, and serves the control channel.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt as _;
@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
+use temblor_checkers::status::crash_signal;
 
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, DaemonOrder, Request, Response, line};
@@ -55,6 +57,8 @@ struct Shutdown {
     fault: Option<u32>,
     begun: Instant,
     statuses: BTreeMap<String, String>,
+    /// The names of the daemons' processes at its beginning.
+    names: BTreeMap<Pid, String>,
     /// Whether the daemons' own processes have ended, and those that they left behind got SIGTERM.
     has_orphaned: bool,
 }
@@ -77,14 +81,16 @@ impl<'a> Supervisor<'a> {
         loop {
             while let Some((pid, status)) = reap(ANY, Wait::Poll) {
                 let daemon = self.daemons.ended(pid, status);
-                match (&mut self.shutdown, daemon) {
-                    (Some(shutdown), Some(daemon)) => {
-                        drop(shutdown.statuses.insert(daemon.name.clone(), status_text(status)))
-                    }
-                    // An adapter need not expect to outlive its daemon.
-                    (None, daemon) if daemon.is_some() || pid == self.adapter => return Ok((status, daemon)),
-                    _ => self.ended(pid, status),
+                if let Some(name) =
+                    daemon.map(|daemon| daemon.name.clone()).or_else(|| self.crashed_orphan(pid, status))
+                {
+                    self.report_end(name, status);
                 }
+                // An adapter need not expect to outlive its daemon.
+                if self.shutdown.is_none() && (daemon.is_some() || pid == self.adapter) {
+                    return Ok((status, daemon));
+                }
+                self.ended(pid, status);
             }
             self.look_at_shutdown();
             self.daemons.confirmed().iter().for_each(|response| self.respond(response));
@@ -101,6 +107,21 @@ impl<'a> Supervisor<'a> {
                 self.serve()?;
             }
         }
+    }
+
+    fn report_end(&mut self, daemon: String, status: ExitStatus) {
+        let status = status_text(status);
+        if let Some(shutdown) = &mut self.shutdown {
+            shutdown.statuses.insert(daemon.clone(), status.clone());
+        }
+        self.respond(&Response::Ended { daemon, status, is_terminated: self.shutdown.is_some() });
+    }
+
+    /// The name of a process that a daemon left behind at SIGTERM, if it has crashed.
+    fn crashed_orphan(&self, pid: Pid, status: ExitStatus) -> Option<String> {
+        let name = self.shutdown.as_ref()?.names.get(&pid)?;
+        let is_action = self.actions.iter().any(|action| action.pid == pid);
+        (crash_signal(&status_text(status)).is_some() && !is_action).then(|| format!("child {name}"))
     }
 
     fn serve(&mut self) -> io::Result<()> {
@@ -124,11 +145,15 @@ impl<'a> Supervisor<'a> {
                     }
                 }
                 Request::Terminate { fault } => {
+                    let name =
+                        |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
+                    let names = self.of_daemons().into_iter().filter_map(name).collect();
                     send(self.daemons.running.iter().map(|(pid, _)| pid), Signal::SIGTERM);
                     self.shutdown = Some(Shutdown {
                         fault: Some(fault),
                         begun: Instant::now(),
                         statuses: BTreeMap::new(),
+                        names,
                         has_orphaned: false,
                     });
                 }
@@ -179,7 +204,12 @@ impl<'a> Supervisor<'a> {
         if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_orphaned, true) {
             send(&left, Signal::SIGTERM);
         }
-        if let Some(fault) = shutdown.fault.take_if(|_| left.is_empty() || shutdown.begun.elapsed() > GRACE) {
+        // The status of a process that has just ended has to come first.
+        let has_zombie = waitid(Id::All, WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT)
+            .is_ok_and(|status| status != WaitStatus::StillAlive);
+        if let Some(fault) =
+            shutdown.fault.take_if(|_| left.is_empty() && !has_zombie || shutdown.begun.elapsed() > GRACE)
+        {
             self.respond(&Response::Terminated {
                 fault,
                 statuses: shutdown.statuses.clone(),

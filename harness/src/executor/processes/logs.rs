@@ -1,0 +1,76 @@
+//! Reads the logs of a real system while it runs.
+
+use std::time::Duration;
+
+use super::Machine;
+use crate::run::order::Event;
+use crate::run::said::{Indication, Said};
+use crate::store::logs::last_error;
+use crate::systems::daemons::{Claims, Extent, Leadership, Sign};
+
+/// The interval for that.
+pub(super) const PAUSE: Duration = Duration::from_millis(10);
+
+/// A log, with the position of its daemon in the description; the adapter has none.
+pub(super) type Log = (Option<usize>, Claims);
+
+impl Machine<'_> {
+    /// The logs of a node, from their present ends on.
+    pub(super) fn open_logs(&self, node: usize) -> Vec<Log> {
+        let (folder, name) = (self.setup.folder, &self.setup.plan.nodes[node]);
+        let Some(real) = &self.launch_of(node).real else { return Vec::new() };
+        let of_daemons = real.daemons_of(name).into_iter().map(Some).zip(real.claims(&folder.file("nodes"), name));
+        of_daemons.chain(real.adapter_log(folder.stderr(name), name).map(|log| (None, log))).collect()
+    }
+
+    /// Tells the conductor what the logs of all nodes show.
+    pub(super) fn read_all_logs(&mut self, extent: Extent) {
+        (0..self.seats.len()).for_each(|node| self.read_logs(node, extent));
+    }
+
+    /// The same for one node.
+    pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
+        let each = self.seats[node].logs.iter_mut();
+        let signs = each.flat_map(|(daemon, log)| log.signs(extent).into_iter().map(|sign| (*daemon, sign)));
+        for (daemon, sign) in Vec::from_iter(signs) {
+            let indication = match sign {
+                Sign::Leads(claim) => {
+                    self.claiming.extend(daemon);
+                    match claim {
+                        Leadership { term: Some(term), group: None } => Indication::Leader(term),
+                        claim => Indication::Other("leader".to_owned(), serde_json::json!(claim)),
+                    }
+                }
+                Sign::Event(event) => Indication::Other("event".to_owned(), serde_json::json!({ "name": event })),
+                // A process may have seen another one die of the same kill.
+                Sign::Hit(_) if self.seats[node].is_dying => continue,
+                Sign::Hit(hit) => {
+                    // An error of its disk may be the cause.
+                    self.heed_disks();
+                    self.conductor.logged(self.clock.now_ns(), node, hit);
+                    continue;
+                }
+            };
+            self.notify(Event::Said { node, said: Said::Indication(indication) });
+        }
+    }
+
+    /// Reads what a node has logged before a fault ends it.
+    pub(super) fn read_last_lines(&mut self, node: usize) {
+        self.read_logs(node, Extent::Lines);
+        self.seats[node].is_dying = true;
+    }
+
+    /// Gives the conductor the latest error of each node that is not ready.
+    pub(super) fn quote_errors(&mut self) {
+        for node in self.conductor.unready() {
+            let (seat, name) = (&self.seats[node], &self.setup.plan.nodes[node]);
+            let stderr = self.setup.folder.stderr(name);
+            let error = match &seat.ended_daemon {
+                Some((daemon, _)) => last_error(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
+                None => seat.logs.iter().find_map(|(daemon, log)| last_error(log.path(), daemon.is_none())),
+            };
+            self.conductor.set_error(node, error);
+        }
+    }
+}

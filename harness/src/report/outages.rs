@@ -1,0 +1,31 @@
+//! The outages of a real system in words.
+
+use std::collections::BTreeMap;
+
+use temblor_checkers::outage::Outage;
+
+use super::summary::ms;
+use crate::host::text::wrap;
+
+/// The longest one with its cause, in a few words. The list begins with it.
+pub(crate) fn longest(outages: &[Outage]) -> String {
+    let Some(outage) = outages.first() else { return "longest outage: under 50 ms".to_owned() };
+    let cause = outage.cause.as_ref().map_or("with no fault behind it".to_owned(), |cause| format!("after {cause}"));
+    let end = if outage.has_ended { "" } else { "; it did not end" };
+    format!("longest outage: {} {cause}{end}", ms(outage.length_us))
+}
+
+/// That line, and the longest one of each kind of fault.
+pub(super) fn figures(outages: &[Outage]) -> Vec<String> {
+    let mut by_fault = BTreeMap::new();
+    for outage in outages {
+        outage.fault.iter().for_each(|fault| _ = by_fault.entry(fault).or_insert(outage));
+    }
+    let each = by_fault.into_iter().map(|(fault, outage)| match outage.has_ended {
+        true => format!("{fault} {}", ms(outage.length_us)),
+        false => format!("{fault} never"),
+    });
+    let each = Vec::from_iter(each);
+    let back = (!each.is_empty()).then(|| format!("back in service after: {} (the longest of each)", each.join(", ")));
+    back.into_iter().chain([longest(outages)]).map(|line| wrap(&line, 0)).collect()
+}

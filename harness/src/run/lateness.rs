@@ -1,0 +1,56 @@
+//! Records when the machine was too busy for harness or nodes, so that the judge does not blame a system for that time.
+
+use serde_json::json;
+
+use super::conductor::Conductor;
+use super::order::{Lateness, Order};
+use super::recorder::Type;
+
+/// The samples of a run whose system promises to serve within a bound. Each covers a quarter of it.
+#[derive(Debug, Default)]
+pub(super) struct Samples {
+    /// When the next one is due, in ns.
+    pub next_ns: Option<u64>,
+    /// When the ground reported last, in ns.
+    reported_ns: u64,
+    is_awaited: bool,
+}
+
+impl Conductor<'_> {
+    /// Begins to take them.
+    pub(super) fn begin_samples(&mut self) {
+        self.samples.reported_ns = self.now_ns;
+        self.samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
+        self.orders.extend(self.samples.next_ns.map(|_| Order::Watch));
+    }
+
+    /// Takes one if it is due, and the last one at the heal.
+    pub(super) fn sample_lateness(&mut self) {
+        if self.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.heals) {
+            self.samples.next_ns = self.sample_ns().filter(|_| !self.heals).map(|span_ns| self.now_ns + span_ns);
+            self.samples.is_awaited = true;
+            self.orders.extend([Order::Weigh, Order::Watch]);
+        }
+    }
+
+    /// Takes any report of the ground. Returns whether it was only a sample.
+    pub(super) fn take_sample(&mut self, lateness: Lateness) -> bool {
+        let Some(span_ns) = self.sample_ns().filter(|_| self.samples.is_awaited) else { return false };
+        self.record_lateness(lateness, self.samples.reported_ns, span_ns);
+        (self.samples.reported_ns, self.samples.is_awaited) = (self.now_ns, false);
+        true
+    }
+
+    /// Records the lateness since a time, if it excuses a system that was silent for `span_ns`.
+    pub(super) fn record_lateness(&mut self, lateness: Lateness, since_ns: u64, span_ns: u64) {
+        let lateness = lateness.of_settled_nodes();
+        if lateness.excuses(span_ns) {
+            let value = json!({ "late_us": lateness.worst_us(), "during_us": (self.now_ns - since_ns) / 1_000 });
+            self.recorder.nemesis(Type::Info, "late", &value);
+        }
+    }
+
+    fn sample_ns(&self) -> Option<u64> {
+        self.guarantees.serves_within_us.map(|us| us.saturating_mul(250))
+    }
+}

@@ -1,0 +1,91 @@
+//! The parts of a description that say more about its promises: leases, progress of a majority, and recovery from errors.
+
+use serde::{Deserialize, Deserializer};
+use temblor_checkers::guarantees::Guarantees;
+use temblor_workloads::faults::FAULTS;
+use temblor_workloads::workloads::LEASES_MS;
+use toml::Spanned;
+
+use super::Description;
+use super::description::duration;
+use super::forbidden::Forbidden;
+use crate::config::diagnostic::Mistake;
+
+/// The promise that needs `[majority]`.
+const MAJORITY: &str = "majority-serves";
+/// The shortest bound of a majority, in us.
+const BOUND_MIN_US: u64 = 100_000;
+
+/// An error of a disk that passes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum DiskError {
+    DiskFull,
+    FsyncError,
+    ReadError,
+}
+
+/// The table `[lock]`.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Lock {
+    /// The lease that clients ask for, in ms.
+    #[serde(deserialize_with = "lease")]
+    pub lease: u64,
+}
+
+/// The table `[majority]`.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Majority {
+    /// How long a healthy majority may serve nothing, in us.
+    #[serde(deserialize_with = "bound")]
+    serves_within: u64,
+}
+
+impl Description {
+    /// What the judge has to know of it.
+    pub(crate) fn guarantees(&self) -> Guarantees {
+        let is_claimed = |name: &str| self.survives.iter().any(|claim| claim.get_ref() == name);
+        let survived =
+            FAULTS.iter().filter(|fault| fault.is_of_machines() && (is_claimed(fault.name) || is_claimed(fault.class)));
+        let mut guarantees = Guarantees::default();
+        guarantees.survives = survived.map(|fault| fault.name.to_owned()).collect();
+        // A full disk damages nothing, so to survive it means to come back.
+        let is_full_survived = guarantees.survives.iter().any(|name| name == "disk-full");
+        let errors = [
+            (DiskError::DiskFull, "disk-full"),
+            (DiskError::FsyncError, "fsync-error"),
+            (DiskError::ReadError, "read-error"),
+        ];
+        let recovers = |error| self.recovers_from.contains(&error) || error == DiskError::DiskFull && is_full_survived;
+        guarantees.recovers_from =
+            errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
+        guarantees.serves_within_us = self.majority.map(|majority| majority.serves_within);
+        guarantees
+    }
+
+    pub(super) fn check_guarantees(&self) -> Result<(), Mistake> {
+        let unbounded = |name: &&Spanned<String>| name.get_ref() == MAJORITY && self.majority.is_none();
+        if let Some(promise) = self.promises.values().flatten().find(unbounded) {
+            return Err(Mistake::at(
+                promise,
+                format!("{MAJORITY} needs a bound; add [majority] with serves-within = \"10s\""),
+            ));
+        }
+        let of_daemons = self.process.iter().flat_map(|process| process.forbidden.iter().chain(&process.allowed));
+        Forbidden::check(
+            of_daemons.chain(self.adapters().flat_map(|adapter| adapter.forbidden.iter().chain(&adapter.allowed))),
+        )
+    }
+}
+
+fn lease<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let refusal = || serde::de::Error::custom("a lease lasts from 100ms to 600s");
+    Some(duration(deserializer)? / 1_000).filter(|ms| LEASES_MS.contains(ms)).ok_or_else(refusal)
+}
+
+fn bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let refusal = || serde::de::Error::custom("temblor can't judge a bound below 100ms");
+    Some(duration(deserializer)?).filter(|us| *us >= BOUND_MIN_US).ok_or_else(refusal)
+}
