@@ -146,7 +146,9 @@ class Supervisor:
         server.wait()
         self.server, self.state = None, State("starting")
         copier.join(5)
-        return None if (is_stuck or self.has_given_up) and not self.is_stopping else server.returncode
+        if is_stuck or self.has_given_up:
+            return 0 if self.is_stopping else None
+        return server.returncode
 
     def wait_until_stuck(self, server: subprocess.Popen[bytes], is_first: bool) -> bool:
         """Keeps this node's state up to date. Returns false if the server ends before it is stuck."""
@@ -164,13 +166,18 @@ class Supervisor:
         return False
 
     def copy_log(self, server: subprocess.Popen[bytes]) -> None:
-        """A server ends on purpose if it can't join, after an error of Galera. Any other end is a crash of the node."""
+        """A server ends on purpose if it can't join, after an error of Galera. Any other end is a crash of the node.
+
+        Only the log tells whether it was a synced member at the moment of the error; an answer to a query would be older.
+        """
+        is_synced = False
         for line in server.stderr or []:
             os.write(2, line)
-            if b"[ERROR] WSREP" in line or b"WSREP_SST: [ERROR]" in line:
-                self.has_given_up = True
-            elif b"Synchronized with group" in line:
-                self.has_given_up = False
+            if shift := re.search(rb"WSREP: (?:Shifting|Restored state) \S+ -> (\S+)", line):
+                is_synced = shift[1] == b"SYNCED"
+                self.has_given_up = self.has_given_up and not is_synced
+            elif b"[ERROR] WSREP" in line or b"WSREP_SST: [ERROR]" in line:
+                self.has_given_up = not is_synced
 
     def is_primary(self) -> bool:
         status = "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'wsrep_ready'"
