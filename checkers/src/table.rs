@@ -391,7 +391,7 @@ const OF_CLIENTS: &[Checker] = &[
         start: |_| availability::availability(),
     },
     Checker {
-        name: majority::NAME,
+        name: "majority-serves",
         kind: PropertyKind::Liveness,
         definition: "while a majority is healthy and all other nodes are away, some request to it succeeds within a bound",
         source: "the availability that quorum systems claim: Ongaro and Ousterhout 2014",

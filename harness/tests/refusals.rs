@@ -234,8 +234,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             reads-repeat-nothing, reads-lose-nothing, counter-bounds, counter-sums,
             offsets-unique, polls-invent-nothing, polls-in-order, log-complete,
             no-lost-message, acknowledged-survives, commits-never-ahead,
-            commits-never-behind, mutual-exclusion, fencing, no-lost-update, watch-order,
-            watch-complete, watch-consistent, total-constant, no-overdraft,
+            commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
+            watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
             transfers-survive, nothing-invented, dequeued-once, dequeued-in-order,
             echoes-exact, ids-unique, linearizable, read-uncommitted, read-committed,
             cursor-stability, monotonic-atomic-view, read-atomic, causal-cerone, prefix,
@@ -243,8 +243,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             repeatable-read, serializable, strong-session-read-uncommitted,
             strong-session-read-committed, strong-session-snapshot-isolation,
             strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, availability, recovers,
-            survives; did you mean fifo-order?
+            strong-snapshot-isolation, strict-serializable, availability, majority-serves,
+            recovers, survives; did you mean fifo-order?
             $ temblor check clean.jsonl --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -257,8 +257,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             reads-repeat-nothing, reads-lose-nothing, counter-bounds, counter-sums,
             offsets-unique, polls-invent-nothing, polls-in-order, log-complete,
             no-lost-message, acknowledged-survives, commits-never-ahead,
-            commits-never-behind, mutual-exclusion, fencing, no-lost-update, watch-order,
-            watch-complete, watch-consistent, total-constant, no-overdraft,
+            commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
+            watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
             transfers-survive, nothing-invented, dequeued-once, dequeued-in-order,
             echoes-exact, ids-unique, linearizable, read-uncommitted, read-committed,
             cursor-stability, monotonic-atomic-view, read-atomic, causal-cerone, prefix,
@@ -266,8 +266,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             repeatable-read, serializable, strong-session-read-uncommitted,
             strong-session-read-committed, strong-session-snapshot-isolation,
             strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, availability, recovers,
-            survives; did you mean fifo-order?
+            strong-snapshot-isolation, strict-serializable, availability, majority-serves,
+            recovers, survives; did you mean fifo-order?
             $ temblor run fifo --bin nowhere
             error: the program nowhere does not exist: No such file or directory (os error
             2)

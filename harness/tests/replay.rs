@@ -175,7 +175,7 @@ fn a_plan_whose_frames_have_times_of_arrival_is_refused_where_time_is_real() {
     let fault = format!(r#"{{"id":1,"when":{{"at_us":0}},"fault":{{"bites":{{"frames":[{bite}]}}}}}}"#);
     let plan = format!(
         r#"{{"format":1,"algorithm":"eager","seed":7,"nodes":["n1","n2"],"length_us":100000,
-            "operations":[{{"when":{{"at_us":0}},"node":"n1","broadcast":1}}],"faults":[{fault}]}}"#
+            "operations":[{{"when":{{"at_us":1000}},"node":"n1","broadcast":1}}],"faults":[{fault}]}}"#
     );
     temblor.write("plan.json", plan);
     let ended = temblor.run("run eager --plan plan.json");

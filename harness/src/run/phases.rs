@@ -327,6 +327,7 @@ impl Conductor<'_> {
     /// must be delivered everywhere.
     fn drain(&mut self) {
         self.unready_daemon = self.give_up_daemons();
+        (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
         let kind = if self.faults.is_empty() { Type::Ok } else { Type::Info };
         self.give_up_change();
         let mut value = self.forget_faulty();

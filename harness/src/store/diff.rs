@@ -38,7 +38,7 @@ impl Difference {
 
 /// The op in a line, if it is this one of the nemesis.
 fn op(line: Option<&[u8]>, f: &str) -> Option<Value> {
-    serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == f && op["process"] == "nemesis")
+    serde_json::from_slice::<Value>(line?).ok().filter(|op| op["f"] == f)
 }
 
 /// Earlier versions did not say how many faults a plan had if none took effect.

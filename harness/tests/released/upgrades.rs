@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::{RELEASES, copy_of};
+use super::copy_of;
 use crate::command::Temblor;
+
+/// The releases whose folders have shards, and runs with a planted bug.
+const EARLY: [&str; 2] = ["621c35f", "8419b5c"];
 
 fn printed(temblor: &Temblor, command: &str) -> Value {
     let ended = temblor.run(&format!("{command} --json"));
@@ -18,7 +21,7 @@ fn edit(temblor: &Temblor, name: &str, from: &str, to: &str) {
 
 #[test]
 fn a_resumed_campaign_keeps_its_runs_and_its_combinations() {
-    for release in RELEASES {
+    for release in EARLY {
         let temblor = copy_of(release);
         if release != "621c35f" {
             // As if this version allowed a fault that the old one left out.
@@ -61,7 +64,7 @@ fn a_combination_has_a_turn_if_it_had_one_in_its_release() {
 
 #[test]
 fn merged_shards_count_a_known_failure_once() {
-    for release in RELEASES {
+    for release in EARLY {
         let temblor = copy_of(release);
         std::fs::create_dir_all(temblor.file("campaigns/shard-2/runs")).unwrap();
         let summary = printed(&temblor, "merge campaigns/shard-1 campaigns/shard-2");
@@ -103,7 +106,7 @@ fn a_changed_header_is_still_refused() {
 
 #[test]
 fn after_an_upgrade_another_history_is_reported_and_masks_no_violation() {
-    for release in RELEASES {
+    for release in EARLY {
         let temblor = copy_of(release);
         assert_eq!(printed(&temblor, "replay runs/clean-sim")["replay"]["identical"], true);
         edit(&temblor, "runs/clean-sim/history.jsonl", "\"type\":\"invoke\"", "\"type\": \"invoke\"");

@@ -40,9 +40,11 @@ pub enum Latency {
 }
 
 impl Surroundings {
+    pub(crate) const USUAL_LEASE_MS: u64 = 1_000;
+
     /// The lease of a lock, ms.
     pub fn lease_ms(&self) -> u64 {
-        self.lease_ms.unwrap_or(crate::workloads::LEASE_MS)
+        self.lease_ms.unwrap_or(Self::USUAL_LEASE_MS)
     }
 
     pub(super) fn is_default(&self) -> bool {

@@ -6,7 +6,7 @@ use super::clients::{Clients, Completion, Next, Outcome, Reaction, RunState, Tur
 use super::request::{Effect, RequestType, request};
 use super::{Asked, BASE, Pattern, Workload};
 use crate::chance::mix;
-use crate::plan::{Ask, Plan};
+use crate::plan::{Ask, Plan, Surroundings};
 
 pub(super) const ACQUIRE: RequestType =
     RequestType { result: Some("token"), ..request!("acquire", "mutual-exclusion") };
@@ -30,7 +30,7 @@ pub(super) const LOCK: Workload = Workload {
 };
 
 /// The usual lease of a lock, in ms. The times below are for it, and grow with the lease.
-pub const LEASE_MS: u64 = 1_000;
+pub const LEASE_MS: u64 = Surroundings::USUAL_LEASE_MS;
 /// The leases that a plan can have, in ms.
 pub const LEASES_MS: std::ops::RangeInclusive<u64> = 100..=600_000;
 /// The longest time for holding a lock, in us: every other one only for a twentieth of it, and one in [`FORGETFUL`] for longer

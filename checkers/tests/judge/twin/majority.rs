@@ -57,7 +57,7 @@ pub fn stalls(past: &Past, bound_ns: u64) -> usize {
             let given_up_ns = ended_ns.min(time(of.asked) + bound_ns / 2);
             of.asked >= first.asked && (time(first.asked) + bound_ns..=time(until)).contains(&given_up_ns)
         };
-        let is_first = inside.iter().all(|of| !(before..first.asked).contains(&of.asked));
+        let is_first = inside.iter().all(|of| !(before + 1..first.asked).contains(&of.asked));
         let mut nodes = past.nodes().into_iter().filter(|p| group >> p & 1 == 1);
         is_first
             && time(until) - time(first.asked) > bound_ns

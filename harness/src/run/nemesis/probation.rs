@@ -58,7 +58,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Ends that time for a node that has exited. Whatever starts it again does what was needed.
+    /// Ends that time for a node that has exited, or that has waited for the others in vain.
     pub(in crate::run) fn end_probation_of(&mut self, node: usize) {
         self.faults.retain(|_, active| !matches!(active.what, What::Probation(of) if of.node == node));
     }
