@@ -76,7 +76,9 @@ impl Unserved<'_> {
         let is_rewritten = |rewrite: Moment| self.failures().is_some_and(|of| of.last.0.index > rewrite.index);
         let is_owed =
             self.state.last_success(self.access).is_some() || end.ledger.parts.rewrite.is_some_and(is_rewritten);
-        (is_owed && !matches!(self.part, Part::Requests(_)))
+        // Without that phase, nobody has waited for a lease or repeated a write.
+        let was_pursued = self.access == Access::Read || end.ledger.parts.rewrite.is_some();
+        (is_owed && was_pursued && !matches!(self.part, Part::Requests(_)))
             .then(|| format!("{} after the heal{}", self.in_words(), self.errors()))
     }
 
