@@ -73,6 +73,10 @@ impl Findings {
     }
 }
 
+fn never_started(why: &str) -> String {
+    format!("{NEVER_STARTED}: {why}")
+}
+
 /// Asks every checker for its finding, and weighs it.
 pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings {
     let group = &replicas(&judge.ledger.members, processes);
@@ -135,9 +139,7 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
     let classification = if levels.is_empty() { classification } else { levels };
     let outcome = match outcome(&properties, &counts, reasons.clone(), conducted) {
         Outcome::Nothing(_) if starved => Outcome::Inconclusive(reasons),
-        Outcome::Nothing(why) => {
-            Outcome::Nothing(ledger.service.unstarted.as_ref().map_or(why, |why| format!("{NEVER_STARTED}: {why}")))
-        }
+        Outcome::Nothing(why) => Outcome::Nothing(ledger.service.unstarted.as_deref().map_or(why, never_started)),
         outcome => outcome,
     };
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();

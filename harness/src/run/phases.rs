@@ -2,7 +2,8 @@
 //! nothing is owed (the drain); the nodes' content is read, and written again. Each phase ends by a condition, and has a time limit.
 
 use serde_json::json;
-use temblor_workloads::plan::Fault;
+use temblor_workloads::faults::class_of;
+use temblor_workloads::plan::{Ask, Fault};
 
 use super::closing::Conclusion;
 use super::conductor::Conductor;
@@ -336,10 +337,8 @@ impl Conductor<'_> {
         if !lacking.is_empty() {
             value["unsupported"] = json!(lacking);
         }
-        // Maelstrom's tests pass whatever their partitions met.
-        let plan = self.task.plan;
-        if !plan.faults.is_empty() && !plan.maelstrom && !self.recorder.has_effect {
-            value["planned_faults"] = json!(plan.faults.len());
+        if self.needs_an_effect() && !self.recorder.has_effect {
+            value["planned_faults"] = json!(self.task.plan.faults.len());
         }
         self.recorder.nemesis(kind, "heal", &value);
         self.orders.push(Order::Watch);
@@ -351,6 +350,15 @@ impl Conductor<'_> {
             }
         }
         self.phase = Phase::Draining(Drain::begin(self.now_ns, false));
+    }
+
+    /// Whether the run proves nothing unless some fault has had an effect. Maelstrom's tests pass whatever their partitions met, and
+    /// the nodes of its first exercises send nothing that a fault of the network could meet.
+    fn needs_an_effect(&self) -> bool {
+        let sends_nothing = !self.task.is_real && matches!(self.workload.asks, Ask::Echo | Ask::Generate);
+        let is_futile =
+            |of: &Fault| sends_nothing && matches!(class_of(&of.fault), "partition" | "connection" | "link");
+        !self.task.plan.maelstrom && !self.task.plan.faults.iter().all(is_futile)
     }
 
     /// Ends the drain once nothing has been owed for a while, or the model's bound has passed.

@@ -80,6 +80,19 @@ pub fn trials() -> Vec<Trial> {
             assert_says(&temblor.run_in_time(&format!("run store.toml {flags} --seed 1"), code), words);
         }));
     }
+    trials.extend(shutdowns_and_leases());
+    trials.push(trial("each node is asked until it serves again", one_node_away));
+    trials.push(trial("an adapter may lose a request before the heal, if it answers later ones", lost_request));
+    trials.push(trial("a fault of a late scene waits for its node", late_scene));
+    trials.push(trial("one register is written only at the beginning", cold_register));
+    trials.push(trial("a write counts though its node is gone for good", lost_with_node));
+    trials.push(trial("a refusal proves something only if the model says so", refusals));
+    trials.push(trial("a node of the user that does not come back is inconclusive", own_node));
+    trials
+}
+
+fn shutdowns_and_leases() -> Vec<Trial> {
+    let mut trials = Vec::new();
     for (workload, signal, code, words) in [
         ("lin-kv", "ABRT", 1, "n1 crashed (d: signal 6, SIGABRT) after SIGTERM"),
         ("g-set", "SEGV", 1, "n1 crashed (d: signal 11, SIGSEGV) after SIGTERM"),
@@ -101,13 +114,6 @@ pub fn trials() -> Vec<Trial> {
             assert!(temblor.read("results/latest/history.jsonl").contains(r#""lease_ms":600"#));
         }));
     }
-    trials.push(trial("each node is asked until it serves again", one_node_away));
-    trials.push(trial("an adapter may lose a request before the heal, if it answers later ones", lost_request));
-    trials.push(trial("a fault of a late scene waits for its node", late_scene));
-    trials.push(trial("one register is written only at the beginning", cold_register));
-    trials.push(trial("a write counts though its node is gone for good", lost_with_node));
-    trials.push(trial("a refusal proves something only if the model says so", refusals));
-    trials.push(trial("a node of the user that does not come back is inconclusive", own_node));
     trials
 }
 

@@ -33,7 +33,7 @@ const CASES: &[Case] = &[
     Case { name: "a node that panics did not survive", role: "panics-later", code: 1, broken: SURVIVES, trouble: "exited by itself (code 101)", recorded: ("exit", "code 101") },
     Case { name: "a node that aborts did not survive", role: "aborts-later", code: 1, broken: SURVIVES, trouble: "exited by itself (signal 6)", recorded: ("exit", "signal 6") },
     Case { name: "prose on stdout is nonsense", role: "prints-prose", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication", recorded: ("nonsense", "all is well") },
-    Case { name: "half a line at the end is nonsense", role: "prints-half-a-line", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication", recorded: ("nonsense", "obser") },
+    Case { name: "half a line at the end is no protocol error, so only the exit counts", role: "prints-half-a-line", code: 1, broken: SURVIVES, trouble: "exited by itself", recorded: ("exit", "code") },
     Case { name: "a node can't begin a life of its own", role: "claims-a-start", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication (start, which only temblor may report): {", recorded: ("nonsense", "incarnation") },
     Case { name: "a number that no judge can read is nonsense", role: "delivers-too-much", code: 1, broken: SURVIVES, trouble: "(deliver with message 18446744073709551615; the largest number is 2^53 - 1)", recorded: ("nonsense", "18446744073709551615") },
     Case { name: "bytes that are not text are nonsense", role: "prints-binary", code: 1, broken: SURVIVES, trouble: "wrote a line that is neither a reply nor an indication", recorded: ("nonsense", "[2J") },

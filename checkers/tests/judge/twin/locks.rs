@@ -94,7 +94,11 @@ pub fn lease_kept(past: &Past) -> Vec<Option<u16>> {
             let Some((Kind::Fail, at, value)) = of.end else { return false };
             let is_definite = value[ERROR_CODE] == 22 && ["renew", "load", "store"].contains(&of.f)
                 || value[ERROR_CODE] == 20 && of.f == "renew";
+            let is_newer = |grant: &(Request, usize, &Value)| {
+                grant.0.client == hold.client && key(grant.2) == hold.key && (hold.from + 1..at).contains(&grant.1)
+            };
             is_definite
+                && !given(past).iter().any(is_newer)
                 && (of.client, key(value), &value["token"]) == (hold.client, hold.key.clone(), &hold.token)
                 && is_held(at, at)
         };
