@@ -119,7 +119,7 @@ impl Combination {
             let felt = !apart || matches!(fault.class, "kill" | "pause");
             fault.name != BITES
                 && !fault.needs_machines()
-                && !["membership", "version"].contains(&fault.class)
+                && !["admin", "membership", "version"].contains(&fault.class)
                 && felt
                 && (setting.nodes.len() > 1 || fault.class == "pause")
                 && if beyond { costs_liveness_only(fault, setting) } else { (fault.within)(setting) }
