@@ -66,7 +66,15 @@ fn majority() {
 }
 
 fn cut_until_the_end() {
-    assert_says(&cut_off(3, 3_500_000).run(RUN).expect(3), "the run tested almost nothing");
+    let temblor = cut_off(3, 3_500_000);
+    // On a busy machine, requests near either end of the partition would be answered.
+    let mut plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
+    let is_within = |operation: &Value| (Some(600_000)..Some(1_600_000)).contains(&operation["when"]["at_us"].as_u64());
+    plan["operations"].as_array_mut().unwrap().retain(is_within);
+    temblor.write("plan.json", plan.to_string());
+    assert_says(&temblor.run(RUN).expect(3), "the run tested almost nothing");
+    let history = temblor.json_lines("results/latest/history.jsonl");
+    assert!(history.iter().any(|op| op["f"] == "echo" && op["type"] == "ok"), "a probe has succeeded");
 }
 
 fn witness() {

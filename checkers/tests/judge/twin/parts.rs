@@ -10,9 +10,9 @@ pub fn gone(past: &Past, settle_ns: u64) -> usize {
     let ended = requests(past).into_iter().filter(|of| of.end.is_some());
     let (before, after): (Vec<Request>, Vec<Request>) = ended.partition(|of| of.asked < healed);
     let Some(back) = after.iter().filter_map(|of| Some(of.ok()?.0)).min() else { return 0 };
-    let served = BTreeSet::from_iter(before.iter().filter(|of| of.ok().is_some()).map(|of| of.part("key").to_string()));
-    let is_gone = |key: &String| {
-        let attempts = Vec::from_iter(after.iter().filter(|of| of.part("key").to_string() == *key));
+    let served = BTreeSet::from_iter(before.iter().filter(|of| of.ok().is_some()).map(|of| of.part("key").as_u64()));
+    let is_gone = |key: &Option<u64>| {
+        let attempts = Vec::from_iter(after.iter().filter(|of| of.part("key").as_u64() == *key));
         let end = |of: &&&Request| of.end.map(|(_, at, _)| at);
         let (Some(first), Some(last)) =
             (attempts.iter().min_by_key(end), attempts.iter().filter_map(|of| end(&of)).max())

@@ -33,7 +33,7 @@ fn crashes(past: &Past) -> usize {
             .filter(|(at, ..)| !past.is_impaired(p, *at))
             .filter_map(|(.., value)| value["statuses"].as_object());
         let is_terminating =
-            |line: usize| shutdowns(p).filter(|(at, ..)| *at < line).last().is_some_and(|of| of.1 == Kind::Invoke);
+            |line: usize| shutdowns(p).rfind(|(at, ..)| *at < line).is_some_and(|of| of.1 == Kind::Invoke);
         let lines = past.at(|op| node(op) == Some(p) && f(op) == "forbidden-line").into_iter();
         statuses.flatten().filter(|(_, status)| crashed.iter().any(|it| *status == it)).count()
             + lines.filter(|at| !past.is_impaired(p, *at) && past.is_member(p, *at) && !is_terminating(*at)).count()
