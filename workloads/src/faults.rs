@@ -1,10 +1,12 @@
 //! The faults by name and class, and whether a model allows them.
 
 mod table;
+pub(crate) mod traits;
 
 use crate::plan::{Aim, Kind, PartitionMode, PlannedFate};
 use crate::setting::Setting;
 use table::{fair_loss, recovers_from_disk};
+use traits::{AT_PROCESS, CRASHES, DAMAGES, NEEDS_DISK, ON_CLOCK, ON_LINKS, ON_MEMBERS, ON_POWER, ON_VERSION, Traits};
 
 pub use table::FAULTS;
 
@@ -30,15 +32,24 @@ pub struct FaultEntry {
 }
 
 impl FaultEntry {
+    /// Whether it has any of these traits.
+    pub(crate) fn has(&self, any: Traits) -> bool {
+        traits::of_name(self.name).is_some_and(|row| row.traits.has(any))
+    }
+
+    /// Its odds as the main fault of a scene, in a system with so many nodes.
+    pub(crate) fn odds(&self, nodes: usize) -> u32 {
+        traits::of_name(self.name).map_or(0, |row| row.odds[usize::from(nodes == 1)])
+    }
+
     /// Whether it ends the lives of nodes.
     pub(crate) fn ends_lives(&self) -> bool {
-        let others = ["shutdown", "power-failure", "lose-unsynced", "crash-at-io"];
-        self.class == "kill" || others.contains(&self.name) || self.damages()
+        self.has(CRASHES)
     }
 
     /// Whether it damages data that was synced.
     pub(crate) fn damages(&self) -> bool {
-        matches!(self.name, "torn-write" | "truncate-tail" | "bitflip" | "wipe")
+        self.has(DAMAGES)
     }
 
     /// Whether it is a fault of a disk or a clock, which a description has to claim for `all`.
@@ -49,22 +60,30 @@ impl FaultEntry {
     /// Whether a system gets it only by its name or by a claim, because it needs machines, repeats `lose-unsynced`, or changes the
     /// cluster itself.
     pub fn is_opt_in(&self) -> bool {
-        self.needs_machines() || self.name == "power-failure" || matches!(self.class, MEMBERSHIP | VERSION)
+        self.needs_machines() || self.has(ON_POWER.or(ON_MEMBERS).or(ON_VERSION))
     }
 
     /// Whether it acts between nodes.
     pub fn is_of_links(&self) -> bool {
-        matches!(self.class, "partition" | "connection" | "link")
+        self.has(ON_LINKS)
     }
 
     /// Whether it can hit a single process of a node.
     pub fn can_hit_process(&self) -> bool {
-        matches!(self.name, "kill" | "restart" | "pause")
+        self.has(AT_PROCESS)
     }
 
     /// Whether it is only possible on real processes.
     pub fn needs_machines(&self) -> bool {
-        self.is_of_machines() && (self.class != "disk" || !self.ends_lives())
+        self.has(NEEDS_DISK.or(ON_CLOCK))
+    }
+}
+
+impl Kind {
+    /// Whether its row has any of these traits.
+    #[inline]
+    pub(crate) fn has(&self, any: Traits) -> bool {
+        traits::of_kind(self).traits.has(any)
     }
 }
 
@@ -109,49 +128,7 @@ pub fn find(name: &str) -> Option<&'static FaultEntry> {
 
 /// The fault's name, as in the table.
 pub fn name_of(kind: &Kind) -> &'static str {
-    match kind {
-        Kind::Kill { .. } => "kill",
-        Kind::KillAll {} => "kill-all",
-        Kind::Restart { .. } => "restart",
-        Kind::RollingRestart { .. } => "rolling-restart",
-        Kind::CrashLoop { .. } => "crash-loop",
-        Kind::CrashDuringRecovery { .. } => "crash-during-recovery",
-        Kind::LoseUnsynced { .. } => "lose-unsynced",
-        Kind::TornWrite { .. } => "torn-write",
-        Kind::TruncateTail { .. } => "truncate-tail",
-        Kind::Bitflip { .. } => "bitflip",
-        Kind::Wipe { .. } => "wipe",
-        Kind::Pause { .. } => "pause",
-        Kind::Partition { .. } => "partition",
-        Kind::Loss { .. } => "loss",
-        Kind::Duplicate { .. } => "duplicate",
-        Kind::Delay { .. } => "delay",
-        Kind::Jitter { .. } => "jitter",
-        Kind::Reorder { .. } => "reorder",
-        Kind::Rate { .. } => "rate",
-        Kind::Flap { .. } => "flap",
-        Kind::ResetConnections { .. } => "reset-connections",
-        Kind::HalfOpen { .. } => "half-open",
-        Kind::Stutter { .. } => "stutter",
-        Kind::Bites { .. } => BITES,
-        Kind::Shutdown { .. } => "shutdown",
-        Kind::Action { .. } => ACTION,
-        Kind::PowerFailure { .. } => "power-failure",
-        Kind::DiskFull { .. } => "disk-full",
-        Kind::DiskSlow { .. } => "disk-slow",
-        Kind::FsyncError { .. } => "fsync-error",
-        Kind::ReadError { .. } => "read-error",
-        Kind::CrashAtIo { .. } => "crash-at-io",
-        Kind::StallAtIo { .. } => "stall-at-io",
-        Kind::ClockJump { .. } => "clock-jump",
-        Kind::ClockDrift { .. } => "clock-drift",
-        Kind::ClockStrobe { .. } => "clock-strobe",
-        Kind::Leave { .. } => "leave",
-        Kind::Join { .. } => "join",
-        Kind::Replace { .. } => "replace",
-        Kind::Upgrade { .. } => "upgrade",
-        Kind::Downgrade { .. } => "downgrade",
-    }
+    traits::of_kind(kind).name
 }
 
 /// The fault's class, as in the table.
@@ -197,6 +174,7 @@ mod tests {
     fn names_are_unique_and_everything_is_said() {
         let names: BTreeSet<&str> = FAULTS.iter().map(|fault| fault.name).collect();
         assert_eq!(names.len(), FAULTS.len());
+        assert!(FAULTS.iter().all(|fault| super::traits::of_name(fault.name).is_some()));
         assert!(FAULTS.iter().all(|fault| !fault.what.is_empty() && !fault.evidence.is_empty()));
     }
 }

@@ -1,32 +1,27 @@
 //! What a kind of fault does to nodes: whom it hits, and what becomes of their processes and files.
 
 use super::{Crash, Kind};
+use crate::faults::traits::{CRASHES, DAMAGES, LASTS, NEEDS_DISK, ON_CLOCK, ON_MEMBERS, ON_VERSION};
 
 impl Kind {
     /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
     pub fn is_instant(&self) -> bool {
-        self.ends_lives()
-            || self.changes_version()
-            || matches!(
-                self,
-                Kind::ResetConnections { .. } | Kind::Action { .. } | Kind::Join { .. } | Kind::Replace { .. }
-            )
+        self.ends_lives() || !self.has(LASTS)
     }
 
     /// Whether it adds or removes a member.
     pub fn changes_members(&self) -> bool {
-        matches!(self, Kind::Leave { .. } | Kind::Join { .. } | Kind::Replace { .. })
+        self.has(ON_MEMBERS)
     }
 
     /// Whether it restarts a node with another version. That is no crash.
     pub fn changes_version(&self) -> bool {
-        matches!(self, Kind::Upgrade { .. } | Kind::Downgrade { .. })
+        self.has(ON_VERSION)
     }
 
     /// Whether it kills nodes.
     pub fn ends_lives(&self) -> bool {
-        matches!(self, Kind::KillAll {} | Kind::RollingRestart { .. } | Kind::PowerFailure { .. })
-            || self.victim().is_some()
+        self.has(CRASHES) || matches!(self, Kind::StallAtIo { crash: Some(_), .. })
     }
 
     /// The single node that it kills, or `leader`.
@@ -83,14 +78,7 @@ impl Kind {
     /// Whether its nodes stay down until it is lifted, after `for_us` or at the heal. Other faults restart their nodes
     /// themselves.
     pub fn leaves_down(&self) -> bool {
-        self.ends_lives()
-            && !matches!(
-                self,
-                Kind::Restart { .. }
-                    | Kind::RollingRestart { .. }
-                    | Kind::CrashLoop { .. }
-                    | Kind::CrashDuringRecovery { .. }
-            )
+        self.ends_lives() && self.has(LASTS)
     }
 
     /// How much of its nodes' unsynced data survives, in millionths; `None` if it takes none.
@@ -106,20 +94,12 @@ impl Kind {
 
     /// Whether it damages data that was synced.
     pub fn damages(&self) -> bool {
-        matches!(self, Kind::TornWrite { .. } | Kind::TruncateTail { .. } | Kind::Bitflip { .. } | Kind::Wipe { .. })
+        self.has(DAMAGES)
     }
 
     /// Whether it needs a disk that temblor serves, whatever the nodes report.
     pub fn needs_disk(&self) -> bool {
-        matches!(
-            self,
-            Kind::DiskFull { .. }
-                | Kind::DiskSlow { .. }
-                | Kind::FsyncError { .. }
-                | Kind::ReadError { .. }
-                | Kind::CrashAtIo { .. }
-                | Kind::StallAtIo { .. }
-        )
+        self.has(NEEDS_DISK)
     }
 
     /// Whether it does anything to files.
@@ -129,6 +109,6 @@ impl Kind {
 
     /// Whether it changes a wall clock.
     pub fn is_of_clock(&self) -> bool {
-        matches!(self, Kind::ClockJump { .. } | Kind::ClockDrift { .. } | Kind::ClockStrobe { .. })
+        self.has(ON_CLOCK)
     }
 }

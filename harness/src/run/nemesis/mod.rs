@@ -16,7 +16,7 @@ mod versions;
 
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
-use temblor_workloads::faults::{class_of, name_of};
+use temblor_workloads::faults::{FaultEntry, class_of, find, name_of};
 use temblor_workloads::plan::{Fault, Kind, LEADER, When};
 
 use super::conductor::Conductor;
@@ -86,7 +86,10 @@ impl Conductor<'_> {
             Kind::Stutter { node, stopped_us, running_us } => self.stutter(id, node, *stopped_us, *running_us),
             Kind::Action { .. } => self.act_on(fault),
             kind if kind.needs_disk() || kind.is_of_clock() => self.degrade(id, kind),
-            kind => self.disturb(id, kind),
+            kind => {
+                assert!(find(name_of(kind)).is_some_and(FaultEntry::is_of_links), "every other fault acts on links");
+                self.disturb(id, kind)
+            }
         };
         match (begun, fault.for_us) {
             (Ok(()), Some(for_us)) => self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id)),
