@@ -1,7 +1,7 @@
 //! Plans of `temblor test`: faults at irregular intervals, and the corner cases that Maelstrom's clients meet by chance.
 
 use super::Draft;
-use super::objects::KEYS;
+use crate::draw::clients::objects::KEYS;
 use crate::plan::{Ask, When};
 
 /// One cas in so many goes to a key that does not exist yet.

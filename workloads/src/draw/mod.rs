@@ -8,40 +8,16 @@
 //! Everybody who needs a plan draws it here: a run says how large and how long it is, a search varies that too ([`vary`]), and where time
 //! is virtual crashes move into the middle of steps ([`to_points`]).
 
-mod actions;
-mod aim;
-mod amnesia;
-mod choice;
-mod comets;
-mod data;
-mod duels;
+mod clients;
 mod ending;
-mod heirs;
-mod kinds;
-mod lanes;
-mod machines;
+mod faults;
 mod maelstrom;
-mod objects;
-mod operations;
 mod pace;
-mod points;
 mod random;
-mod rebirths;
-mod reboots;
-mod regimes;
-mod reigns;
-mod requests;
-mod rivals;
-mod room;
+mod requested;
 mod scenes;
-mod splits;
-mod steps;
-mod targets;
 mod templates;
-mod upgrades;
 mod variety;
-mod watches;
-mod weather;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -54,13 +30,14 @@ use crate::plan::{self, Ask, FORMAT, Kind, Operation, Plan, Rule, TIME_MAX_US, W
 use crate::setting::{Action, Setting};
 use crate::workloads::{Pattern, Workload};
 use random::log_uniform;
+use requested::selection;
+use requested::targets::Target;
 use scenes::Spent;
-use targets::Target;
 
 pub use crate::plan::Latency;
 pub use crate::spelling::nearest;
-pub use choice::needs_peers;
-pub use points::to_points;
+pub use faults::crash_points::to_points;
+pub use requested::selection::needs_peers;
 pub use templates::{TEMPLATES, Template};
 pub use variety::vary;
 
@@ -172,9 +149,9 @@ struct Draft<'a> {
 
 /// Draws the plan of a seed.
 pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawError> {
-    let workload = choice::workload(&wishes.workload, setting)?;
+    let workload = selection::workload(&wishes.workload, setting)?;
     check_size(setting, wishes)?;
-    let (targets, requested) = choice::choose(setting, wishes)?;
+    let (targets, requested) = selection::choose(setting, wishes)?;
     // Upgrades are added to a plan that is complete without them.
     let (upgrades, targets): (Vec<Target>, _) = targets.into_iter().partition(|target| target.fault.class == VERSION);
     let (of_upgrades, requested): (Vec<String>, _) =
@@ -186,12 +163,12 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         workload,
         chance: generator(setting, seed),
         plan: Plan { requested, ..empty_plan(setting, wishes, workload, seed) },
-        faults: choice::faults_of(targets.iter()),
+        faults: selection::faults_of(targets.iter()),
         targets,
         roles: &roles,
         spent: vec![Spent::default(); roles.len()],
         linked: None,
-        actions: choice::actions(setting, wishes),
+        actions: selection::actions(setting, wishes),
         pace_us: setting.patience_us.unwrap_or_default(),
         victims: Vec::new(),
         damaged: Vec::new(),

@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use super::cast::Cast;
 use super::{AFTER, SHORT, Sketch, links, next};
 use crate::draw::Draft;
-use crate::draw::kinds::Sure;
+use crate::draw::faults::links::Sure;
 use crate::faults::ACTION;
 use crate::plan::{Direction, Kind, Link, PartitionMode, WRITE, When};
 use crate::shapes::SPLIT;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use rand::seq::SliceRandom;
 
 use super::swarm::Swarm;
-use crate::draw::targets::Target;
-use crate::draw::{Draft, choice};
+use crate::draw::Draft;
+use crate::draw::requested::selection;
+use crate::draw::requested::targets::Target;
 use crate::faults::{FaultEntry, MEMBERSHIP, name_of};
 use crate::plan::Aim;
 use crate::setting::RoleSetting;
@@ -106,7 +107,7 @@ impl<'a> Draft<'a> {
             let chosen = || process.clone().filter(|_| fault.can_hit_process());
             if fault.is_of_links() { link_aim.clone() } else { named.or_else(chosen) }
         };
-        (choice::faults_of(targets.iter()).into_iter().map(|fault| (fault.name, aim_of(fault))).collect(), linked)
+        (selection::faults_of(targets.iter()).into_iter().map(|fault| (fault.name, aim_of(fault))).collect(), linked)
     }
 
     /// The nodes at the other end of a role's links: those that the aim names, or else mostly all servers. Clients that still reach

@@ -2,7 +2,7 @@
 
 use super::scenes::{drawn, operated};
 use super::*;
-use crate::draw::requests;
+use crate::draw::requested::requests;
 use crate::plan::Call;
 
 const LENGTH_US: u64 = 30_000_000;

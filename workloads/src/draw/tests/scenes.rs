@@ -1,7 +1,7 @@
 //! The grammar of scenes: each of its parts occurs in enough plans, and all plans are valid.
 
 use super::*;
-use crate::draw::requests;
+use crate::draw::requested::requests;
 use crate::plan::{Anchor, Seen};
 use crate::setting::{Action, Features, Role};
 

@@ -5,7 +5,7 @@
 //! weight that each lane draws for itself. The draw also depends on the plan's state: nobody is paused twice, and where two faults
 //! block links already, a third mostly waits.
 
-use super::{Draft, Latency, overlaps};
+use crate::draw::{Draft, Latency, overlaps};
 use crate::faults::ACTION;
 use crate::plan::{Kind, When};
 
@@ -26,7 +26,7 @@ const LINKS_MAX: usize = 100_000;
 
 impl Draft<'_> {
     /// Fills the lanes of the faults that this run does not switch off.
-    pub(super) fn fill_lanes(&mut self) {
+    pub(in crate::draw) fn fill_lanes(&mut self) {
         let on = self.swarm();
         // Kills first: the other faults look for nodes that are alive.
         if !self.recovers() && (on.contains(&"kill") || self.plan.requested.iter().any(|name| name == "kill")) {
@@ -45,7 +45,7 @@ impl Draft<'_> {
     }
 
     /// One fault at a time: equal periods without and with a fault alternate.
-    pub(super) fn fill_intervals(&mut self, interval_us: u64) {
+    pub(in crate::draw) fn fill_intervals(&mut self, interval_us: u64) {
         let interval_us = interval_us.max(1);
         let mut at_us = interval_us;
         while at_us < self.plan.length_us && self.plan.faults.len() < INTERVALS_MAX && !self.faults.is_empty() {
@@ -56,7 +56,7 @@ impl Draft<'_> {
     }
 
     /// Every link takes its time, from the beginning to the heal. Maelstrom's `--latency`.
-    pub(super) fn slow_links(&mut self) {
+    pub(in crate::draw) fn slow_links(&mut self) {
         let (delay_us, nodes) = (self.wishes.latency_us, &self.plan.nodes);
         if delay_us > 0 && nodes.len() > 1 {
             let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from.clone(), to.clone())));
@@ -91,7 +91,7 @@ impl Draft<'_> {
 
     /// One more node is killed at this time, if the model allows it. A leader is mostly spared: once it is dead, little happens
     /// that could go wrong.
-    pub(super) fn begin_kill(&mut self, at_us: u64) {
+    pub(in crate::draw) fn begin_kill(&mut self, at_us: u64) {
         if self.kills_left() > 0 {
             let mut node = self.survivor();
             if self.setting.leader && node == self.plan.nodes[0] && !self.one_in(4) {
@@ -103,7 +103,7 @@ impl Draft<'_> {
     }
 
     /// A state has to hold for a few broadcasts, or nothing can bite.
-    pub(super) fn shortest(&self) -> u64 {
+    pub(in crate::draw) fn shortest(&self) -> u64 {
         if self.decides_once() {
             return BALLOT_MIN_US.min(self.plan.length_us / 4).max(1);
         }
@@ -151,7 +151,7 @@ impl Draft<'_> {
     }
 
     /// A fault of this name, if the state that the plan is in then leaves room for it.
-    pub(super) fn begin(&mut self, name: &str, at_us: u64, lasts_us: u64) {
+    pub(in crate::draw) fn begin(&mut self, name: &str, at_us: u64, lasts_us: u64) {
         let time = at_us..at_us.saturating_add(lasts_us);
         let blocks = matches!(name, "partition" | "flap" | "half-open");
         if blocks
@@ -185,6 +185,6 @@ impl Draft<'_> {
 }
 
 /// Whether a fault lets nothing pass on its links, at least at times.
-pub(super) fn is_blocking(kind: &Kind) -> bool {
+pub(in crate::draw) fn is_blocking(kind: &Kind) -> bool {
     matches!(kind, Kind::Partition { .. } | Kind::Flap { .. } | Kind::HalfOpen { .. })
 }

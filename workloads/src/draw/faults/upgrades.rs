@@ -2,8 +2,8 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::targets::Target;
+use crate::draw::Draft;
+use crate::draw::requested::targets::Target;
 use crate::plan::{Aim, Kind, When};
 
 /// The part of the run in which versions change, in percent. Before it the old version writes data, and after it the last one serves.
@@ -12,7 +12,7 @@ const LAST: u64 = 80;
 
 impl Draft<'_> {
     /// Upgrades the roles of these targets in turn. Some plans go back again, from any point on.
-    pub(super) fn draw_upgrades(&mut self, targets: &[Target]) {
+    pub(in crate::draw) fn draw_upgrades(&mut self, targets: &[Target]) {
         let mut nodes: Vec<(String, Option<Aim>)> = Vec::new();
         for target in targets {
             let mut of_role = self.roles[target.role].nodes.clone();

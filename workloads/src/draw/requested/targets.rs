@@ -1,13 +1,14 @@
 //! What the faults that a person named may hit: which roles, and perhaps which process or which links.
 
-use super::{DrawError, Wishes, choice};
+use crate::draw::requested::selection;
+use crate::draw::{DrawError, Wishes};
 use crate::faults::{FAULTS, FaultEntry, VERSION, find};
 use crate::plan::Aim;
 use crate::setting::Setting;
 
 /// A fault that may be drawn for one role.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(in crate::draw) struct Target {
     /// The name that asked for it, with its whole aim.
     pub name: String,
     pub fault: &'static FaultEntry,
@@ -18,7 +19,7 @@ pub(super) struct Target {
 }
 
 /// The targets of one name for `--nemesis`, those of the main role first.
-pub(super) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<Target>, DrawError> {
+pub(in crate::draw) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<Target>, DrawError> {
     if let Some(meant) = rephrased(text, setting) {
         return Err(DrawError(format!("{text} is not a fault; write {meant}")));
     }
@@ -34,7 +35,7 @@ pub(super) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> Result<Ve
         if aim.as_ref().zip(role).is_some_and(|(aim, role)| aim.role != role.name) {
             continue;
         }
-        let mut faults = choice::meant(name, of_role, wishes).unwrap_or_else(|DrawError(why)| {
+        let mut faults = selection::meant(name, of_role, wishes).unwrap_or_else(|DrawError(why)| {
             let crashes = find(name).is_some_and(FaultEntry::ends_lives);
             let place = role.filter(|role| setting.has_roles() && crashes && role.faulty_max == 0);
             refusal.get_or_insert(place.map_or(why, |role| {
@@ -45,7 +46,7 @@ pub(super) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> Result<Ve
         if setting.has_roles() {
             // Even a single node has links, to the other roles.
             faults.retain(|fault| !fault.is_of_links());
-            let of_all = choice::meant(name, setting, wishes).unwrap_or_default();
+            let of_all = selection::meant(name, setting, wishes).unwrap_or_default();
             faults.extend(of_all.into_iter().filter(|fault| fault.is_of_links()));
             // Clients are there to be cut off. They crash or stall only on request.
             let are_clients = aim.is_none() && role.is_some_and(|role| role.processes.is_empty());

@@ -2,7 +2,7 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
+use crate::draw::Draft;
 use crate::faults::{find, name_of};
 use crate::plan::{Call, Crash, Disk, Fault, IoPoint, Kind, When};
 
@@ -17,12 +17,12 @@ const RESTART_US: u64 = 1_000;
 
 impl Draft<'_> {
     /// Whether the fault of this name lasts for a while on one machine.
-    pub(super) fn degrades(&self, name: &str) -> bool {
+    pub(in crate::draw) fn degrades(&self, name: &str) -> bool {
         find(name).is_some_and(|fault| fault.is_of_machines() && !fault.ends_lives())
     }
 
     /// Such a fault. One that is `sure` takes the first chance to have an effect.
-    pub(super) fn degradation(&mut self, name: &str, node: String, lasts_us: u64, is_sure: bool) -> Kind {
+    pub(in crate::draw) fn degradation(&mut self, name: &str, node: String, lasts_us: u64, is_sure: bool) -> Kind {
         let patience_us = self.patience_us();
         let count = (!is_sure && self.one_in(3)).then_some(1);
         match name {
@@ -61,7 +61,7 @@ impl Draft<'_> {
     }
 
     /// Adds such a fault on any node.
-    pub(super) fn begin_degradation(&mut self, name: &str, at_us: u64, lasts_us: u64, is_sure: bool) {
+    pub(in crate::draw) fn begin_degradation(&mut self, name: &str, at_us: u64, lasts_us: u64, is_sure: bool) {
         if let Some(node) = self.target(at_us..at_us + lasts_us) {
             let kind = self.degradation(name, node, lasts_us, is_sure);
             let id = self.add_for(When::AtUs(at_us), lasts_us, kind);
@@ -71,7 +71,7 @@ impl Draft<'_> {
 
     /// Restarts the node of a fault that shows only then. Programs read their files when they start, and the data that a failed
     /// sync has dropped stays in memory until then.
-    pub(super) fn add_restart_for(&mut self, id: u32) {
+    pub(in crate::draw) fn add_restart_for(&mut self, id: u32) {
         let fault = self.plan.faults.iter().find(|fault| fault.id == id).expect("it was just added").clone();
         let (When::AtUs(begin_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target()) else {
             return;
@@ -89,7 +89,7 @@ impl Draft<'_> {
     }
 
     /// The power fails at this node alone, at a majority, or at all nodes: among replicas, the loss of one is repaired.
-    pub(super) fn power_failure(&mut self, node: String, lasts_us: u64) -> Kind {
+    pub(in crate::draw) fn power_failure(&mut self, node: String, lasts_us: u64) -> Kind {
         let mut others: Vec<String> = self.plan.nodes.iter().filter(|other| **other != node).cloned().collect();
         others.shuffle(&mut self.chance);
         let is_named = self.plan.nodes.contains(&node);
@@ -100,12 +100,12 @@ impl Draft<'_> {
         Kind::PowerFailure { nodes: [vec![node], others].concat(), keep_ppm: self.keep_ppm(), wait_us }
     }
 
-    pub(super) fn crash_at_io(&mut self, node: String) -> Kind {
+    pub(in crate::draw) fn crash_at_io(&mut self, node: String) -> Kind {
         Kind::CrashAtIo { node, at: self.io_point(false), crash: self.io_crash() }
     }
 
     /// Changes a crash so that it has an effect on any node that writes.
-    pub(super) fn make_sure(&self, kind: &mut Kind, lasts_us: u64) {
+    pub(in crate::draw) fn make_sure(&self, kind: &mut Kind, lasts_us: u64) {
         match kind {
             Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, lasts_us / 2),
             Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } if self.setting.is_real() => {
@@ -118,21 +118,21 @@ impl Draft<'_> {
 
     /// Does that to the first fault of a machine with this name, where one more would not keep to the interval. Returns whether the plan
     /// has one.
-    pub(super) fn make_first_sure(&mut self, name: &str) -> bool {
+    pub(in crate::draw) fn make_first_sure(&mut self, name: &str) -> bool {
         let is_meant =
             find(name).is_some_and(|fault| fault.is_opt_in() || fault.is_of_machines() && self.setting.is_real());
         let first = self.plan.faults.iter().position(|fault| is_meant && name_of(&fault.fault) == name);
         first.inspect(|at| self.make_sure_at(*at)).is_some()
     }
 
-    pub(super) fn make_sure_at(&mut self, at: usize) {
+    pub(in crate::draw) fn make_sure_at(&mut self, at: usize) {
         let Fault { mut fault, for_us, .. } = self.plan.faults[at].clone();
         self.make_sure(&mut fault, for_us.unwrap_or(0));
         self.plan.faults[at].fault = fault;
     }
 
     /// The node whose files a fault damages: this one, or one that has lost data before. A majority has to keep its data.
-    pub(super) fn damaged(&mut self, node: String) -> String {
+    pub(in crate::draw) fn damaged(&mut self, node: String) -> String {
         if !self.setting.is_real() || self.damaged.contains(&node) {
             return node;
         }
@@ -144,7 +144,7 @@ impl Draft<'_> {
     }
 
     /// Gives the nodes of a real system their disks, if the plan needs them.
-    pub(super) fn draw_disk(&mut self) {
+    pub(in crate::draw) fn draw_disk(&mut self) {
         let needs = |kind: &Kind| kind.needs_disk() || self.setting.is_real() && kind.is_of_disk();
         if self.plan.faults.iter().any(|fault| needs(&fault.fault)) {
             self.plan.surroundings.disk =

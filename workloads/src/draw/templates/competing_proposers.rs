@@ -3,8 +3,8 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::regimes::between;
+use crate::draw::Draft;
+use crate::draw::templates::rotating_quorums::between;
 use crate::plan::{Anchor, Kind, Link, PartitionMode, Seen, When};
 
 /// At most this many nodes propose at once.
@@ -18,7 +18,7 @@ const MOOD: &str = "partial";
 
 impl Draft<'_> {
     /// The first requests go to different nodes, at once or one after the other while nothing can be decided yet.
-    pub(super) fn draw_duel(&mut self) {
+    pub(in crate::draw) fn draw_duel(&mut self) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
         nodes.truncate(self.chance.random_range(2..=DUELLISTS));
@@ -36,7 +36,7 @@ impl Draft<'_> {
     }
 
     /// Faults from the first frame on: cuts that let a ballot go half-way, and crashes.
-    pub(super) fn disturb_duel(&mut self) {
+    pub(in crate::draw) fn disturb_duel(&mut self) {
         let horizon = BALLOTS_US.min(self.plan.length_us).max(8);
         if self.has("delay") && self.one_in(2) {
             // In slow motion cuts and crashes fall between the phases of a ballot.

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::{Draft, due_us, overlaps};
+use crate::draw::{Draft, due_us, overlaps};
 use crate::faults::class_of;
 use crate::plan::{AroundLeader, Direction, Fault, Kind, LEADER, Link, PartitionMode, When};
 use crate::shapes::SPLIT;
@@ -28,7 +28,7 @@ const FOREIGN_US: u64 = 10_000_000;
 
 impl Draft<'_> {
     /// Splits the cluster once.
-    pub(super) fn split(&mut self) {
+    pub(in crate::draw) fn split(&mut self) {
         if self.may_depose() {
             let around_leader = Some(AroundLeader { with: Vec::new(), direction: Direction::Both });
             let kind =
@@ -48,7 +48,7 @@ impl Draft<'_> {
     }
 
     /// Replaces the first partition that is sure to bite by a split at the same time.
-    pub(super) fn turn_partition_into_split(&mut self) {
+    pub(in crate::draw) fn turn_partition_into_split(&mut self) {
         let fits = |fault: &Fault| class_of(&fault.fault) == "partition" && self.is_sure_to_bite(fault);
         if let Some(at) = self.plan.faults.iter().position(fits) {
             let partition = self.plan.faults.remove(at);
@@ -58,7 +58,7 @@ impl Draft<'_> {
     }
 
     /// Splits the cluster at this time and for this long, us.
-    pub(super) fn split_at(&mut self, begin: u64, lasts: u64) {
+    pub(in crate::draw) fn split_at(&mut self, begin: u64, lasts: u64) {
         let asked = begin..begin + (lasts / 2).max(1);
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
@@ -88,12 +88,12 @@ impl Draft<'_> {
     }
 
     /// Whether this is a real system whose leader is known.
-    pub(super) fn may_depose(&self) -> bool {
+    pub(in crate::draw) fn may_depose(&self) -> bool {
         self.setting.is_real() && self.elects()
     }
 
     /// Keeps whoever leads from the others by this fault, until long after they have replaced it.
-    pub(super) fn depose(&mut self, kind: Kind) {
+    pub(in crate::draw) fn depose(&mut self, kind: Kind) {
         let (patience, length) = (self.patience_us(), self.plan.length_us);
         let lasts = self.chance.random_range(REIGN.0 * patience..=REIGN.1 * patience).min(length / 2).max(1);
         let latest = length - lasts;

@@ -7,7 +7,7 @@ use crate::setting::Setting;
 
 /// What is known of an algorithm's frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Steps {
+pub(in crate::draw) struct Steps {
     /// The frame with message 17 has the key `<data>/17`.
     pub data: &'static str,
     /// Whether receivers pass on what they receive, in frames with the same key.
@@ -22,7 +22,7 @@ const RELAYED: Steps = Steps { data: "relay", relays: true, acknowledges: true }
 const STAMPED: Steps = Steps { data: "message", relays: false, acknowledges: true };
 
 /// The steps of the system under test, if it is a bundled one. FIFO and causal order add no step to the layer below.
-pub(super) fn of(setting: &Setting) -> Option<Steps> {
+pub(in crate::draw) fn of(setting: &Setting) -> Option<Steps> {
     let below = setting.over.as_deref().unwrap_or("eager");
     let name = if ["fifo", "causal"].contains(&setting.algorithm.as_str()) { below } else { &setting.algorithm };
     match name {

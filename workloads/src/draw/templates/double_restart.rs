@@ -9,13 +9,13 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
 use crate::plan::{Kind, Link, PartitionMode, When};
 
 impl Draft<'_> {
     /// Adds it from `begin` on, if the plan has time for it and the model lets a node crash; returns its end, us.
-    pub(super) fn be_reborn(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    pub(in crate::draw) fn be_reborn(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let [first_down, up, second_down] =
             [(32, 1), (16, 2), (32, 1)].map(|(least, most)| self.log_uniform(patience / least, most * patience));

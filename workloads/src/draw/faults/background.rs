@@ -5,7 +5,7 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
+use crate::draw::Draft;
 use crate::plan::{Kind, When};
 
 /// The parts of weather. Frames that are late out of order matter most.
@@ -13,7 +13,7 @@ const KINDS: &[&str] = &["reorder", "reorder", "loss", "duplicate", "jitter", "d
 
 impl Draft<'_> {
     /// Draws the weather, if this plan has any.
-    pub(super) fn draw_weather(&mut self) {
+    pub(in crate::draw) fn draw_weather(&mut self) {
         let mut kinds: Vec<&'static str> = KINDS.iter().copied().filter(|name| self.has(name)).collect();
         if kinds.is_empty() || self.plan.nodes.len() < 2 || self.one_in(2) {
             return;

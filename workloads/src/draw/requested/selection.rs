@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::targets::{self, Target};
-use super::{DrawError, Wishes, nearest};
+use crate::draw::requested::targets::{self, Target};
+use crate::draw::{DrawError, Wishes, nearest};
 use crate::faults::{ACTION, ADMIN, BITES, FAULTS, FaultEntry, MEMBERSHIP, VERSION, find, matters};
 use crate::plan::{Aim, Ask};
 use crate::setting::{Action, Crashes, Setting};
 use crate::workloads::{self, WORKLOADS, Workload};
 
 /// The faults to draw from, each with what it may hit, and which of them (as they were named) have to bite.
-pub(super) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<Target>, Vec<String>), DrawError> {
+pub(in crate::draw) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<Target>, Vec<String>), DrawError> {
     let names: Vec<&str> = wishes.nemesis.iter().map(|name| name.trim()).filter(|name| !name.is_empty()).collect();
     if names.contains(&"none") {
         return match names.as_slice() {
@@ -40,13 +40,13 @@ pub(super) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec<Target>,
 }
 
 /// The faults of some targets, each once.
-pub(super) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<&'static FaultEntry> {
+pub(in crate::draw) fn faults_of<'a>(targets: impl Iterator<Item = &'a Target>) -> Vec<&'static FaultEntry> {
     let mut seen = BTreeSet::new();
     targets.map(|target| target.fault).filter(|fault| seen.insert(fault.name)).collect()
 }
 
 /// The actions to draw from: those that were named, or all if their fault or class was.
-pub(super) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
+pub(in crate::draw) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
     let is_named = |action: &&Action| {
         let is_its = |aim: Aim| setting.role(&aim.role).is_ok_and(|role| role.actions.contains(&action.name));
         let mut named = wishes.nemesis.iter().map(|name| Aim::split(name.trim()));
@@ -56,7 +56,7 @@ pub(super) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action> {
 }
 
 /// The workload of this name, if it is one of this system's.
-pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
+pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
     if setting.asks == Ask::Own {
         return Ok(workloads::own(name));
     }
@@ -71,7 +71,11 @@ pub(super) fn workload(name: &str, setting: &Setting) -> Result<&'static Workloa
 }
 
 /// The faults that a name, a class or `all` means, as far as they are possible here.
-pub(super) fn meant(name: &str, setting: &Setting, wishes: &Wishes) -> Result<Vec<&'static FaultEntry>, DrawError> {
+pub(in crate::draw) fn meant(
+    name: &str,
+    setting: &Setting,
+    wishes: &Wishes,
+) -> Result<Vec<&'static FaultEntry>, DrawError> {
     let possible = |fault: &FaultEntry| {
         let enough = setting.nodes.len() > 1 || works_alone(fault, setting);
         let has_files = !matches!(fault.class, "disk" | "io") || setting.stores();

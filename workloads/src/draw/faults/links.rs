@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
+use crate::draw::Draft;
 use crate::plan::{AroundLeader, Direction, Kind, LEADER, Link, Number, PartitionMode};
 use crate::setting::Links;
 use crate::shapes::{LEADER_SHAPES, SHAPES, cut};
@@ -12,19 +12,19 @@ use crate::shapes::{LEADER_SHAPES, SHAPES, cut};
 /// The shortest turn of a flap or a stutter, us.
 const TURN_MIN_US: u64 = 1_000;
 /// The delay of a fault that is sure to bite, us; less if the fault is shorter.
-pub(super) const SURE_DELAY_US: u64 = 20_000;
+pub(in crate::draw) const SURE_DELAY_US: u64 = 20_000;
 
 /// For a fault that is sure to bite.
 #[derive(Clone, Copy)]
-pub(super) struct Sure {
+pub(in crate::draw) struct Sure {
     /// How long a frame is late that others overtake, us.
-    pub(super) overtaken_us: u64,
+    pub(in crate::draw) overtaken_us: u64,
 }
 
 impl Draft<'_> {
     /// A pause's target in this time: a node that is alive then and that no other pause hits, sometimes the leader.
     /// `None` if there is nobody.
-    pub(super) fn target(&mut self, time: Range<u64>) -> Option<String> {
+    pub(in crate::draw) fn target(&mut self, time: Range<u64>) -> Option<String> {
         if self.at_leader() && !self.is_paused(LEADER, time.clone()) {
             return Some(LEADER.to_owned());
         }
@@ -40,12 +40,12 @@ impl Draft<'_> {
     }
 
     /// Whether what loses frames lies within what was asked for.
-    pub(super) fn may_lose(&self) -> bool {
+    pub(in crate::draw) fn may_lose(&self) -> bool {
         self.wishes.beyond_model || self.setting.links == Links::FairLoss
     }
 
     /// A partition of a random shape, direction and mode.
-    pub(super) fn partition(&mut self) -> Kind {
+    pub(in crate::draw) fn partition(&mut self) -> Kind {
         let direction = match self.chance.random_range(0..6) {
             0 => Direction::In,
             1 => Direction::Out,
@@ -67,7 +67,7 @@ impl Draft<'_> {
     }
 
     /// Frames are mostly dropped, where links may lose any.
-    pub(super) fn mode(&mut self) -> PartitionMode {
+    pub(in crate::draw) fn mode(&mut self) -> PartitionMode {
         if !self.may_lose() {
             return PartitionMode::Hold;
         }
@@ -79,7 +79,13 @@ impl Draft<'_> {
     }
 
     /// A fault of this name and duration on these links. Its numbers are random or, if it is `sure` to bite, fixed.
-    pub(super) fn disturbance(&mut self, name: &str, links: Vec<Link>, lasts_us: u64, sure: Option<Sure>) -> Kind {
+    pub(in crate::draw) fn disturbance(
+        &mut self,
+        name: &str,
+        links: Vec<Link>,
+        lasts_us: u64,
+        sure: Option<Sure>,
+    ) -> Kind {
         Kind::disturbance(name, links, |number| match (number, sure) {
             (Number::Between(_, _, surely), Some(_)) => surely,
             (Number::Between(least, most, _), None) => self.log_uniform(least, most),
@@ -95,7 +101,7 @@ impl Draft<'_> {
     }
 
     /// A node that alternately stops and runs for this long.
-    pub(super) fn stutter(&mut self, node: String, lasts_us: u64) -> Kind {
+    pub(in crate::draw) fn stutter(&mut self, node: String, lasts_us: u64) -> Kind {
         let (stopped_us, running_us) = (self.turn_us(lasts_us), self.turn_us(lasts_us));
         Kind::Stutter { node, stopped_us, running_us }
     }
@@ -105,11 +111,11 @@ impl Draft<'_> {
         self.log_uniform(TURN_MIN_US, lasts_us / 4)
     }
 
-    pub(super) fn at_leader(&mut self) -> bool {
+    pub(in crate::draw) fn at_leader(&mut self) -> bool {
         self.setting.reports_leader() && self.one_in(3)
     }
 
-    pub(super) fn around_leader(&mut self, direction: Direction, mode: PartitionMode) -> Kind {
+    pub(in crate::draw) fn around_leader(&mut self, direction: Direction, mode: PartitionMode) -> Kind {
         // With the leader itself still fewer than half.
         let most = (self.plan.nodes.len().saturating_sub(1) / 2).saturating_sub(1);
         let companions = if most == 0 || self.one_in(2) { 0 } else { self.chance.random_range(1..=most) };
@@ -122,7 +128,7 @@ impl Draft<'_> {
     }
 
     /// All links, those of one node, or about half of them.
-    pub(super) fn some_links(&mut self) -> Vec<Link> {
+    pub(in crate::draw) fn some_links(&mut self) -> Vec<Link> {
         let nodes = self.plan.nodes.clone();
         let all = nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a.clone(), b.clone())));
         let all: Vec<Link> = all.filter(|link| link.0 != link.1 && self.carries(link)).collect();

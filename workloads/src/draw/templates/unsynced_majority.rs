@@ -10,9 +10,9 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::regimes::between;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
+use crate::draw::templates::rotating_quorums::between;
 use crate::plan::{Kind, PartitionMode, When};
 
 /// The most requests to the leader shortly before the others crash.
@@ -20,7 +20,7 @@ const REQUESTS_MAX: u64 = 6;
 
 impl Draft<'_> {
     /// Adds it from `begin` on, if the plan has time for it and disks may lose something; returns its end, us.
-    pub(super) fn forget(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    pub(in crate::draw) fn forget(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let leads = self.chance.random_range(2 * patience..=4 * patience);
         let crash = begin + leads;

@@ -1,6 +1,6 @@
 //! The data of a real system: keys that stay cold, and values that are large. Each run has a random subset of these features.
 
-use super::{Draft, due_us};
+use crate::draw::{Draft, due_us};
 use crate::plan::{Ask, Operation};
 
 /// The writes to the register that stays cold in every run; a single one may be refused.
@@ -15,7 +15,7 @@ const HUGE: (u64, u64) = (65_537, 200_000);
 
 impl Draft<'_> {
     /// Shapes the data of a plan whose operations are in the order of their times.
-    pub(super) fn shape_data(&mut self) {
+    pub(in crate::draw) fn shape_data(&mut self) {
         if self.setting.asks == Ask::Write && self.setting.is_real() {
             self.keep_cold_key();
             if self.has_load() && self.one_in(2) {

@@ -4,7 +4,7 @@
 //! still get a value that is just out of date. A key lives for a while only, so that whoever has to understand a failure has
 //! few operations to look at.
 
-use super::{Draft, steady};
+use crate::draw::{Draft, steady};
 use crate::plan::{Ask, Operation, When};
 use crate::setting::Features;
 
@@ -15,7 +15,7 @@ const LIVES_MAX: u64 = 100;
 /// Locks that are held for seconds live for so many seconds.
 const LOCK_LIFE_S: u64 = 15;
 /// The number of live keys, where clients share them.
-pub(super) const KEYS: u64 = 2;
+pub(in crate::draw) const KEYS: u64 = 2;
 /// At most this many clients ask at once.
 const TOGETHER: u64 = 5;
 /// In a run with bursts, one in so many groups of requests is one. It has up to so many requests, from so many clients per node.
@@ -27,7 +27,7 @@ const AT_ONCE_US: u64 = 2_000;
 
 impl Draft<'_> {
     /// Half of the requests come alone, the others with a few more at once, or in some runs of a real system with many.
-    pub(super) fn draw_contended(&mut self, count: u64) {
+    pub(in crate::draw) fn draw_contended(&mut self, count: u64) {
         let has_bursts = self.has_load() && self.setting.asks != Ask::Acquire && self.one_in(3);
         if has_bursts {
             self.plan.clients_max = self.plan.clients_max.max(Some(BURST_CLIENTS * self.plan.nodes.len() as u32));
@@ -51,14 +51,14 @@ impl Draft<'_> {
     }
 
     /// Adds a request with the next number.
-    pub(super) fn add_request(&mut self, when: When, node: String, ask: Ask, key: u64) {
+    pub(in crate::draw) fn add_request(&mut self, when: When, node: String, ask: Ask, key: u64) {
         self.broadcasts += 1;
         let key = if ask.is_keyed() { key } else { 0 };
         self.plan.operations.push(Operation { when, node, ask, number: self.broadcasts, key });
     }
 
     /// Whether it is a real system with enough requests to vary them.
-    pub(super) fn has_load(&self) -> bool {
+    pub(in crate::draw) fn has_load(&self) -> bool {
         self.setting.is_real() && steady(self.wishes) >= LIFE
     }
 
@@ -81,7 +81,7 @@ impl Draft<'_> {
     }
 
     /// The kind and key of the request with this number.
-    pub(super) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
+    pub(in crate::draw) fn draw_ask(&mut self, number: u64) -> (Ask, u64) {
         let principal = self.setting.asks;
         // An answer waits for a broadcast, and a burst consists of broadcasts.
         let is_mixed = principal != Ask::Broadcast || self.setting.reads && self.wishes.workload == "broadcast";

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
 use crate::plan::{Direction, Kind, Link, PartitionMode, When};
 
 /// The most consecutive regimes.
@@ -21,7 +21,7 @@ const BURST_MAX: u64 = 64;
 const BURST_GAP_US: u64 = 100;
 
 /// A time that is one node's.
-pub(super) struct Regime {
+pub(in crate::draw) struct Regime {
     pub time: Range<u64>,
     pub hub: String,
 }
@@ -48,7 +48,7 @@ const EPISODES: &[Episode] = &[
 
 impl Draft<'_> {
     /// Regimes from near the beginning to near the end.
-    pub(super) fn regimes(&mut self, template: &Template) {
+    pub(in crate::draw) fn regimes(&mut self, template: &Template) {
         let patience = self.patience_us();
         let mut at = self.log_uniform(1, patience * 2) - 1;
         if self.elects() && !self.one_in(3) {
@@ -196,7 +196,7 @@ impl Draft<'_> {
     }
 
     /// Many requests at once, more than are compacted at a time.
-    pub(super) fn burst(&mut self, node: &str, begin: u64) {
+    pub(in crate::draw) fn burst(&mut self, node: &str, begin: u64) {
         for nth in 0..self.log_uniform(4, BURST_MAX) {
             let at_us = (begin + nth * BURST_GAP_US).min(self.plan.length_us - 1);
             self.broadcast(node, When::AtUs(at_us));
@@ -204,7 +204,7 @@ impl Draft<'_> {
     }
 
     /// Now and then somebody crashes meanwhile, mostly the node whose time it is.
-    pub(super) fn crash_in(&mut self, regime: &Regime) {
+    pub(in crate::draw) fn crash_in(&mut self, regime: &Regime) {
         let names: Vec<&str> = self.faults.iter().map(|fault| fault.name).filter(|name| self.reboots(name)).collect();
         if names.is_empty() || !self.one_in(3) {
             return;
@@ -248,7 +248,7 @@ impl Draft<'_> {
 }
 
 /// All links between two groups.
-pub(super) fn between(group: &[&String], rest: &[&String]) -> Vec<Link> {
+pub(in crate::draw) fn between(group: &[&String], rest: &[&String]) -> Vec<Link> {
     let pairs = group.iter().flat_map(|a| rest.iter().map(move |b| (*a, *b)));
     pairs.flat_map(|(a, b)| [(a.clone(), b.clone()), (b.clone(), a.clone())]).collect()
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Draft;
+use crate::draw::Draft;
 use crate::plan::{Ask, When};
 
 /// The fewest and the most keys.
@@ -17,7 +17,7 @@ const BLIND: u32 = 10;
 
 impl Draft<'_> {
     /// Gives the changes their keys, and adds the watchers. The operations are roughly in the order of their times.
-    pub(super) fn draw_watches(&mut self) {
+    pub(in crate::draw) fn draw_watches(&mut self) {
         if self.plan.operations.is_empty() {
             return;
         }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::{Draft, due_us};
+use crate::draw::{Draft, due_us};
 use crate::plan::{Ask, Link, Operation, When};
 
 /// This many broadcasts are aimed at each fault, if enough fall into it.
@@ -20,7 +20,7 @@ struct Target {
 
 impl Draft<'_> {
     /// Turns broadcasts of the steady rate to the faults of links. The operations are in the order of their times.
-    pub(super) fn aim(&mut self) {
+    pub(in crate::draw) fn aim(&mut self) {
         let mut targets: Vec<Target> = (0..self.plan.faults.len()).filter_map(|at| self.aim_target(at)).collect();
         // The shortest first, since it has the least to choose from.
         targets.sort_by_key(|target| (target.time.end - target.time.start, target.time.start));

@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use rand::seq::SliceRandom;
 
-use super::kinds::{SURE_DELAY_US, Sure};
-use super::lanes::is_blocking;
-use super::{Draft, due_us, overlaps};
+use crate::draw::faults::links::{SURE_DELAY_US, Sure};
+use crate::draw::faults::random::is_blocking;
+use crate::draw::{Draft, due_us, overlaps};
 use crate::faults::{ACTION, FAULTS, FaultEntry, class_of, name_of};
 use crate::plan::{self, Kind, LEADER, Link, When};
 
@@ -34,7 +34,7 @@ struct Stage {
 
 impl Draft<'_> {
     /// Whatever was asked for by name, and is not there yet with room to bite, is put in once.
-    pub(super) fn add_what_was_requested(&mut self) {
+    pub(in crate::draw) fn add_what_was_requested(&mut self) {
         let mut requested = self.plan.requested.clone();
         let order = |name: &str| match self.recovers() && FAULTS.iter().any(|fault| is_crash(fault, name)) {
             true => 0,
@@ -79,7 +79,7 @@ impl Draft<'_> {
     }
 
     /// Whether a fault finds its nodes alive, and broadcasts that [`Draft::aim`] can turn to it.
-    pub(super) fn is_sure_to_bite(&self, fault: &plan::Fault) -> bool {
+    pub(in crate::draw) fn is_sure_to_bite(&self, fault: &plan::Fault) -> bool {
         let When::AtUs(begin) = fault.when else { return false };
         if begin > 0 && self.decides_once() && !fault.fault.links().is_empty() {
             // By then nobody may have anything to say.
@@ -276,6 +276,6 @@ fn is_crash(fault: &FaultEntry, name: &str) -> bool {
 }
 
 /// Whether a fault is what a name or a class means.
-pub(super) fn is(wanted: &str, kind: &Kind) -> bool {
+pub(in crate::draw) fn is(wanted: &str, kind: &Kind) -> bool {
     wanted == name_of(kind) || wanted == class_of(kind) || matches!(kind, Kind::Action { name, .. } if name == wanted)
 }

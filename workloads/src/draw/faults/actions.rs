@@ -1,6 +1,6 @@
 //! Actions: which command of an operator runs, where, and how often.
 
-use super::Draft;
+use crate::draw::Draft;
 use crate::plan::{Kind, LEADER, When};
 use crate::setting::{Action, Role};
 
@@ -11,7 +11,7 @@ const RUNS_MAX: usize = 500;
 
 impl Draft<'_> {
     /// The action with this name, or else any. It runs on this node if it may.
-    pub(super) fn action(&mut self, name: Option<&str>, node: Option<&str>) -> Kind {
+    pub(in crate::draw) fn action(&mut self, name: Option<&str>, node: Option<&str>) -> Kind {
         let named = name.and_then(|name| self.setting.features.action(name));
         let Action { name, on, .. } = named.cloned().unwrap_or_else(|| self.any_of(&self.actions.clone()));
         let nodes = self.plan.nodes.clone();
@@ -30,13 +30,13 @@ impl Draft<'_> {
     }
 
     /// Any action at this time, on this node if it may.
-    pub(super) fn add_action_at(&mut self, node: &str, at_us: u64) {
+    pub(in crate::draw) fn add_action_at(&mut self, node: &str, at_us: u64) {
         let kind = self.action(None, Some(node));
         self.add(When::AtUs(at_us), None, kind);
     }
 
     /// Runs these actions again and again, on nodes that are up and not paused.
-    pub(super) fn add_maintenance(&mut self, actions: &[Action]) {
+    pub(in crate::draw) fn add_maintenance(&mut self, actions: &[Action]) {
         // The last one needs some time.
         let end_us = self.plan.length_us.saturating_sub(self.percent(PERIOD.0));
         for action in actions {

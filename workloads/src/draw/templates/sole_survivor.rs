@@ -10,13 +10,13 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
 impl Draft<'_> {
     /// Adds it from `begin` on, if the plan has time for it and the model lets enough nodes die; returns its end, us.
-    pub(super) fn leave_heir(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    pub(in crate::draw) fn leave_heir(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let lasts = self.chance.random_range(2 * patience..=4 * patience);
         let end = begin + lasts;

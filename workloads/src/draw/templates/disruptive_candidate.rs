@@ -10,8 +10,8 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
 use crate::plan::{Kind, PartitionMode, When};
 
 /// The comet is heard at least this long, us.
@@ -19,7 +19,7 @@ const HEARD_MIN_US: u64 = 500;
 
 impl Draft<'_> {
     /// Adds it from `begin` on, if the plan has time for it and a node may die for good; returns its end, us.
-    pub(super) fn pass_by(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    pub(in crate::draw) fn pass_by(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let patience = self.patience_us();
         let appears = begin + self.chance.random_range(patience..=4 * patience);
         let dies = appears + self.log_uniform(HEARD_MIN_US, patience / 4);

@@ -15,9 +15,9 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::regimes::between;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
+use crate::draw::templates::rotating_quorums::between;
 use crate::plan::{Link, PartitionMode, When};
 
 /// How long each part takes, in eighths of the patience of a node: at least and at most.
@@ -25,7 +25,7 @@ const PARTS: [(u64, u64); 6] = [(10, 18), (1, 4), (9, 16), (1, 6), (10, 20), (8,
 
 impl Draft<'_> {
     /// Adds it from `begin` on, if the plan has time for it; returns its end, us.
-    pub(super) fn lead_twice(&mut self, template: &Template, begin: u64) -> Option<u64> {
+    pub(in crate::draw) fn lead_twice(&mut self, template: &Template, begin: u64) -> Option<u64> {
         let eighth = self.patience_us() / 8;
         let mut parts = PARTS.map(|(least, most)| eighth * self.chance.random_range(least..=most));
         if self.one_in(3) {
@@ -91,7 +91,7 @@ impl Draft<'_> {
     }
 
     /// A few requests within a time.
-    pub(super) fn ask_some(&mut self, node: &str, begin: u64, lasts: u64) {
+    pub(in crate::draw) fn ask_some(&mut self, node: &str, begin: u64, lasts: u64) {
         for _ in 0..self.chance.random_range(0..4) {
             let at_us = begin + self.chance.random_range(0..=lasts);
             self.broadcast(node, When::AtUs(at_us.min(self.plan.length_us - 1)));

@@ -5,7 +5,7 @@
 
 use rand::seq::SliceRandom;
 
-use super::{Draft, steady};
+use crate::draw::{Draft, steady};
 use crate::plan::{Ask, Rule, When};
 use crate::workloads::Pattern;
 
@@ -18,7 +18,7 @@ const GAP_MAX_US: u64 = 200;
 
 impl Draft<'_> {
     /// Draws what the workload's clients do.
-    pub(super) fn draw_operations(&mut self, pattern: Pattern) {
+    pub(in crate::draw) fn draw_operations(&mut self, pattern: Pattern) {
         let count = steady(self.wishes);
         match pattern {
             Pattern::Steady => {
@@ -101,7 +101,7 @@ impl Draft<'_> {
     }
 
     /// A random moment of one of `count` equal parts of the run, us.
-    pub(super) fn moment(&mut self, at: u64, count: u64) -> u64 {
+    pub(in crate::draw) fn moment(&mut self, at: u64, count: u64) -> u64 {
         let (length, count) = (u128::from(self.plan.length_us), u128::from(count));
         let mark = |at: u64| (length * u128::from(at) / count) as u64;
         let (begin, end) = (mark(at), mark(at + 1));
@@ -109,12 +109,12 @@ impl Draft<'_> {
     }
 
     /// The last microsecond of the main phase: later entries are left out.
-    pub(super) fn last_moment(&self) -> u64 {
+    pub(in crate::draw) fn last_moment(&self) -> u64 {
         self.plan.length_us.saturating_sub(1)
     }
 
     /// Any node but the first, which is the server.
-    pub(super) fn any_client(&mut self) -> String {
+    pub(in crate::draw) fn any_client(&mut self) -> String {
         let server = self.plan.nodes[0].clone();
         self.another_node(&server)
     }

@@ -4,9 +4,19 @@
 //! **Why a random half and a half of templates?** On loopback a timed kill never falls between two sends of one broadcast. The
 //! stories in `templates.rs` put it there by anchors; the random half finds what nobody thought of.
 
+mod competing_candidates;
+mod competing_proposers;
+mod disruptive_candidate;
+mod double_restart;
+mod reelected_leader;
+mod rotating_quorums;
+mod sole_survivor;
+mod steps;
+mod unsynced_majority;
+
 use rand::seq::SliceRandom;
 
-use super::{Draft, steps};
+use crate::draw::Draft;
 use crate::plan::{Anchor, Ask, Kind, Link, PartitionMode, Rule, Seen, When};
 
 /// One line of the table.
@@ -105,7 +115,7 @@ struct Cast {
 
 impl Draft<'_> {
     /// Adds some stories one after the other; `false` if the faults to choose from allow none.
-    pub(super) fn add_stories(&mut self) -> bool {
+    pub(in crate::draw) fn add_stories(&mut self) -> bool {
         if !self.has("partition") || self.wishes.rate == 0 || self.plan.length_us < RUN_MIN_US {
             return false;
         }
@@ -295,7 +305,7 @@ impl Draft<'_> {
     }
 
     /// The story of Raft's figure 8, if leaders are elected and the plan has time for it.
-    pub(super) fn add_in_turn(&mut self) -> bool {
+    pub(in crate::draw) fn add_in_turn(&mut self) -> bool {
         let elects = self.setting.leader && self.recovers() && self.may_lose() && self.has("partition");
         let room = self.plan.length_us >= 5 * REIGN_US && self.wishes.rate > 0 && self.plan.nodes.len() > 2;
         let is_drawn = elects && room;
@@ -308,7 +318,7 @@ impl Draft<'_> {
     }
 
     /// Adds a succession of leaders, if partitions are allowed and the plan has time for it.
-    pub(super) fn add_regimes(&mut self) -> bool {
+    pub(in crate::draw) fn add_regimes(&mut self) -> bool {
         let room = self.plan.nodes.len() > 1 && self.plan.length_us >= 2 * self.patience_us();
         let is_drawn = self.has("partition") && room;
         if is_drawn {
@@ -318,7 +328,7 @@ impl Draft<'_> {
     }
 
     /// Adds two competing candidates, if partitions are allowed.
-    pub(super) fn add_rivals(&mut self) -> bool {
+    pub(in crate::draw) fn add_rivals(&mut self) -> bool {
         let is_drawn =
             self.has("partition") && self.plan.nodes.len() > 2 && self.plan.length_us > 2 * self.patience_us();
         if is_drawn {
@@ -363,20 +373,20 @@ impl Draft<'_> {
     }
 
     /// Every link but those between a hub and its leaves.
-    pub(super) fn all_but_star(&self, hub: &str, leaves: &[String]) -> Vec<Link> {
+    pub(in crate::draw) fn all_but_star(&self, hub: &str, leaves: &[String]) -> Vec<Link> {
         let open = |a: &String, b: &String| a == hub && leaves.contains(b);
         self.every_link().into_iter().filter(|(from, to)| !open(from, to) && !open(to, from)).collect()
     }
 
     /// From each node to each other.
-    pub(super) fn every_link(&self) -> Vec<Link> {
+    pub(in crate::draw) fn every_link(&self) -> Vec<Link> {
         let nodes = &self.plan.nodes;
         let pairs = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from.clone(), to.clone())));
         pairs.filter(|(from, to)| from != to).collect()
     }
 
     /// No request falls between these times, us: such requests move earlier or, failing that, later.
-    pub(super) fn keep_quiet(&mut self, begin: u64, end: u64) {
+    pub(in crate::draw) fn keep_quiet(&mut self, begin: u64, end: u64) {
         for operation in &mut self.plan.operations {
             let When::AtUs(at_us) = &mut operation.when else { continue };
             if (begin..end).contains(at_us) {
@@ -396,7 +406,7 @@ impl Draft<'_> {
         self.plan.rules.push(Rule { on_deliver: message, node: node.to_owned(), broadcast: self.broadcasts });
     }
 
-    pub(super) fn cut_off(
+    pub(in crate::draw) fn cut_off(
         &mut self,
         template: &Template,
         mode: PartitionMode,
@@ -411,7 +421,14 @@ impl Draft<'_> {
 
     /// A frame sent over these links from `begin` on arrives at `end`; in half of the cases nothing sent after `turn` does.
     /// So whoever asks again after that gets the answers to its old question, and no others.
-    pub(super) fn hold_over(&mut self, template: &Template, links: Vec<Link>, begin: u64, turn: u64, end: u64) {
+    pub(in crate::draw) fn hold_over(
+        &mut self,
+        template: &Template,
+        links: Vec<Link>,
+        begin: u64,
+        turn: u64,
+        end: u64,
+    ) {
         if !self.has("delay") || !self.may_lose() || turn >= end || self.one_in(2) {
             self.cut_off(template, PartitionMode::Hold, links, begin, end - begin);
             return;

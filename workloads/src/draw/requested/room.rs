@@ -5,9 +5,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::lanes::is_blocking;
-use super::requests::is;
-use super::{Draft, overlaps};
+use crate::draw::faults::random::is_blocking;
+use crate::draw::requested::requests::is;
+use crate::draw::{Draft, overlaps};
 use crate::plan::{Anchor, Fault, Kind, Seen, When};
 
 /// How many times are tried.
@@ -16,7 +16,7 @@ const BEGINS: u64 = 32;
 impl Draft<'_> {
     /// When a time of this length begins in which nobody is down or paused and no link is cut, us, before the horizon. Obstacles are removed,
     /// unless they have to stay.
-    pub(super) fn make_room(&mut self, horizon: u64, lasts: u64) -> u64 {
+    pub(in crate::draw) fn make_room(&mut self, horizon: u64, lasts: u64) -> u64 {
         let kept = self.indispensable();
         let latest = horizon.saturating_sub(lasts);
         let in_the_way = |begin: &u64| {
@@ -46,7 +46,7 @@ impl Draft<'_> {
     }
 
     /// Faults that have to stay: of each name that was asked for the last one that is sure to bite, and whatever others wait for.
-    pub(super) fn indispensable(&self) -> BTreeSet<u32> {
+    pub(in crate::draw) fn indispensable(&self) -> BTreeSet<u32> {
         let of_name = |name: &String| {
             let meant = || self.plan.faults.iter().rev().filter(|fault| is(name, &fault.fault));
             meant().find(|fault| self.is_sure_to_bite(fault)).or_else(|| meant().next())
@@ -56,7 +56,7 @@ impl Draft<'_> {
     }
 
     /// Whether something in the plan waits for the end of this fault.
-    pub(super) fn is_needed(&self, fault: &Fault) -> bool {
+    pub(in crate::draw) fn is_needed(&self, fault: &Fault) -> bool {
         let waits =
             |when: &When| matches!(when, When::After(Anchor { seen: Seen::Fault { id }, .. }) if *id == fault.id);
         self.plan.operations.iter().any(|operation| waits(&operation.when))

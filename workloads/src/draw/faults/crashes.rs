@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::{Draft, due_us};
+use crate::draw::{Draft, due_us};
 use crate::faults::{FaultEntry, find};
 use crate::plan::{Ask, Fault, Kind, LEADER, When};
 use crate::setting::Crashes;
@@ -24,17 +24,17 @@ const BYTES_MAX: u64 = 4_096;
 
 impl Draft<'_> {
     /// Whether crashed nodes come back.
-    pub(super) fn recovers(&self) -> bool {
+    pub(in crate::draw) fn recovers(&self) -> bool {
         self.setting.crashes == Crashes::Recover
     }
 
     /// Whether a fault of this name ends lives of nodes that come back.
-    pub(super) fn reboots(&self, name: &str) -> bool {
+    pub(in crate::draw) fn reboots(&self, name: &str) -> bool {
         self.recovers() && find(name).is_some_and(FaultEntry::ends_lives)
     }
 
     /// A fault of this name; `None` if whom it could hit is down then.
-    pub(super) fn reboot(&mut self, name: &str, time: Range<u64>) -> Option<Kind> {
+    pub(in crate::draw) fn reboot(&mut self, name: &str, time: Range<u64>) -> Option<Kind> {
         let lasts_us = time.end - time.start;
         let lasts = lasts_us.max(4);
         let (down_us, up_us) = (self.log_uniform(1_000, (lasts / 2).max(1_000)), self.life_us());
@@ -51,7 +51,7 @@ impl Draft<'_> {
     }
 
     /// The same, of this node where a fault of this name hits but one; `None` if the model does not let it crash.
-    pub(super) fn reboot_at(&mut self, name: &str, node: String, time: Range<u64>) -> Option<Kind> {
+    pub(in crate::draw) fn reboot_at(&mut self, name: &str, node: String, time: Range<u64>) -> Option<Kind> {
         if matches!(name, "kill-all" | "rolling-restart") {
             return self.reboot(name, time);
         }
@@ -65,7 +65,7 @@ impl Draft<'_> {
     }
 
     /// A fault of this name that hits one node.
-    pub(super) fn crash(&mut self, name: &str, node: String, down_us: u64, up_us: u64, lasts_us: u64) -> Kind {
+    pub(in crate::draw) fn crash(&mut self, name: &str, node: String, down_us: u64, up_us: u64, lasts_us: u64) -> Kind {
         let node = if find(name).is_some_and(FaultEntry::damages) { self.damaged(node) } else { node };
         match name {
             "lose-unsynced" => self.lose_unsynced(node, lasts_us),
@@ -87,7 +87,7 @@ impl Draft<'_> {
     }
 
     /// How long such a fault lasts: the down time of what leaves its node down.
-    pub(super) fn down_us(&self, kind: &Kind, lasts_us: u64) -> Option<u64> {
+    pub(in crate::draw) fn down_us(&self, kind: &Kind, lasts_us: u64) -> Option<u64> {
         if kind.ends_lives() { (self.recovers() && kind.leaves_down()).then_some(lasts_us) } else { Some(lasts_us) }
     }
 
@@ -107,14 +107,14 @@ impl Draft<'_> {
     }
 
     /// A node that crashes and comes back: the plan may crash it again.
-    pub(super) fn comes_back(&mut self, node: &str) {
+    pub(in crate::draw) fn comes_back(&mut self, node: &str) {
         if !self.setting.durable && !self.victims.iter().any(|(victim, _)| victim == node) {
             self.victims.push((node.to_owned(), u64::MAX));
         }
     }
 
     /// Whether the model lets this node crash beside those that the plan crashes already.
-    pub(super) fn may_crash(&self, node: &str) -> bool {
+    pub(in crate::draw) fn may_crash(&self, node: &str) -> bool {
         let known = self.victims.iter().any(|(victim, _)| victim == node);
         self.setting.durable || known || self.victims.len() < self.setting.faulty_max as usize
     }
@@ -127,12 +127,12 @@ impl Draft<'_> {
     }
 
     /// Whether a crash has a node down at some moment of this time, as far as the plan says when it crashes.
-    pub(super) fn is_down(&self, node: &str, time: Range<u64>) -> bool {
+    pub(in crate::draw) fn is_down(&self, node: &str, time: Range<u64>) -> bool {
         self.is_down_besides(node, time, 0)
     }
 
     /// The same, whatever becomes of it by the fault of this id.
-    pub(super) fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
+    pub(in crate::draw) fn is_down_besides(&self, node: &str, time: Range<u64>, id: u32) -> bool {
         let hits = |kind: &Kind| {
             let victims = kind.victims();
             kind.ends_lives() && (victims.is_empty() || victims.contains(&node))
@@ -142,7 +142,7 @@ impl Draft<'_> {
     }
 
     /// Whether a fault that hits this node has it down at some moment of this time.
-    pub(super) fn has_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
+    pub(in crate::draw) fn has_down(&self, fault: &Fault, node: &str, time: Range<u64>) -> bool {
         let outage = |lasts: u64| (0, lasts.saturating_add(self.start_us()));
         let (after, lasts) = fault.for_us.map_or_else(|| self.outage(&fault.fault, node), outage);
         let begin = due_us(&fault.when).saturating_add(after);
@@ -185,7 +185,7 @@ impl Draft<'_> {
     }
 
     /// A fault of this name that finds somebody up.
-    pub(super) fn reboot_surely(&mut self, name: &str) {
+    pub(in crate::draw) fn reboot_surely(&mut self, name: &str) {
         let is_ours = !self.setting.is_real() && !self.setting.foreign;
         if name == "lose-unsynced" && !self.setting.is_real()
             || is_ours && matches!(name, "power-failure" | "crash-at-io")

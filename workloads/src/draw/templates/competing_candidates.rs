@@ -6,8 +6,8 @@
 
 use rand::seq::SliceRandom;
 
-use super::Draft;
-use super::templates::Template;
+use crate::draw::Draft;
+use crate::draw::templates::Template;
 use crate::plan::{Link, When};
 
 /// The answers to one of them are held at most this often.
@@ -15,7 +15,7 @@ const HOLDS_MAX: usize = 8;
 
 impl Draft<'_> {
     /// Lets two nodes compete from `begin` on. `pace_us` is about how long one waits for an answer.
-    pub(super) fn compete(&mut self, template: &Template, begin: u64, pace_us: u64) {
+    pub(in crate::draw) fn compete(&mut self, template: &Template, begin: u64, pace_us: u64) {
         let mut nodes = self.plan.nodes.clone();
         nodes.shuffle(&mut self.chance);
         if nodes.len() < 3 {

@@ -1,0 +1,7 @@
+//! What the clients of a plan ask for.
+
+pub(super) mod objects;
+mod operations;
+mod targeting;
+mod values;
+mod watches;
