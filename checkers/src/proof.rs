@@ -34,6 +34,15 @@ pub struct Proof {
     pub consequence_of: Option<String>,
 }
 
+impl Proof {
+    /// What violations with one cause share: their shape, their messages, and the op that their argument begins with, such as
+    /// the write that all of them miss.
+    pub(crate) fn cause(&self) -> (&'static str, Vec<Message>, Option<OpRef>) {
+        let op = |point: &Point| point.found.as_ref().map_or(point.op, |(step, _)| OpRef::Line(step.index));
+        (self.shape, self.messages.clone(), self.points.first().map(op))
+    }
+}
+
 /// One op of the argument.
 pub struct Point {
     /// Which op it is.

@@ -4,9 +4,12 @@
 //! known only at the end. Consequences of earlier violations never displace first ones.
 
 use crate::op::Node;
+use crate::proof::Proof;
 
 /// How many violations per property become witnesses.
 pub const KEPT: usize = 10;
+/// Among how many first violations of each sender different causes are looked for.
+const CANDIDATES: usize = 200;
 
 /// Whether a violation is a first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +46,14 @@ impl<V> Tally<V> {
         }
         let shelf = &mut self.shelves[at];
         shelf.count += 1;
-        let kept = match rank {
-            Rank::First => &mut shelf.firsts,
-            Rank::Consequence => &mut shelf.rest,
+        let (kept, most) = match rank {
+            Rank::First => (&mut shelf.firsts, CANDIDATES),
+            Rank::Consequence => (&mut shelf.rest, KEPT),
         };
-        if kept.len() < KEPT || kept.last().is_some_and(|(last, _)| order < *last) {
+        if kept.len() < most || kept.last().is_some_and(|(last, _)| order < *last) {
             let at = kept.partition_point(|(earlier, _)| *earlier <= order);
             kept.insert(at, (order, violation()));
-            kept.truncate(KEPT);
+            kept.truncate(most);
         }
     }
 
@@ -80,8 +83,13 @@ impl<V> Tally<V> {
     }
 
     /// The first few violations about messages of these senders, in order, each with its sender. If there is not enough
-    /// room, consequences are dropped first.
-    pub fn into_kept(self, counts: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, V)> {
+    /// room, consequences are dropped first, and `choose` rearranges both before that.
+    fn into_chosen(
+        self,
+        counts: impl Fn(Option<Node>) -> bool,
+        choose: impl Fn(&mut Listed<V>, &mut Listed<V>),
+    ) -> Vec<(Option<Node>, V)> {
+        let is_crowded = self.count(&counts) > KEPT as u64;
         let shelves = self.shelves.into_iter().enumerate().map(|(at, shelf)| (sender(at), shelf));
         let (mut kept, mut rest) = (Vec::new(), Vec::new());
         for (sender, shelf) in shelves.filter(|(sender, _)| counts(*sender)) {
@@ -90,12 +98,42 @@ impl<V> Tally<V> {
         }
         kept.sort_by_key(|(order, _)| *order);
         rest.sort_by_key(|(order, _)| *order);
+        if is_crowded {
+            choose(&mut kept, &mut rest);
+        }
         kept.truncate(KEPT);
         rest.truncate(KEPT - kept.len());
         kept.extend(rest);
         kept.sort_by_key(|(order, _)| *order);
         kept.into_iter().map(|(_, violation)| violation).collect()
     }
+}
+
+/// Violations with their order and their senders.
+type Listed<V> = Vec<(u64, (Option<Node>, V))>;
+
+impl Tally<Proof> {
+    /// The first few, chosen so that a frequent cause hides no other. If there is no room for all, each cause is kept once, and each
+    /// shape comes before the second cause of any.
+    pub(crate) fn into_causes(self, counts: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, Proof)> {
+        self.into_chosen(counts, |firsts, rest| {
+            let (mut causes, mut shapes) = (Vec::new(), Vec::new());
+            for listed in [&mut *firsts, rest] {
+                listed.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
+            }
+            let (mut leading, mut others): (Listed<Proof>, _) =
+                std::mem::take(firsts).into_iter().partition(|(_, (_, proof))| is_new(&mut shapes, proof.shape));
+            leading.append(&mut others);
+            *firsts = leading;
+        })
+    }
+}
+
+/// Adds a value, and returns whether it was missing.
+fn is_new<T: PartialEq>(known: &mut Vec<T>, value: T) -> bool {
+    let is_new = !known.contains(&value);
+    known.extend(is_new.then_some(value));
+    is_new
 }
 
 impl<V> Shelf<V> {
@@ -123,7 +161,7 @@ mod tests {
         tally.add(Some(Node(1)), Rank::First, 14, || 99);
         assert_eq!(tally.count(|_| true), 23);
         assert_eq!(tally.count(|sender| sender == Some(Node(0))), 20);
-        let kept: Vec<u64> = tally.into_kept(|_| true).into_iter().map(|(_, v)| v).collect();
+        let kept: Vec<u64> = tally.into_chosen(|_| true, |_, _| {}).into_iter().map(|(_, v)| v).collect();
         assert_eq!(kept, [0, 1, 2, 200, 3, 4, 5, 6, 99, 100]);
     }
 }

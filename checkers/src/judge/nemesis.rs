@@ -20,6 +20,9 @@ impl Judge {
                 return self.ledger.service.late.push((since_ns, op.time));
             }
             ("rewrite", Kind::Info) if self.follows => return self.ledger.parts.rewrite = Some(self.last),
+            ("first-start", Kind::Info) if self.follows => {
+                return self.ledger.service.is_first_start = other.value["complete"] == false;
+            }
             ("drained", Kind::Ok) => {
                 self.doubts = ["doubt", "unsettled"].map(|key| other.value[key].as_str().map(str::to_owned));
                 self.drained(Close::Drained, &other.value, names);

@@ -41,7 +41,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     let judgement = judgement(&finding, counts);
     let violations = if judgement == Judgement::Invalid { finding.tally.count(counts) } else { 0 };
     let Finding { tally, doubt, unknown, exercised, remark } = finding;
-    let kept = tally.into_kept(counts);
+    let kept = tally.into_causes(counts);
     if by_sender && lost_by_crashes {
         standing = Standing::NotInForce(sender_crashed(&kept, end));
     }

@@ -91,6 +91,8 @@ pub enum Period {
 pub struct Service {
     /// The line of the heal.
     pub healed: Option<Moment>,
+    /// Whether faults may come during the first start, and that is not complete.
+    pub is_first_start: bool,
     /// The first and the last line in which a request from after the heal ended without success.
     pub failures: Option<(u64, u64)>,
     /// Restarted nodes that have not got ready, with the line of the restart.

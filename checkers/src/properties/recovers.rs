@@ -47,6 +47,9 @@ impl Property for Recovers {
         }
         let doubt = unserved(healed, settle_us.saturating_mul(1_000), &mut tally, end);
         let is_back = tally.count(|_| true) == 0;
+        if service.is_first_start {
+            tally = tally.map(|proof| Proof { shape: super::survives::FIRST_START, ..proof });
+        }
         let mut finding = end.finding_of_liveness(tally, u64::from(after.asked > 0));
         let doubt = || partly_served(end).or(doubt).or_else(|| unread(end)).or_else(|| left_behind(end));
         finding.unknown = finding.unknown.or_else(|| doubt().filter(|_| is_back));

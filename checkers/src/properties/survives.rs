@@ -13,6 +13,9 @@ use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, Repor
 use crate::tally::{Rank, Tally};
 use crate::verdict::NEVER_STARTED;
 
+/// The shape of a failure before the first start was complete. Many correct systems don't survive a fault then.
+pub(super) const FIRST_START: &str = "first-start";
+
 /// Judges `survives`.
 struct Survives {
     tally: Tally<Failure>,
@@ -58,6 +61,7 @@ impl Property for Survives {
             Some(change) => format!("{what} (after its {})", change.name()),
             None => what,
         };
+        let shape = if ledger.service.is_first_start { FIRST_START } else { shape };
         let earlier = self.failed.iter().find(|(node, _)| *node == report.node);
         let consequence_of = earlier.map(|(_, what)| what.clone());
         let rank = if consequence_of.is_some() { Rank::Consequence } else { Rank::First };

@@ -46,7 +46,7 @@ impl Property for Order {
 
 impl Property for Complete {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (watches, mut tally) = (&end.ledger.watches, Tally::new());
+        let (watches, mut tally, mut gaps) = (&end.ledger.watches, Tally::new(), BTreeSet::new());
         for batch in &watches.batches {
             let place = |change: &Change| (change.revision, change.effect.0);
             let got: BTreeSet<_> = batch.changes.iter().map(place).collect();
@@ -54,7 +54,9 @@ impl Property for Complete {
             let due = watches.changes.since(batch.from).take_while(|(change, _)| change.revision <= last);
             let mut missing = due.filter(|(change, _)| !got.contains(&place(change)));
             if let Some(first) = missing.next() {
-                tally.add(None, Rank::First, batch.line, || skipped(batch, first, missing.count(), end));
+                // Many watchers miss the same change.
+                let rank = if gaps.insert(first.0.revision) { Rank::First } else { Rank::Consequence };
+                tally.add(None, rank, batch.line, || skipped(batch, first, missing.count(), end));
             }
         }
         let mut unknown = unreadable(end).or_else(|| behind(end));
