@@ -2,6 +2,8 @@
 //!
 //! Each bug gets the plans of the seeds from 1 on in `sim`, until so many of them have found it. NAME selects one algorithm or
 //! bug. The result does not depend on the machine. Compare the tables of two commits to see whether a change of the planner has made a bug rarer.
+//!
+//! The ten rarest bugs are then searched FINDS times, without feedback and with it.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -9,13 +11,16 @@ mod figures;
 
 use anyhow::{Context, Result, ensure};
 use temblor::cli::SystemArgs;
-use temblor::runner::hunt::{plan, violates};
+use temblor::runner::hunt::{explore, plan, violates};
 use temblor::runner::trial::Trials;
 use temblor::systems::System;
 use temblor_node::bugs::{BUGS, BugEntry};
 
 /// The most plans for each find that is wanted.
 const PLANS_MAX: u64 = 400;
+/// The most plans of one search, and for how many bugs searches are compared.
+const SEARCH_MAX: u64 = 5_000;
+const RAREST: usize = 10;
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench planted_bugs");
@@ -24,10 +29,11 @@ fn main() -> Result<()> {
     ensure!(BUGS.iter().any(|bug| is_meant(&bug)), "no bug and no algorithm has this name");
     let wanted = words.first().map_or(Ok(20), |word| word.parse::<u64>()).context("FINDS is not a number")?;
     println!("| bug | plans | finds | plans until found |\n|{}", " --- |".repeat(4));
-    let mut means = Vec::new();
+    let (mut means, mut rarest) = (Vec::new(), Vec::new());
     for bug in BUGS.iter().filter(is_meant) {
         let (plans, finds) = count(bug, wanted)?;
         means.push(plans as f64 / finds as f64);
+        rarest.push((means[means.len() - 1], bug));
         println!("| {} | {plans} | {finds} | {:.1} |", bug.name, means[means.len() - 1]);
     }
     let (found, median) = (means.iter().filter(|mean| mean.is_finite()).count(), figures::median(&mut means));
@@ -36,13 +42,41 @@ fn main() -> Result<()> {
         means.len(),
         means[means.len() - 1]
     );
+    rarest.sort_by(|(one, _), (other, _)| other.total_cmp(one));
+    println!("\n| bug | plans until found, without feedback | with it | ratio |\n|{}", " --- |".repeat(4));
+    let mut ratios = Vec::new();
+    for (_, bug) in rarest.into_iter().take(RAREST) {
+        let (without, with) = (searched(bug, wanted, false)?, searched(bug, wanted, true)?);
+        ratios.push(with / without);
+        println!("| {} | {without:.0} | {with:.0} | {:.2} |", bug.name, with / without);
+    }
+    println!("median ratio {:.2}", figures::median(&mut ratios));
     Ok(())
+}
+
+/// The mean number of plans in so many searches, each from another seed.
+fn searched(bug: &BugEntry, searches: u64, feedback: bool) -> Result<f64> {
+    let (system, mut plans) = (system(bug)?, 0);
+    for nth in 0..searches {
+        let most = plans + SEARCH_MAX;
+        explore(&Trials::simulated(&system), (nth + 1) << 32, feedback, |_, _, trial| {
+            plans += 1;
+            Ok(!violates(&trial.verdict, bug.property) && plans < most)
+        })?;
+    }
+    Ok(plans as f64 / searches as f64)
+}
+
+fn system(bug: &BugEntry) -> Result<System> {
+    System::find(
+        &SystemArgs { algorithm: bug.algorithm.to_owned(), over: None, fanout: None, http: false },
+        Some(bug.name),
+    )
 }
 
 /// How many plans ran, and how many of them found the bug.
 fn count(bug: &BugEntry, wanted: u64) -> Result<(u64, u64)> {
-    let args = SystemArgs { algorithm: bug.algorithm.to_owned(), over: None, fanout: None, http: false };
-    let system = System::find(&args, Some(bug.name))?;
+    let system = system(bug)?;
     let (trials, mut plans, mut finds) = (Trials::simulated(&system), 0, 0);
     while finds < wanted && plans < PLANS_MAX.saturating_mul(wanted) {
         plans += 1;

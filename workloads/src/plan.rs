@@ -6,6 +6,7 @@
 
 mod aim;
 mod ask;
+mod behaviour;
 mod disk;
 mod effects;
 mod kind;
@@ -18,11 +19,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::faults::{class_of, name_of};
 use crate::topology::Topology;
 use ask::OperationText;
 
 pub use aim::Aim;
 pub use ask::Ask;
+pub use behaviour::{Behaviour, STARTS};
+pub(crate) use disk::check_pattern;
 pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
 pub(crate) use numbers::{check_time, round};
@@ -221,7 +225,7 @@ pub enum Seen {
     /// The next event of some kind, or else the end of the wait:
     /// `{"next":{"event":"snapshot","node":"n2","from_us":3000000,"within_us":2000000}}`.
     Next {
-        /// One of [`EVENTS`], or an event that the description names.
+        /// One of [`EVENTS`], [`STARTS`], an event that the description names, or a [`Behaviour`].
         event: String,
         /// The node at which it happens. Absent: any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -278,6 +282,39 @@ impl Fault {
     /// The only process that it hits, if it does not hit whole nodes.
     pub fn process(&self) -> Option<&str> {
         self.on.as_ref()?.process.as_deref()
+    }
+
+    /// The same fault under another id, for this long, us, and so that it takes the first chance to have an effect. `None` if a
+    /// repetition could do no more than it did.
+    pub fn repeated(&self, id: u32, for_us: u64) -> Option<Self> {
+        let mut fault = self.fault.clone();
+        match &mut fault {
+            kind if kind.changes_members() || kind.changes_version() => return None,
+            // It needs a restart.
+            Kind::ReadError { .. } => return None,
+            Kind::PowerFailure { keep_ppm, wait_us, .. } => (*keep_ppm, *wait_us) = (0, for_us / 2),
+            Kind::LoseUnsynced { keep_ppm, wait_us, new_file, .. } => {
+                (*keep_ppm, *wait_us, *new_file) = (0, for_us / 2, false)
+            }
+            Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } => *at = IoPoint::after(Call::Write),
+            Kind::DiskFull { free_bytes, .. } => *free_bytes = 0,
+            _ => {}
+        }
+        let lasts = !fault.is_instant() || self.for_us.is_some() && fault.leaves_down();
+        (lasts || !fault.leaves_down()).then(|| Self { id, for_us: lasts.then_some(for_us), fault, ..self.clone() })
+    }
+
+    /// Whether it is one of the faults that a requested name stands for, such as `disk` or `kill:db`.
+    pub fn is_meant_by(&self, requested: &str) -> bool {
+        let ((name, aim), kind) = (Aim::split(requested), &self.fault);
+        let is_action = matches!(kind, Kind::Action { name: action, .. } if action == name);
+        let is_aimed = |aim: Aim| {
+            let has = |part: &Option<String>, its: &Option<String>| part.is_none() || part == its;
+            self.on
+                .as_ref()
+                .is_some_and(|on| on.role == aim.role && has(&aim.process, &on.process) && has(&aim.peer, &on.peer))
+        };
+        (name == name_of(kind) || name == class_of(kind) || is_action) && aim.is_none_or(is_aimed)
     }
 }
 
@@ -376,6 +413,14 @@ impl When {
         match self {
             When::AtUs(at_us) | When::After(Anchor { seen: Seen::Next { from_us: at_us, .. }, .. }) => Some(at_us),
             When::After(_) => None,
+        }
+    }
+
+    /// The event whose next occurrence it waits for, if any.
+    pub fn event(&self) -> Option<&str> {
+        match self {
+            When::After(Anchor { seen: Seen::Next { event, .. }, .. }) => Some(event),
+            _ => None,
         }
     }
 

@@ -190,6 +190,7 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         }
     }
     within_a_year(plan.surroundings.disk.map_or(0, |disk| disk.sync_us), Place::Whole("surroundings"))?;
+    within_a_year(plan.surroundings.overtime_us.unwrap_or(0), Place::Whole("surroundings"))?;
     if !LEASES_MS.contains(&plan.surroundings.lease_ms()) {
         let (least, most) = LEASES_MS.into_inner();
         return Err(Place::Whole("surroundings").flaw(format!("lease_ms must be from {least} to {most}")));

@@ -1,7 +1,7 @@
 //! How soon drawn plans find known bugs of real systems: `cargo bench -p temblor --bench known_bugs [-- NAME SEARCHES MINUTES]`.
 //!
-//! Each search begins at a fresh seed, and makes the runs of `temblor run --runs N` until a witness fits the published cause, or for 20
-//! minutes. The five searches for a bug run side by side, since runs mostly wait. Each plan that failed then runs on the control.
+//! Each search is a `temblor run --for` from a fresh seed, with nothing learned. It ends when a witness fits the published cause, or after
+//! 15 minutes. A search fills the machine, so they run one after the other. Each plan that failed then runs on the control.
 //! NAME is a part of the names of some bugs.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
@@ -12,12 +12,14 @@ mod figures;
 mod membership;
 mod packages;
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::{Value, json};
 use temblor::runner::generator::fresh_seed;
 
@@ -47,7 +49,7 @@ fn main() -> Result<()> {
     let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
     let number = |at: usize, usual: u64| words.get(at).map_or(Ok(usual), |word| word.parse::<u64>());
     let (searches, minutes) =
-        (number(1, 5).context("SEARCHES is not a number")?, number(2, 20).context("MINUTES is not a number")?);
+        (number(1, 3).context("SEARCHES is not a number")?, number(2, 15).context("MINUTES is not a number")?);
     let bugs: Vec<&Bug> = BUGS
         .iter()
         .chain(membership::BUGS)
@@ -73,14 +75,8 @@ fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<String> {
         Control::Without(words, _) => (affected.clone(), words.to_owned()),
         Control::NothingLost => (affected.clone(), "the disks keep everything".to_owned()),
     };
-    let done: Vec<Search> = std::thread::scope(|scope| {
-        let begin = |first| {
-            let (affected, fixed) = (&affected, &fixed);
-            scope.spawn(move || search(bug, first, budget, affected, fixed))
-        };
-        let threads: Vec<_> = (0..searches).map(|_| begin(fresh_seed())).collect();
-        threads.into_iter().map(|thread| thread.join().expect("no search panics")).collect::<Result<_>>()
-    })?;
+    let done: Vec<Search> =
+        (0..searches).map(|_| search(bug, fresh_seed(), budget, &affected, &fixed)).collect::<Result<_>>()?;
     let each = |text: &dyn Fn(&Search) -> String| {
         let shown = done
             .iter()
@@ -102,25 +98,57 @@ fn row(bug: &Bug, searches: u64, budget: Duration) -> Result<String> {
     ))
 }
 
-fn search(bug: &Bug, first: u64, budget: Duration, affected: &Path, fixed: &Path) -> Result<Search> {
-    let (out, begun) = (scratch().join(format!("{}-{first}", bug.name)), Instant::now());
-    let mut search = Search { runs: 0, took: Duration::ZERO, others: 0, control: None };
-    while search.took < budget {
-        let seed = (first + search.runs).to_string();
-        let finding = run(bug, bug.run.split(' ').chain(["--seed", &seed]), affected, &out)?;
-        (search.runs, search.took) = (search.runs + 1, begun.elapsed());
-        search.others += u64::from(finding == Finding::AnotherViolation);
-        if finding == Finding::TheBug {
-            search.control = Some(control(bug, fixed, &out)?);
-            break;
+fn search(bug: &Bug, seed: u64, budget: Duration, affected: &Path, fixed: &Path) -> Result<Search> {
+    let (out, begun) = (scratch().join(format!("{}-{seed}", bug.name)), Instant::now());
+    fs::create_dir_all(&out)?;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_temblor"));
+    command.arg("run").args(bug.run.split(' ')).arg("--bin").arg(affected).arg("--out").arg(&out);
+    command.args(["--seed", &seed.to_string(), "--for", &budget.as_secs().to_string()]);
+    let mut child =
+        command.stdout(File::create(out.join("stdout"))?).stderr(File::create(out.join("stderr"))?).spawn()?;
+    let (mut search, mut found) = (Search { runs: 0, took: Duration::ZERO, others: 0, control: None }, None);
+    while found.is_none() {
+        let status = child.try_wait()?;
+        for (folder, is_violation) in finished(&out)?.into_iter().skip(search.runs as usize) {
+            search.runs += 1;
+            match is_violation.then(|| finding(bug, &folder)).transpose()? {
+                Some(Finding::TheBug) => {
+                    found = Some(folder);
+                    break;
+                }
+                other => search.others += u64::from(other.is_some()),
+            }
+        }
+        search.took = begun.elapsed();
+        match status {
+            Some(status) if matches!(status.code(), Some(0 | 1 | 3)) => break,
+            Some(_) => bail!("{command:?} failed: {}", fs::read_to_string(out.join("stderr"))?),
+            None if found.is_some() => kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT)?,
+            None => std::thread::sleep(Duration::from_millis(500)),
         }
     }
+    child.wait()?;
+    search.control = found.map(|run| control(bug, fixed, &run, &out)).transpose()?;
     Ok(search)
 }
 
-/// Runs the plan of the latest run on the control.
-fn control(bug: &Bug, program: &Path, out: &Path) -> Result<Finding> {
-    let mut plan: Value = serde_json::from_slice(&fs::read(out.join("latest/plan.json"))?)?;
+/// The runs that the search in this results folder has finished: the folder of each, and whether it is kept for a violation.
+fn finished(out: &Path) -> Result<Vec<(PathBuf, bool)>> {
+    let folders = fs::read_dir(out)?.flatten().map(|entry| entry.path()).filter(|path| !path.is_symlink());
+    let Some(campaign) = folders.into_iter().find(|folder| folder.join("runs.jsonl").exists()) else {
+        return Ok(Vec::new());
+    };
+    let journal = fs::read_to_string(campaign.join("runs.jsonl"))?;
+    // The last line may be incomplete.
+    let runs =
+        journal.lines().map_while(|line| serde_json::from_str::<Value>(line).ok()).filter(|line| line["line"] == "run");
+    let run = |line: Value| (campaign.join(line["folder"].as_str().unwrap_or_default()), line["failure"].is_object());
+    Ok(runs.map(run).collect())
+}
+
+/// Runs the plan of a run on the control.
+fn control(bug: &Bug, program: &Path, failed: &Path, out: &Path) -> Result<Finding> {
+    let mut plan: Value = serde_json::from_slice(&fs::read(failed.join("plan.json"))?)?;
     if let Control::Without(_, stays) = bug.control {
         plan["faults"].as_array_mut().context("a plan has faults")?.retain(|fault| stays(&fault["fault"]));
         // Requests that wait for a fault, and nodes that stay down, would be left over.
@@ -148,12 +176,16 @@ fn run<'a>(bug: &Bug, words: impl Iterator<Item = &'a str>, program: &Path, out:
     let output =
         command.arg("run").args(words).arg("--bin").arg(program).arg("--json").arg("--out").arg(out).output()?;
     match output.status.code() {
-        Some(0 | 3 | 4) => return Ok(Finding::Nothing),
-        Some(1) => {}
+        Some(0 | 3 | 4) => Ok(Finding::Nothing),
+        Some(1) => finding(bug, &out.join("latest")),
         _ => bail!("{command:?} failed: {}", String::from_utf8_lossy(&output.stderr)),
     }
-    let verdict: Value = serde_json::from_slice(&output.stdout)?;
-    let history = fs::read_to_string(out.join("latest/history.jsonl"))?;
+}
+
+/// What the run with a violation in this folder shows.
+fn finding(bug: &Bug, run: &Path) -> Result<Finding> {
+    let verdict: Value = serde_json::from_slice(&fs::read(run.join("verdict.json"))?)?;
+    let history = fs::read_to_string(run.join("history.jsonl"))?;
     let history: Vec<Value> = history.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
     let fits = |judged: &Value| {
         let (property, witnesses) = (judged["property"].as_str().unwrap_or_default(), judged["witnesses"].as_array());

@@ -120,14 +120,22 @@ impl Cell {
         if let Some(entry) = self.planted {
             return demonstration(entry);
         }
-        let nodes = self.system.node_names(self.size(seed));
-        let (workload, nemesis) =
-            (self.workload(round).to_owned(), self.system.with_upgrade(&self.faults, self.foreign.as_ref())?);
-        let wishes = Wishes { workload, nemesis, ..self.wishes.clone() };
-        let mut plan = draw_for(self.executor, &self.system, nodes, &wishes, seed)?;
+        let mut plan = draw_for(self.executor, &self.system, self.nodes_of(seed), &self.wishes_of(round)?, seed)?;
         plan.topology = self.topology;
         plan.limit_clients(self.clients_max);
         Ok(plan)
+    }
+
+    /// What the plan of this round is drawn from.
+    pub(super) fn wishes_of(&self, round: u64) -> Result<Wishes> {
+        let (workload, nemesis) =
+            (self.workload(round).to_owned(), self.system.with_upgrade(&self.faults, self.foreign.as_ref())?);
+        Ok(Wishes { workload, nemesis, ..self.wishes.clone() })
+    }
+
+    /// The nodes of the run with this seed.
+    pub(super) fn nodes_of(&self, seed: u64) -> Vec<String> {
+        self.system.node_names(self.size(seed))
     }
 
     /// The number of nodes in the run with this seed.
@@ -170,9 +178,10 @@ impl Cell {
         in_scenario(&self.scenario, &self.what())
     }
 
-    /// The fault classes that must have an effect for a run to count.
+    /// The fault classes that must have an effect for a run to count. A search needs them only in some of its runs.
     pub fn classes(&self) -> Vec<&'static str> {
-        let named = self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all"));
+        let named =
+            self.faults.iter().filter(|name| !matches!(name.as_str(), "none" | "all") && self.system.search.is_none());
         // A fault may be aimed: `kill:db.patroni`.
         let named = named.filter_map(|name| name.split(':').next());
         let class = |name: &str| {

@@ -2,40 +2,37 @@
 //!
 //! Each thread has its own runtime, so that judging one run never delays the controller of another.
 
+mod attempts;
+
 use std::collections::BTreeSet;
-use std::io::BufReader;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use temblor_checkers::options::Options;
-use temblor_workloads::plan::Plan;
 
 use super::cells::Cell;
 use super::definition::{Budget, Definition};
 use super::folder::CampaignFolder;
 use super::journal::Journal;
 use super::quota::Quota;
-use super::reached::Reached;
 use super::record::{Line, RunLine, TriageLine};
 use super::retrial::TRIES_MAX;
 use super::schedule;
+use super::search::status::Status;
+use super::search::{Chosen, Searcher};
 use super::shard::Shard;
 use super::triage::{Earlier, triage};
 use crate::campaign::status::RunMark;
-use crate::config::options::{Executor, Keep};
+use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
-use crate::executor::virtual_time::RunIo;
+use crate::host::info::available_memory;
+use crate::host::load::Load;
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
-use crate::runner::execution::{Execution, RunSpec, block_on, execute, open_as};
-use crate::runner::pace::{Pace, was_late};
-use crate::runner::trial::Trials;
-use crate::store::folder::RunFolder;
-use crate::store::history::History;
-use crate::systems::Subject;
+use crate::runner::pace::Pace;
+use attempts::Attempt;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "a released name")]
@@ -43,8 +40,10 @@ pub use crate::compat::nested::Outcome;
 
 /// The number of seeds for a run in which nothing happened that could break a promise.
 const SEEDS: u64 = 3;
-/// The most attempts for a run that failed to start, or in which the harness was late.
-const RETRIES: u32 = 2;
+/// The interval at which a search shows its status and looks at the processors.
+const LOOK: Duration = Duration::from_secs(1);
+/// A search adds no run if less memory than this is available, in bytes.
+const MEMORY_MIN: u64 = 1_500_000_000;
 /// The number of consecutive runs that may fail to start before the campaign ends.
 const FAILURES_MAX: u32 = 3;
 /// How often a waiting thread checks whether it may continue.
@@ -95,6 +94,7 @@ pub struct Crew<'a> {
     /// The time for the runs, and its end.
     time: Option<(Duration, Instant)>,
     earlier: Earlier,
+    searcher: Option<&'a Searcher>,
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
     board: Mutex<Board>,
@@ -114,6 +114,9 @@ struct Board {
     longest: Duration,
     /// How many new failures have to be tried again on real processes.
     to_retry: u32,
+    status: Status,
+    /// The expected failures of which a run is kept.
+    examples: BTreeSet<String>,
 }
 
 impl Board {
@@ -149,7 +152,15 @@ impl<'a> Crew<'a> {
             _ => None,
         });
         let earlier = earlier.collect();
+        let mut status = Status::new();
+        lines.iter().for_each(|line| {
+            if let Line::Run(run) = line {
+                status.add(run)
+            }
+        });
         let board = Board {
+            status,
+            examples: BTreeSet::new(),
             journal,
             quota: None,
             done: done(lines),
@@ -162,13 +173,19 @@ impl<'a> Crew<'a> {
             to_retry: 0,
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
-        Self { ground, pace: Pace::new(width), begun, time, earlier, over, board }
+        Self { ground, pace: Pace::new(width), begun, time, earlier, searcher: None, over, board }
     }
 
     /// The same, with a bound on the files that it keeps.
     pub(crate) fn within(self, quota: Quota) -> Self {
         self.board().quota = Some(quota);
         self
+    }
+
+    /// The same for a search, if it is one. That begins with the `usual` number of threads, and adds the others as the machine allows.
+    pub(crate) fn searching(self, searcher: Option<&'a Searcher>, usual: usize) -> Self {
+        let (_, most) = self.pace.range();
+        Self { searcher, pace: Pace::growing(usual.min(most), most), ..self }
     }
 
     /// Makes the runs.
@@ -184,12 +201,41 @@ impl<'a> Crew<'a> {
             if workers.is_empty() {
                 return vec![Err(anyhow!("failed to start a thread: the system allows no more threads"))];
             }
+            if crew.searcher.is_some() {
+                crew.watch(&workers);
+            }
             workers.into_iter().map(|worker| worker.join().expect("a panic ends the process")).collect()
         });
         results.into_iter().collect::<Result<()>>()?;
         let at_once = self.pace.range();
         let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
         Ok(CrewResult { at_once, journal })
+    }
+
+    /// Shows the status of a search, and fits its pace to the machine, until these threads have ended.
+    fn watch(&self, workers: &[ScopedJoinHandle<'_, Result<()>>]) {
+        let (mut load, mut looked) = (Load::begin(), Instant::now());
+        self.board().status.show(self.left());
+        while !workers.iter().all(ScopedJoinHandle::is_finished) {
+            thread::sleep(PATIENCE);
+            if looked.elapsed() >= LOOK {
+                looked = Instant::now();
+                self.pace.adapt(load.look(), available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN));
+                self.board().status.show(self.left());
+            }
+        }
+        Status::hide();
+    }
+
+    /// The time that is left, if the budget is one.
+    fn left(&self) -> Option<Duration> {
+        self.time.map(|(_, until)| until.saturating_duration_since(Instant::now()))
+    }
+
+    /// The same without the time that a search keeps to try its new failures again.
+    fn left_to_search(&self, board: &Board) -> Duration {
+        let kept = |(time, _): (Duration, Instant)| kept(time / 2, board.longest, board.to_retry);
+        self.left().zip(self.time.map(kept)).map_or(Duration::MAX, |(left, kept)| left.saturating_sub(kept))
     }
 
     /// Whether no new runs begin. Those on real processes hear of an interrupt too, and end early.
@@ -233,6 +279,10 @@ impl<'a> Crew<'a> {
         if k < self.ground.definition.cells.len() as u64 {
             return self.begun.elapsed() < time * 2;
         }
+        let cell = &self.ground.definition.cells[schedule::cell(k, self.ground.definition.cells.len())];
+        if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
+            return searcher.has_time(cell, self.left_to_search(board));
+        }
         Instant::now() + board.longest + kept(time, board.longest, board.to_retry) < until
     }
 
@@ -250,8 +300,11 @@ impl<'a> Crew<'a> {
         let mut line = None;
         for attempt in 0..SEEDS {
             let round = schedule::round(k, cells.len()) + attempt;
-            let plan = cell.plan(round, schedule::seed(self.ground.seed, k, attempt))?;
-            line = self.attempts(k, cell, &plan)?;
+            let seed = schedule::seed(self.ground.seed, k, attempt);
+            line = match self.searcher.filter(|_| cell.system.search.is_some()) {
+                Some(searcher) => self.search(searcher, k, cell, (round, seed), line)?,
+                None => self.attempts(k, cell, &cell.plan(round, seed)?)?.map(|attempt| attempt.line),
+            };
             if line.as_ref().is_none_or(|line| line.mark != RunMark::Idle) || !self.has_time(k, &self.board()) {
                 break;
             }
@@ -260,9 +313,41 @@ impl<'a> Crew<'a> {
         let failure = line.failure.clone();
         self.book(line)?;
         if let Some(failure) = failure {
+            let is_enough = cell.system.search.as_ref().is_some_and(|search| search.table.fail_fast);
+            self.over.fetch_or(is_enough, Ordering::Relaxed);
             self.look_into(k, cell, &failure)?;
         }
         Ok(())
+    }
+
+    /// Makes a run of a search, in place of the `idle` one if there was one.
+    fn search(
+        &self,
+        searcher: &Searcher,
+        k: u64,
+        cell: &Cell,
+        turn: (u64, u64),
+        idle: Option<RunLine>,
+    ) -> Result<Option<RunLine>> {
+        let left = self.left_to_search(&self.board());
+        let Chosen { choice, saturates } = searcher.choose(cell, turn, left)?;
+        let Some(Attempt { mut line, observed, .. }) = self.attempts(k, cell, &choice.plan)? else { return Ok(None) };
+        // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
+        // ending, and more requests than the system can serve.
+        let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
+        if line.mark == RunMark::Undecided && (is_unstarted || saturates) {
+            (line.mark, line.folder) = (RunMark::Idle, None);
+            self.ground.folder.remove(&CampaignFolder::run(k))?;
+        }
+        if let Some(observed) = observed {
+            searcher.learn(cell, &choice, observed, &mut line)?;
+        }
+        if let Some(idle) = idle {
+            line.again += 1 + idle.again;
+            let new = idle.reached.and_then(|reached| reached.new_behaviours).unwrap_or(0);
+            line.reached.iter_mut().flat_map(|reached| &mut reached.new_behaviours).for_each(|own| *own += new);
+        }
+        Ok(Some(line))
     }
 
     /// Examines the failure of a recorded run.
@@ -291,88 +376,6 @@ impl<'a> Crew<'a> {
         Ok(())
     }
 
-    /// Repeats a run until it counts; `None` if a person interrupted it before any violation.
-    fn attempts(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Option<RunLine>> {
-        let mut again = 0;
-        loop {
-            let begun = Instant::now();
-            self.ground.folder.remove(&CampaignFolder::run(k))?;
-            let made = self.attempt(k, cell, plan);
-            let (mut line, late) = match made {
-                Ok(made) => made,
-                Err(error) => (RunLine::failed(k, cell, plan, &format!("{error:#}")), false),
-            };
-            if self.is_over() && line.mark != RunMark::Violation {
-                self.ground.folder.remove(&CampaignFolder::run(k))?;
-                return Ok(None);
-            }
-            self.pace.heed(late);
-            let excused = match line.mark {
-                RunMark::Failed => true,
-                RunMark::Undecided => late,
-                // On real processes, the plan that shows a bug may fail to do so.
-                RunMark::Missed => cell.executor == Executor::Processes,
-                _ => false,
-            };
-            if excused && again < RETRIES && self.has_time(k, &self.board()) {
-                again += 1;
-                continue;
-            }
-            line.again = again;
-            line.took_ms = begun.elapsed().as_millis() as u64;
-            line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(line));
-        }
-    }
-
-    /// Makes a run once. Also returns whether the harness was late.
-    fn attempt(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<(RunLine, bool)> {
-        let keep_all = self.ground.definition.keep == Keep::All;
-        if cell.executor == Executor::Sim && !keep_all {
-            let scratch = self.ground.folder.path();
-            let (trial, facts) =
-                Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
-                    .run_into(plan, RunIo::default())?;
-            let line = RunLine::judged(k, cell, plan, &trial.verdict, trial.facts.history.as_slice());
-            if !is_kept(line.mark) {
-                return Ok((RunLine { reached: Reached::of_run(&facts), ..line }, false));
-            }
-        }
-        let execution = self.execute(k, cell, plan)?;
-        let history = History::open(execution.folder.path())?;
-        let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
-        line.reached = Reached::of_run(&execution.ended.facts);
-        if let Some(failure) = execution.failures.first()
-            && line.mark != RunMark::Violation
-        {
-            return Err(anyhow!("{failure:#}"));
-        }
-        if keep_all || is_kept(line.mark) {
-            line.folder = Some(CampaignFolder::run(k));
-        } else {
-            self.ground.folder.remove(&CampaignFolder::run(k))?;
-        }
-        Ok((line, was_late(&execution.ended, cell.system.bound_ms(plan))))
-    }
-
-    /// Makes a run with all its files.
-    fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
-        let path = self.ground.folder.below(&CampaignFolder::run(k));
-        let order = RunSpec {
-            system: &cell.system,
-            launch: &cell.launch,
-            program: &crate::host::info::program(&cell.launch.program)?,
-            foreign: cell.foreign.as_ref(),
-            plan,
-            executor: cell.executor,
-            init_timeout_us: cell.init_timeout_us,
-            results: self.ground.folder.path(),
-            options: &Options::default(),
-        };
-        let folder = open_as(&order, || RunFolder::at(path))?;
-        block_on(execute(&order, folder, &self.ground.interrupts))
-    }
-
     /// Records and reports the result of a run.
     fn book(&self, line: RunLine) -> Result<()> {
         let mut board = self.board();
@@ -381,6 +384,26 @@ impl<'a> Crew<'a> {
         board.longest = board.longest.max(Duration::from_millis(line.took_ms));
         board.violations += u64::from(line.mark == RunMark::Violation);
         board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
+        board.status.add(&line);
+        if let Some(searcher) = self.searcher {
+            // A system that never starts needs no more runs to show that.
+            let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into();
+            self.over.fetch_or(is_futile, Ordering::Relaxed);
+        } else {
+            self.tell(&mut board, &line);
+        }
+        if board.failed_in_a_row >= FAILURES_MAX {
+            return Err(anyhow!(
+                "{FAILURES_MAX} runs in a row failed to start, the last one because: {}; the finished runs are in {}",
+                line.why,
+                self.ground.folder.path().display()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Reports the progress after a run.
+    fn tell(&self, board: &mut Board, line: &RunLine) {
         let is_followed = is_followed();
         let telling = is_followed && (is_kept(line.mark) || line.executor == Executor::Processes.name());
         if telling || board.last_progress.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
@@ -399,14 +422,6 @@ impl<'a> Crew<'a> {
                 false => format!("{done}{of} runs done; {} broke a promise", board.violations),
             });
         }
-        if board.failed_in_a_row >= FAILURES_MAX {
-            return Err(anyhow!(
-                "{FAILURES_MAX} runs in a row failed to start, the last one because: {}; the finished runs are in {}",
-                line.why,
-                self.ground.folder.path().display()
-            ));
-        }
-        Ok(())
     }
 
     fn board(&self) -> MutexGuard<'_, Board> {

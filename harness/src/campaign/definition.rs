@@ -13,7 +13,7 @@ use temblor_workloads::topology::Topology;
 use toml::Spanned;
 
 use super::cells::Cell;
-use super::file::{self, CampaignFile, Mistake, Planted, Scenario};
+use super::file::{self, CampaignFile, LaterKeys, Mistake, Planted, Scenario};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, Keep, SystemArgs, parse_concurrency, parse_topology};
 use crate::host::paths::system_seen_from;
@@ -101,12 +101,15 @@ impl Definition {
         purpose: Purpose,
         adapt: Adapt,
     ) -> Result<Self, Mistake> {
-        let (mut cells, mut left_out) = (Vec::new(), Vec::new());
+        let (mut cells, mut left_out, later) = (Vec::new(), Vec::new(), LaterKeys::parse(text)?);
         for scenario in &file.scenario {
             let before = cells.len();
             let mut builder = Builder { scenario: scenario.get_ref(), folder, purpose, adapt, cells, left_out };
             builder.multiply()?;
             (cells, left_out) = (builder.cells, builder.left_out);
+            for cell in cells[before..].iter_mut().filter(|cell| cell.planted.is_none()) {
+                super::search::configure(cell, &later, scenario.get_ref())?;
+            }
             if cells.len() == before {
                 let why = left_out.last().map_or(String::new(), |last| format!(": {last}"));
                 return Err(Mistake::at(scenario, format!("no run of this scenario is possible{why}")));

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
+use toml::de::DeTable;
 
 use super::quota::DISK;
 pub use crate::config::diagnostic::Mistake;
-use crate::config::durations::parse_us;
+use crate::config::durations::deserialize_some as duration;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
+use crate::config::search::{ExpectedFailure, SearchTable};
 use crate::host::size::parse_size;
 
 #[doc(hidden)]
@@ -154,30 +156,31 @@ fn default_executors() -> Vec<Spanned<String>> {
     vec![Spanned::new(0..0, Executor::default().name().to_owned())]
 }
 
-/// `"30m"`, or a plain number of seconds.
-fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "a duration such as \"30s\", \"5m\", or a number of seconds")]
-    enum Written {
-        Text(String),
-        Seconds(u64),
-    }
-    let us = match Written::deserialize(deserializer)? {
-        Written::Text(text) => parse_us(&text).map_err(|error| {
-            let first = error.lines().next().unwrap_or_default().to_owned();
-            serde::de::Error::custom(format!("{text:?}: {first}; write 30s, 5m, 500ms or plain seconds"))
-        })?,
-        Written::Seconds(seconds) => seconds
-            .checked_mul(1_000_000)
-            .ok_or_else(|| serde::de::Error::custom(format!("{seconds} seconds are too long")))?,
-    };
-    Ok(Some(us))
-}
-
 /// `"500MB"`, in bytes.
 fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let size = String::deserialize(deserializer).ok().as_deref().and_then(parse_size);
     size.ok_or_else(|| serde::de::Error::custom("write a size with its unit, such as \"500MB\" or \"1.5GB\""))
+}
+
+/// The keys of a campaign file that [`CampaignFile`] lacks.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct LaterKeys {
+    pub search: Option<Spanned<SearchTable>>,
+    pub expected: Vec<Spanned<ExpectedFailure>>,
+}
+
+impl LaterKeys {
+    const NAMES: [&str; 2] = ["search", "expected"];
+
+    pub(super) fn parse(text: &str) -> Result<Self, Mistake> {
+        let keys: Self = toml::from_str(text).map_err(mistake)?;
+        ExpectedFailure::check(&keys.expected).map(|()| keys)
+    }
+}
+
+fn mistake(error: toml::de::Error) -> Mistake {
+    Mistake { message: error.message().trim().to_owned(), span: error.span() }
 }
 
 /// Reads a campaign file.
@@ -185,8 +188,9 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
 /// # Errors
 /// It is no TOML, or something in it is unknown or of the wrong kind.
 pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
-    let file: CampaignFile = toml::from_str(text)
-        .map_err(|error| Mistake { message: error.message().trim().to_owned(), span: error.span() })?;
+    let mut table = DeTable::parse(text).map_err(mistake)?;
+    LaterKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
+    let file = CampaignFile::deserialize(toml::de::Deserializer::from(table)).map_err(mistake)?;
     if file.runs.is_some() && file.time.is_some() {
         return Err(Mistake { message: "set either runs or time, not both".to_owned(), span: None });
     }

@@ -7,6 +7,7 @@
 //! schedule, shard  run k: its cell, its seed, and which machine makes it
 //! journal, record  runs.jsonl: a line for each finished run, synced before the next begins
 //! migration        the folders of earlier releases
+//! search           runs that learn from each other: their plans, their status and their report
 //! crew, pace       how many runs go on at once, and what each came to
 //! quota            the bound on the run folders that stay
 //! reached          elections, restarts, actions and events, by cell
@@ -49,6 +50,7 @@ pub mod relapse;
 pub mod report;
 pub mod retrial;
 pub mod schedule;
+pub(crate) mod search;
 pub mod services;
 pub mod shape;
 pub mod shard;

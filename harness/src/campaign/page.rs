@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::folder::{before, name};
 use super::matrix::Matrix;
 use super::report::{closing, commands, details, headline, kept_as};
+use super::search::report::Exploration;
 use super::summary::{CellSummary, Summary};
 use super::{quota, reached};
 use crate::campaign::status::RunMark;
@@ -49,6 +50,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             (earlier_failures(summary))
             section { h2 { "Runs by fault" } (matrix(&summary.matrix)) (asides(summary)) }
             (coverage(summary))
+            @if let Some(exploration) = Exploration::of(folder) { (exploration.section()) }
             @if !earlier.is_empty() { (trends(&earlier)) }
             (here(summary))
         }
@@ -166,6 +168,7 @@ fn coverage(summary: &Summary) -> Markup {
 
 fn asides(summary: &Summary) -> Markup {
     html! {
+        @for line in reached::expected_in(summary) { p class="faint" { (safe_text(&capitalised(&line))) "." } }
         @for canary in &summary.canaries {
             p class=(if canary.found { "faint" } else { "cause" }) {
                 "The canary, a planted bug (" (canary.bug) " in " (canary.executor) "), was " @if canary.found { "found" } @else { "missed: temblor may miss other bugs too" } "."

@@ -31,6 +31,15 @@ pub struct Reached {
     pub events: BTreeMap<String, u64>,
     /// The planned faults that were skipped.
     pub skipped_faults: u64,
+    /// In a search: the behaviours that no run had shown before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub new_behaviours: Option<u64>,
+    /// In a search: how often each fault that the user has named had an effect.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub faults: BTreeMap<String, u64>,
+    /// In how many runs each expected failure occurred.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub expected: BTreeMap<String, u64>,
 }
 
 /// An action or a named event that no run of a system reached.
@@ -61,7 +70,9 @@ impl Reached {
         self.elections = self.elections.into_iter().chain(other.elections).reduce(u64::saturating_add);
         self.restarts = self.restarts.saturating_add(other.restarts);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
-        for (sums, counts) in [(&mut self.actions, &other.actions), (&mut self.events, &other.events)] {
+        self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
+        let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected];
+        for (sums, counts) in sums.into_iter().zip([&other.actions, &other.events, &other.faults, &other.expected]) {
             for (name, count) in counts {
                 let sum = sums.entry(name.clone()).or_default();
                 *sum = sum.saturating_add(*count);
@@ -92,6 +103,20 @@ impl Reached {
         }
         parts.join("; ")
     }
+}
+
+/// A sentence for each expected failure: how often it occurred, or that it did not.
+pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
+    let line = |(label, runs): (&String, &u64)| match runs {
+        0 => format!("expected, but did not occur: {label}"),
+        _ => format!("expected, in {}: {label}", counted(runs, "run", "runs")),
+    };
+    reached.iter().flat_map(|reached| &reached.expected).map(line).collect()
+}
+
+/// The same for a campaign.
+pub(super) fn expected_in(summary: &Summary) -> Vec<String> {
+    expected(Reached::sum(summary.matrix.iter().map(|cell| &cell.reached)).as_ref())
 }
 
 /// `compact 2, defragment 0`

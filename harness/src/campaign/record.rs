@@ -13,6 +13,7 @@ use super::late_faults::came_too_late;
 use super::quota::DroppedLine;
 use super::reached::Reached;
 use crate::campaign::status::{RunMark, of_run};
+use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
 use crate::store::ranking::violations;
@@ -273,6 +274,28 @@ impl RunLine {
             took_ms: 0,
             at_ms: 0,
         }
+    }
+
+    /// Sets the expected failures aside, so that its own failure is the first other one.
+    pub(super) fn expect(&mut self, sorted: Sorted<'_>) {
+        if sorted.met.values().any(|count| *count > 0) {
+            let symptoms: BTreeSet<Symptom> = sorted.others.iter().copied().map(Symptom::of).collect();
+            self.failure = sorted.others.first().map(|(property, witness)| FailureLine {
+                property: property.property.clone(),
+                shape: witness.shape.clone(),
+                sentence: witness.sentence.clone(),
+                symptoms,
+            });
+        }
+        if !sorted.met.is_empty() {
+            self.reached.get_or_insert_default().expected = sorted.met;
+        }
+    }
+
+    /// Whether it has violations, and all of them are expected.
+    pub(super) fn is_expected(&self) -> bool {
+        let has_expected = self.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
+        self.mark == RunMark::Violation && self.failure.is_none() && has_expected
     }
 
     /// Its row and column in the matrix.

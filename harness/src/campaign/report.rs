@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::matrix::Matrix;
+use super::search::report::Exploration;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use super::{earlier, quota, reached};
 use crate::host::text::{clipped, columns, counted, harmless, quoted, wrap};
@@ -26,6 +27,8 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside a model (see campaign.json)"), 0));
     }
     text.push_str(&coverage(summary));
+    text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
+    text.extend(reached::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for failure in &summary.failures {
         text.push_str(&in_brief(failure));
         text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
@@ -219,7 +222,11 @@ fn names(rows: &[&str]) -> Vec<String> {
 pub fn failures(summary: &Summary, folder: &Path) -> String {
     let mut text = format!("# Failures of {}\n\n", plain(&summary.name));
     if summary.failures.is_empty() {
-        let none = if summary.finished == 0 { "Nothing ran." } else { "No promise was broken." };
+        let none = match summary.finished {
+            0 => "Nothing ran.",
+            _ if summary.runs.contains_key("expected") => "Only expected failures occurred.",
+            _ => "No promise was broken.",
+        };
         let _ = writeln!(text, "{none} {}\n", plain(&closing(summary)));
         text.push_str(&earlier(summary));
         return text;
@@ -273,7 +280,8 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
 /// What became of the failures of earlier campaigns.
 pub fn earlier(summary: &Summary) -> String {
     let lines = earlier::lines(&summary.regressions, &summary.failures);
-    let items: String = lines.iter().map(|line| format!("- {}\n", plain(line))).collect();
+    let items: String =
+        lines.iter().chain(&reached::expected_in(summary)).map(|line| format!("- {}\n", plain(line))).collect();
     if items.is_empty() { items } else { format!("{items}\n") }
 }
 

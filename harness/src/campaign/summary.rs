@@ -24,6 +24,8 @@ use crate::host::text::counted;
 pub const FORMAT: u32 = 1;
 /// The most combinations to name.
 const NAMED: usize = 3;
+/// The result of a run whose violations are all expected.
+const EXPECTED: &str = "expected";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -288,6 +290,12 @@ impl Summary {
                 format!("hardly tested: {named}; longer runs, or fewer at once (--jobs), test more"),
             );
         }
+        for cell in &self.matrix {
+            let futile = cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
+            futile.for_each(|(name, _)| {
+                say(Exit::Inconclusive, format!("`{name}` never had an effect on {}", cell.system))
+            });
+        }
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));
         }
@@ -323,7 +331,7 @@ pub fn word(exit: Exit) -> &'static str {
 fn counts(runs: &[&RunLine]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for run in runs {
-        *counts.entry(run.mark.name().to_owned()).or_insert(0) += 1;
+        *counts.entry(if run.is_expected() { EXPECTED } else { run.mark.name() }.to_owned()).or_insert(0) += 1;
     }
     counts
 }
@@ -383,7 +391,7 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
     let mut matrix = Vec::new();
     for place in places.into_iter().chain(others) {
         let here = placed.remove(&place).unwrap_or_default();
-        let mark = here.iter().map(|run| run.mark).reduce(combine);
+        let mark = here.iter().map(|run| if run.is_expected() { RunMark::Held } else { run.mark }).reduce(combine);
         // A part of the runs need not test everything.
         let mark = match mark {
             None if expected.contains(&place) && all_shards => RunMark::Missed,

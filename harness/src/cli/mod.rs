@@ -8,17 +8,20 @@ mod of_lectures;
 mod of_maelstrom;
 mod of_nodes;
 mod of_reports;
+mod of_searches;
 mod runs;
 mod verbs;
 
 use std::ffi::OsString;
+use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{CommandFactory, FromArgMatches, Parser};
+use clap::{Args as _, CommandFactory, FromArgMatches, Parser};
 use temblor_node::NodeArgs;
 
 use crate::systems::System;
+use of_searches::SearchArgs;
 
 pub use crate::config::durations::parse_us;
 pub use crate::config::options::{Concurrency, Executor, Gaps, JudgeArgs, Keep, SystemArgs, WishArgs};
@@ -125,7 +128,20 @@ const FIRST: &[&str] = &["run", "explain", "report", "replay", "shrink", "new", 
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
-    let command = Cli::command();
+    ordered(extended())
+}
+
+/// The command line with the flags that [`Cli`] lacks.
+fn extended() -> clap::Command {
+    let extend = |verb: clap::Command| {
+        let about = verb.get_about().cloned().unwrap_or_default();
+        SearchArgs::augment_args(verb).about(about)
+    };
+    Cli::command()
+        .mut_subcommands(|verb| if of_searches::VERBS.contains(&verb.get_name()) { extend(verb) } else { verb })
+}
+
+fn ordered(command: clap::Command) -> clap::Command {
     let line = |verb: &clap::Command| {
         format!("  {:<12} {}\n", verb.get_name(), verb.get_about().map(ToString::to_string).unwrap_or_default())
     };
@@ -139,15 +155,28 @@ pub fn command() -> clap::Command {
     command.help_template(template)
 }
 
-/// Reads this process's command line.
+/// Does what this process's command line asks for. To be called before there is any other thread.
+pub fn main() -> ExitCode {
+    match read_by(command) {
+        Ok((Cli { verb: Verb::Node(node) }, _)) => temblor_node::main(&node),
+        Ok((cli, search)) => ExitCode::from(commands::begin_with(cli, &search)),
+        Err(answer) => ExitCode::from(commands::print_notice(&answer)),
+    }
+}
+
+/// Reads this process's command line, without the flags of searches.
 ///
 /// # Errors
 /// Something is wrong with it; or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
+    Ok(read_by(|| ordered(Cli::command()))?.0)
+}
+
+fn read_by(command: fn() -> clap::Command) -> Result<(Cli, SearchArgs), clap::Error> {
     crate::host::info::play_temblor();
     let words: Vec<OsString> = std::env::args_os().collect();
     if let Some(node) = node(&words) {
-        return Ok(Cli { verb: Verb::Node(node) });
+        return Ok((Cli { verb: Verb::Node(node) }, SearchArgs::default()));
     }
     let words = ["--bin", "--upgrade-to"].into_iter().fold(words, joined);
     let mut command = command();
@@ -162,7 +191,14 @@ pub fn read() -> Result<Cli, clap::Error> {
     {
         wishes.rate = described_rate(system, wishes.workload.as_deref()).unwrap_or(wishes.rate);
     }
-    Ok(cli)
+    let is_searchable = |name: &str| {
+        command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
+    };
+    let Some((_, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
+        return Ok((cli, SearchArgs::default()));
+    };
+    let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
+    Ok((cli, SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? }))
 }
 
 /// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
@@ -267,6 +303,7 @@ Examples:
   temblor run retransmit --bug no-deduplication
   temblor run fifo --plan my-plan.json
   temblor run kv --nemesis partition,kill -x sim --runs 100
+  temblor run etcd --for 30m
   temblor run etcd --bin old/etcd --upgrade-to new/etcd
 
 The run's files are in results/latest/.";

@@ -1,5 +1,7 @@
 //! Durations on the command line: `500ms`, `30s`, `5m`, `1h`, or bare seconds. Kept as whole microseconds.
 
+use serde::{Deserialize, Deserializer};
+
 /// Reads a duration, in microseconds.
 pub fn parse_us(text: &str) -> Result<u64, String> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').len();
@@ -36,6 +38,26 @@ fn scaled(number: &str, unit: u64) -> Option<u64> {
     let parse = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<u64>().ok() };
     let part = parse(fraction)?.checked_mul(unit)? / 10_u64.pow(u32::try_from(fraction.len()).ok()?);
     parse(whole)?.checked_mul(unit)?.checked_add(part)
+}
+
+/// `"30m"`, or a plain number of seconds.
+pub(crate) fn deserialize_some<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "a duration such as \"30s\", \"5m\", or a number of seconds")]
+    enum Written {
+        Text(String),
+        Seconds(u64),
+    }
+    let us = match Written::deserialize(deserializer)? {
+        Written::Text(text) => parse_us(&text).map_err(|error| {
+            let first = error.lines().next().unwrap_or_default().to_owned();
+            serde::de::Error::custom(format!("{text:?}: {first}; write 30s, 5m, 500ms or plain seconds"))
+        })?,
+        Written::Seconds(seconds) => seconds
+            .checked_mul(1_000_000)
+            .ok_or_else(|| serde::de::Error::custom(format!("{seconds} seconds are too long")))?,
+    };
+    Ok(Some(us))
 }
 
 #[cfg(test)]

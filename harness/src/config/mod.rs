@@ -4,4 +4,5 @@ pub mod diagnostic;
 pub mod durations;
 pub mod node_command;
 pub mod options;
+pub(crate) mod search;
 pub mod transactions;

@@ -210,6 +210,11 @@ pub struct Concurrency {
 }
 
 impl Concurrency {
+    /// As it is written.
+    pub(crate) fn text(self) -> String {
+        format!("{}{}", self.number, if self.a_node { "n" } else { "" })
+    }
+
     /// The number for so many nodes.
     pub fn of(self, nodes: u16) -> u32 {
         if self.a_node { self.number.saturating_mul(u32::from(nodes)) } else { self.number }

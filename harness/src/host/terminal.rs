@@ -6,11 +6,12 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, IsTerminal as _, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::Result;
 
-use crate::host::text::{abridged, is_harmful, wrap};
+use crate::host::text::{abridged, clipped, is_harmful, wrap};
 
 /// The role of a text, shown by its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,6 +47,12 @@ impl Paint {
 
 /// The longest error to show, in characters.
 const ERROR_MAX: usize = 2_000;
+/// The longest status, in columns. One that is folded can't be erased.
+const STATUS_MAX: usize = 79;
+/// Goes to the beginning of the line, and erases it.
+const ERASE: &str = "\r\u{1b}[K";
+/// Whether the last line of the terminal is a status.
+static HAS_STATUS: AtomicBool = AtomicBool::new(false);
 
 /// Prints a result on stdout. A reader that has gone away (`| head`) is not an error.
 pub fn answer(text: &str) -> Result<()> {
@@ -73,7 +80,21 @@ pub fn answer_json(json: &str) -> Result<()> {
 
 /// Prints a line for people on stderr. A closed stderr is not an error.
 pub fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}", escaped(text));
+    let mut stderr = io::stderr().lock();
+    let erase = if HAS_STATUS.swap(false, Ordering::Relaxed) { ERASE } else { "" };
+    let _ = writeln!(stderr, "{erase}{}", escaped(text));
+}
+
+/// Whether a line can be shown in place of the one before.
+pub(crate) fn can_show_status() -> bool {
+    io::stderr().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
+}
+
+/// Shows a line until the next one replaces it. An empty one only erases it.
+pub(crate) fn status(text: &str) {
+    let mut stderr = io::stderr().lock();
+    HAS_STATUS.store(!text.is_empty(), Ordering::Relaxed);
+    let _ = write!(stderr, "{ERASE}{}", clipped(&escaped(text), STATUS_MAX));
 }
 
 /// Prints an error and its causes on stderr.

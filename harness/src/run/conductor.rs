@@ -9,15 +9,18 @@ use serde_json::json;
 use temblor_checkers::guarantees::Guarantees;
 use temblor_checkers::header::{Crashes, Header};
 use temblor_workloads::chance::mix;
-use temblor_workloads::plan::{Aim, Plan};
+use temblor_workloads::plan::{Aim, Plan, STARTS};
 use temblor_workloads::workloads::{self, Workload};
 
+use super::behaviours::Sightings;
 use super::clients::Clients;
+use super::first_start::FirstStart;
 use super::lateness::Samples;
 use super::nemesis::Active;
 use super::node::{ClusterNode, Stage};
 use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
+use super::overtime::Overtime;
 use super::phases::{PATIENCE, Phase};
 use super::reached::Reached;
 use super::reads::FinalReads;
@@ -26,7 +29,7 @@ use super::recovery::{Extent, Recovery};
 use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
-use super::setup::Startup;
+use super::setup::{Startup, is_step};
 use super::triggers::Triggers;
 use super::waiting::Waiting;
 use crate::run::client_op::Asked;
@@ -70,6 +73,9 @@ pub struct Conductor<'a> {
     pub(super) scenes: Scenes,
     pub(super) triggers: Triggers<'a>,
     pub(super) reached: Reached,
+    pub(super) sightings: Sightings,
+    pub(super) first_start: FirstStart,
+    pub(super) overtime: Overtime,
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
     /// The lateness that excuses a restarted node that is not ready, if any does.
@@ -123,7 +129,8 @@ pub struct Report {
 
 impl<'a> Conductor<'a> {
     /// A new run.
-    pub fn new(task: Task<'a>, recorder: Recorder) -> Self {
+    pub fn new(task: Task<'a>, mut recorder: Recorder) -> Self {
+        recorder.effective = task.is_real.then(BTreeSet::new);
         let (nodes, workload) = (task.plan.nodes.len(), workloads::of_plan(task.plan));
         Self {
             task,
@@ -145,6 +152,9 @@ impl<'a> Conductor<'a> {
             scenes: Scenes::default(),
             triggers: Triggers::default(),
             reached: Reached::default(),
+            sightings: Sightings::new(),
+            first_start: FirstStart::default(),
+            overtime: Overtime::default(),
             probe_rounds: 0,
             restart_lateness: None,
             skipped: BTreeMap::new(),
@@ -329,7 +339,7 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Rested => self.clients.wake(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.lift_fault(id),
-            ScheduleEntry::Turn(_) if self.is_setting_up() => self.advance_start(),
+            ScheduleEntry::Turn(id) if is_step(id) => self.advance_start(),
             ScheduleEntry::Turn(id) => self.turn(id),
             ScheduleEntry::Overdue(client, msg_id) => self.clients.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
@@ -339,6 +349,7 @@ impl<'a> Conductor<'a> {
     /// Starts a node, with its existing files.
     pub(super) fn begin_life(&mut self, node: usize) {
         self.nodes[node].begin(self.now_ns);
+        self.happened(STARTS, node);
         let incarnation = self.nodes[node].incarnation;
         let seed = mix(self.task.plan.seed, &[node as u64, u64::from(incarnation)]);
         self.orders.push(Order::Start { node, life: Life { incarnation, seed } });
@@ -390,6 +401,7 @@ impl<'a> Conductor<'a> {
         {
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             self.explain(node, format!("exited by itself ({how}){why}"));
+            self.cut_short_for_exit(node);
         }
         self.note_crash_in_join(node, status, &how);
         if let Some(daemon) = daemon {
@@ -411,6 +423,7 @@ impl<'a> Conductor<'a> {
         self.end_daemon_faults_of(node, of_daemon);
         self.change_meets_exit(node, killed_by, status);
         self.end_probation_of(node);
+        self.retry_steps_of(node);
         if killed_by.is_none() && of_daemon.is_none() && self.is_member(node) {
             self.stopped_itself(node, &how);
         }

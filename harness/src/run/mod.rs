@@ -38,5 +38,8 @@ mod tasks;
 mod triggers;
 mod waiting;
 
+pub(crate) mod behaviours;
+mod first_start;
+mod overtime;
 #[cfg(test)]
 mod tests;

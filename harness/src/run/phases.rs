@@ -7,6 +7,7 @@ use temblor_workloads::plan::{Ask, Fault};
 
 use super::closing::Conclusion;
 use super::conductor::Conductor;
+use super::node::Stage;
 use super::order::{Lateness, Order};
 use super::reads::ReadSchedule;
 use super::recorder::Type;
@@ -18,7 +19,7 @@ use crate::host::text::counted;
 /// The longest time until all faults are lifted, in ns; only a kernel that does not respond takes longer.
 const HEAL_TIMEOUT_NS: u64 = 5_000_000_000;
 /// The longest time for reading a node, in ns: that of any request.
-const READ_TIMEOUT_NS: u64 = TIMEOUT_NS;
+pub(super) const READ_TIMEOUT_NS: u64 = TIMEOUT_NS;
 /// How long nothing may be owed before the drain ends, in ns, if the plan says how long nodes have to agree.
 const CALM_NS: u64 = 250_000_000;
 /// How often nodes get more time because the machine was too busy for them.
@@ -79,13 +80,22 @@ pub(super) struct Drain {
     /// The time since which nothing is owed, if so.
     met_since: Option<u64>,
     reads: ReadSchedule,
+    /// The least that was owed so far.
+    unmet: usize,
     /// The time of the next check.
     look_ns: u64,
 }
 
 impl Drain {
     fn begin(now_ns: u64, again: bool) -> Self {
-        Self { begun_ns: now_ns, again, met_since: None, reads: ReadSchedule::begin(now_ns), look_ns: now_ns }
+        Self {
+            begun_ns: now_ns,
+            again,
+            met_since: None,
+            reads: ReadSchedule::begin(now_ns),
+            unmet: usize::MAX,
+            look_ns: now_ns,
+        }
     }
 }
 
@@ -94,7 +104,11 @@ impl Conductor<'_> {
     pub fn begin(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.set_aside();
-        self.prolong_start();
+        if self.task.plan.surroundings.from_first_start && self.task.is_real {
+            self.begin_with_faults()
+        } else {
+            self.prolong_start()
+        }
         self.orders.push(Order::Watch);
     }
 
@@ -113,7 +127,7 @@ impl Conductor<'_> {
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
-            Phase::Healing { until_ns, .. } => (self.faults.is_empty(), *until_ns),
+            Phase::Healing { until_ns, .. } => (self.faults.is_empty() && !self.awaits_first_start(), *until_ns),
             // The last attempt to be served gets its time too.
             Phase::Reading(until_ns, _) if self.awaits_recovery() => {
                 (self.clients.unanswered(None).is_empty(), *until_ns)
@@ -140,13 +154,7 @@ impl Conductor<'_> {
             Phase::Starting(_) => self.end_start(),
             Phase::Main(_) => match self.next_scene() {
                 Some(wait) => self.look_at_scene(wait),
-                None => {
-                    self.drop_waits();
-                    self.keep_version_changes();
-                    let dropped = self.schedule.drop_plan().into_iter().chain(self.drop_waiting());
-                    self.report.notes.extend(dropped.collect::<Vec<_>>());
-                    self.heal();
-                }
+                None => self.end_main_phase(),
             },
             Phase::Waiting(wait) => self.look_at_scene(wait),
             Phase::Healing { again, .. } if self.awaits_restart() => {
@@ -178,6 +186,23 @@ impl Conductor<'_> {
             | Phase::Over) => self.phase = phase,
         }
         true
+    }
+
+    fn end_main_phase(&mut self) {
+        if self.overtime.until_ns.is_none() {
+            self.drop_waits();
+            self.keep_version_changes();
+            let dropped = Vec::from_iter(self.schedule.drop_plan().into_iter().chain(self.drop_waiting()));
+            self.report.notes.extend(dropped.into_iter().filter(|_| !self.scenes.is_cut_short));
+        }
+        if !self.work_overtime() {
+            self.heal();
+        }
+    }
+
+    /// Whether the first start may still be completed after the heal. A scene has given it its time.
+    fn awaits_first_start(&self) -> bool {
+        self.is_in_first_start() && !self.scenes.is_cut_short
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
@@ -288,8 +313,7 @@ impl Conductor<'_> {
     pub(super) fn begin_main_phase(&mut self) {
         self.report.main_phase_ns = self.now_ns;
         self.schedule = Schedule::new(self.task.plan, self.now_ns);
-        // Otherwise the first power failure would take the set-up of the cluster, which is long past in production.
-        self.orders.extend(self.task.header.disk.is_some().then_some(Order::WriteBack));
+        self.write_back();
         let anchors: Vec<_> = self.schedule.frame_anchors().cloned().collect();
         if !anchors.is_empty() {
             self.orders.push(Order::LookOut(anchors));
@@ -308,7 +332,7 @@ impl Conductor<'_> {
         let mut span_ns = HEAL_TIMEOUT_NS;
         let may_restart =
             |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
-        if self.awaits_recovery() && self.task.plan.faults.iter().any(may_restart) {
+        if self.awaits_recovery() && self.task.plan.faults.iter().any(may_restart) || self.is_in_first_start() {
             self.orders.push(Order::Watch);
             span_ns = self.ready_ns();
         }
@@ -328,6 +352,7 @@ impl Conductor<'_> {
     /// must be delivered everywhere.
     fn drain(&mut self) {
         self.unready_daemon = self.give_up_daemons();
+        self.give_up_first_start();
         (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
         let kind = if self.faults.is_empty() { Type::Ok } else { Type::Info };
         self.give_up_change();
@@ -364,8 +389,9 @@ impl Conductor<'_> {
     /// Ends the drain once nothing has been owed for a while, or the model's bound has passed.
     fn look_at_drain(&mut self, mut drain: Drain) {
         let (now_ns, bound_ns) = (self.now_ns, self.task.bound_ms * 1_000_000);
-        // Nobody can see from outside when somebody else's counters, or the logs of a real system, are the same everywhere.
-        let is_hidden = self.task.is_real && (self.workload.settles_unseen || !self.obligations.is_exact());
+        // Nobody can see from outside when somebody else's counters, or the queues of a real system, are the same everywhere.
+        let is_unseen = self.workload.settles_unseen && !self.follows_polls();
+        let is_hidden = self.task.is_real && (is_unseen || !self.obligations.is_exact());
         let calm_ns = match self.task.plan.settle_us {
             None if !is_hidden => bound_ns / 10 + 50_000_000,
             Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
@@ -374,10 +400,16 @@ impl Conductor<'_> {
         let is_answered = self.clients.awaited().next().is_none();
         let is_met = is_answered && self.obligations.met() && self.has_recovered();
         drain.begun_ns = drain.begun_ns.max(self.recovery.written_ns);
+        if self.task.is_real && self.follows_polls() && self.obligations.unmet() < drain.unmet {
+            // Long logs take their time.
+            (drain.begun_ns, drain.unmet) = (now_ns, self.obligations.unmet());
+        }
+        let is_gone =
+            self.task.is_real && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         // Nothing shows when a daemon is ready that was started alone, so it gets as much time as a node.
         let waited_ns = now_ns.saturating_sub(drain.begun_ns.max(self.daemons_ready_ns));
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
-        if drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || waited_ns >= bound_ns {
+        if drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || waited_ns >= bound_ns || is_gone {
             self.orders.push(Order::Weigh);
             self.phase = Phase::Weighing { met: drain.met_since.is_some(), again: drain.again };
             return;

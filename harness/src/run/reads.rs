@@ -6,6 +6,7 @@ use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::{FINALS_MAX, Finals};
 
 use super::conductor::Conductor;
+use super::phases::{Phase, READ_TIMEOUT_NS};
 use super::schedule::ScheduleEntry;
 use crate::run::client_op::Asked;
 
@@ -14,12 +15,17 @@ const READ_EVERYWHERE: usize = 16;
 /// The first time, in ns since the drain began.
 const FIRST_NS: u64 = 100_000_000;
 
+/// A series of final reads may take so many times the time to settle, in case a log has no end.
+const SERIES_MAX: u64 = 10;
+
 /// The most final requests of a description's own workload that a node gets at a time.
 const FINALS_AT_ONCE: usize = 32;
 
 /// The final requests that name a part of the system, which no other request makes up for.
 #[derive(Debug, Default)]
 pub(super) struct FinalReads {
+    /// When the final reads began, in ns.
+    begun_ns: u64,
     /// Those that each node has yet to get.
     waiting: BTreeMap<usize, VecDeque<Asked>>,
     /// One request for each part.
@@ -72,7 +78,7 @@ impl Conductor<'_> {
 
     /// Sends the workload's final requests.
     pub(super) fn read_in_the_end(&mut self) {
-        self.finals = FinalReads::default();
+        self.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
             Finals::Keys(read) => self.read_keys(read),
@@ -176,10 +182,23 @@ impl Conductor<'_> {
         matches!(self.workload.finals, Finals::Content(_)) && header.promises.keys().chain(required).any(is_of_contents)
     }
 
+    /// Whether the polls of logs show what is owed, so that the drain can end before its bound.
+    pub(super) fn follows_polls(&self) -> bool {
+        self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())
+    }
+
+    /// Gives the final reads of a real system their time again, because a series of them has got further.
+    pub(super) fn prolong_reading(&mut self) {
+        let most_ns = self.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
+        if let (Phase::Reading(until_ns, _), true) = (&mut self.phase, self.task.is_real) {
+            *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(most_ns).max(*until_ns);
+        }
+    }
+
     /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node to catch up.
     pub(super) fn may_look(&self) -> bool {
         match self.task.plan.settle_us {
-            None => !matches!(self.workload.finals, Finals::Series(_)),
+            None => !matches!(self.workload.finals, Finals::Series(_)) || self.follows_polls(),
             Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),
         }
     }

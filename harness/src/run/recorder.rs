@@ -34,6 +34,8 @@ pub struct Recorder {
     aims: BTreeMap<u64, String>,
     /// Whether an op of the nemesis has ended as `ok`.
     pub(super) has_effect: bool,
+    /// The ids of those that had one, if anybody asks.
+    pub(super) effective: Option<std::collections::BTreeSet<u32>>,
 }
 
 /// A completion's or an indication's type.
@@ -85,8 +87,19 @@ impl Recorder {
     pub(crate) fn begin_with(file: Option<Box<dyn Write>>, piece: usize, first: &impl Serialize) -> io::Result<Self> {
         let (buffer, failure) = (Vec::with_capacity(64 << 10), None);
         let (server, aims) = (None, BTreeMap::new());
-        let mut recorder =
-            Self { file, piece, buffer, index: 0, now_ns: 0, last_ns: 0, failure, server, aims, has_effect: false };
+        let mut recorder = Self {
+            file,
+            piece,
+            buffer,
+            index: 0,
+            now_ns: 0,
+            last_ns: 0,
+            failure,
+            server,
+            aims,
+            has_effect: false,
+            effective: None,
+        };
         recorder.begin_op();
         recorder.string("nemesis");
         recorder.line(Type::Info, "run", first);
@@ -252,10 +265,12 @@ impl Recorder {
         self.begin_op();
         self.string("nemesis");
         self.has_effect |= kind == Type::Ok;
-        if self.aims.is_empty() {
+        if self.aims.is_empty() && self.effective.is_none() {
             return self.rest(kind, f, value);
         }
         let mut value = serde_json::json!(value);
+        let id = value["id"].as_u64().and_then(|id| u32::try_from(id).ok()).filter(|_| kind == Type::Ok);
+        self.effective.iter_mut().for_each(|ids| ids.extend(id));
         if let Some(aim) = value["id"].as_u64().and_then(|id| self.aims.get(&id)) {
             value["on"] = aim.as_str().into();
         }

@@ -109,7 +109,7 @@ impl Conductor<'_> {
         if !self.awaits_recovery() {
             return;
         }
-        if self.judges_contents() {
+        if self.judges_contents() || self.task.is_real && self.follows_polls() {
             self.obligations.reopen();
         }
         let is_in_doubt = !plan.faults.is_empty() || self.recovery.last_write + UNWRITTEN_MAX < self.clients.latest();

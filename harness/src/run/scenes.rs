@@ -20,6 +20,9 @@ pub(super) struct Scenes {
     begun: usize,
     /// How many of them began although the system did not work.
     forced: usize,
+    /// Whether the last one did, and whether the others are left out.
+    was_forced: bool,
+    pub is_cut_short: bool,
     /// How long the plan's clock has stood still before them, in ns.
     waited_ns: u64,
     /// For each role, the two nodes whose names have changed places.
@@ -35,6 +38,8 @@ pub(super) struct Wait {
     probe_ns: u64,
     /// The number of the last request before all nodes were ready.
     since: u64,
+    /// Whether they were from its beginning on.
+    was_ready: bool,
 }
 
 impl Conductor<'_> {
@@ -60,10 +65,43 @@ impl Conductor<'_> {
 
     /// The wait for the next scene, if there is one.
     pub(super) fn next_scene(&self) -> Option<Wait> {
-        let scene =
-            self.task.plan.scenes.get(self.scenes.begun).filter(|scene| scene.at_us < self.task.plan.length_us)?;
-        let (until_ns, since) = (self.now_ns + scene.wait_us * 1_000, self.clients.latest());
-        Some(Wait { until_ns, look_ns: self.now_ns, probe_ns: self.now_ns, since })
+        let scene = self
+            .task
+            .plan
+            .scenes
+            .get(self.scenes.begun)
+            .filter(|scene| scene.at_us < self.task.plan.length_us && !self.scenes.is_cut_short)?;
+        let start_ns = if self.is_in_first_start() { self.ready_ns() } else { 0 };
+        let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.clients.latest());
+        Some(Wait { until_ns, look_ns: self.now_ns, probe_ns: self.now_ns, since, was_ready: true })
+    }
+
+    /// When the present scene begins in the plan, and for how long it has lasted, in us.
+    pub(super) fn present_scene(&self) -> Option<(u64, u64)> {
+        let at_us = self.task.plan.scenes.get(self.scenes.begun.checked_sub(1)?).filter(|_| !self.heals)?.at_us;
+        Some((at_us, self.now_ns.saturating_sub(self.due_ns(at_us)) / 1_000))
+    }
+
+    /// Leaves out the rest of a real system's scenes, because they could show nothing more.
+    fn cut_short(&mut self, why: &str) {
+        self.scenes.is_cut_short = true;
+        self.report.notes.push(format!("the rest of the plan was left out, because {why}"));
+        self.phase = Phase::Main(self.now_ns);
+    }
+
+    /// Does so for a node that has exited without an excuse, if that decides the verdict.
+    pub(super) fn cut_short_for_exit(&mut self, node: usize) {
+        let header = self.task.header;
+        let is_promised = header.beyond.is_empty()
+            && header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
+        let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.scenes.is_cut_short;
+        if is_promised
+            && has_scenes
+            && self.stopped_by(node).is_none()
+            && matches!(self.phase, Phase::Main(_) | Phase::Waiting(_))
+        {
+            self.cut_short(&format!("{} exited by itself", self.name(node)));
+        }
     }
 
     /// Begins the next scene if the system works, or has had its time.
@@ -71,13 +109,19 @@ impl Conductor<'_> {
         let plan = self.task.plan;
         let is_calm =
             !self.is_rebooting() && !self.is_acting() && !self.is_changing() && self.triggers.are_over(self.now_ns);
-        let is_ready = is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting);
+        let is_ready =
+            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.is_in_first_start();
         if !is_ready {
-            wait.since = self.clients.latest();
+            (wait.since, wait.was_ready) = (self.clients.latest(), false);
         }
         let works = is_ready && (self.recovery.last_write > wait.since || plan.operations.is_empty());
         let is_gone = is_calm && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
+            let has_had_its_time = wait.was_ready || self.scenes.was_forced || self.is_in_first_start();
+            if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
+                return self.cut_short("the system did not serve, though no fault was in force");
+            }
+            self.scenes.was_forced = !works;
             let scene = &plan.scenes[self.scenes.begun];
             if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
                 let role = self.layout.role_of(node);

@@ -39,10 +39,17 @@ fn id_of(step: usize) -> u32 {
     u32::MAX - step as u32
 }
 
+/// Whether this is the id of a step.
+pub(super) fn is_step(id: u32) -> bool {
+    id > u32::MAX - 100_000
+}
+
 impl Conductor<'_> {
     /// Starts the roles and the steps whose time has come, and sets the deadline for what is awaited then.
     pub(super) fn advance_start(&mut self) {
-        if !matches!(self.phase, Phase::Starting(_)) {
+        self.follow_first_start();
+        let is_starting = matches!(self.phase, Phase::Starting(_));
+        if !is_starting && (!self.is_in_first_start() || self.is_over()) {
             return;
         }
         let mut starting = BTreeSet::new();
@@ -55,6 +62,9 @@ impl Conductor<'_> {
         }
         starting.into_iter().for_each(|node| self.begin_life(node));
         self.startup.started.clone().into_iter().for_each(|role| self.try_next_step(role));
+        if !is_starting {
+            return;
+        }
         let ready_ns = self.task.init_timeout_us.saturating_mul(1_000);
         let steps =
             self.startup.tried.iter().map(|(step, trial)| trial.begun_ns.saturating_add(self.limit_us(*step) * 1_000));
@@ -93,6 +103,15 @@ impl Conductor<'_> {
             self.startup.progress_ns = self.now_ns;
         }
         true
+    }
+
+    /// Tries the steps again whose machine has ended while they ran.
+    pub(super) fn retry_steps_of(&mut self, node: usize) {
+        let steps =
+            Vec::from_iter(self.startup.tried.keys().copied().filter(|step| self.layout.setup[*step].node == node));
+        for step in steps {
+            self.attempted(id_of(step), &Outcome::Refused("its machine has ended".to_owned()));
+        }
     }
 
     /// The node of the step whose time ended first, and what became of that step.

@@ -86,7 +86,14 @@ impl Conductor<'_> {
     /// Whether the end of this node shows a mistake in the set-up. An adapter may be ready before its daemon has failed.
     pub(super) fn is_unstarted(&self, node: usize) -> bool {
         let is_early = self.nodes[node].stage == Stage::Starting || self.task.is_real;
-        matches!(self.phase, Phase::Starting(_) | Phase::Excusing) && is_early && !self.nodes[node].is_expelled
+        // Any fault but a crash that is still to come may be the cause.
+        let is_untouched = self.is_in_first_start()
+            && !self.recorder.has_effect
+            && self.has_only_crashes()
+            && self.nodes[node].killed_by.is_none();
+        (matches!(self.phase, Phase::Starting(_) | Phase::Excusing) || is_untouched)
+            && is_early
+            && !self.nodes[node].is_expelled
     }
 
     /// Ends the run at once. Nothing was tested, and the cause is more often the set-up than the system.

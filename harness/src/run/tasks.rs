@@ -1,5 +1,6 @@
 //! The workload's part in a run: what follows from the end of a request, and the tasks that send many.
 
+use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::clients::{Clients, Completion, Fact, Next, Outcome, RunState, Step};
 
 use super::clients::Pending;
@@ -30,7 +31,8 @@ impl Conductor<'_> {
         let reaction = self.consult(|clients, run| clients.completed(&completion, run));
         self.rewritten(client, pending.node, outcome);
         // Nobody reads what is written after the final reads.
-        for fact in reaction.facts.into_iter().filter(|_| !self.rewrite.is_writing) {
+        let are_followed = !self.rewrite.is_writing && (self.workload.asks != Ask::Send || self.follows_polls());
+        for fact in reaction.facts.into_iter().filter(|_| are_followed) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
                 Fact::Holds(element) => self.obligations.delivered(pending.node, element),
@@ -41,6 +43,7 @@ impl Conductor<'_> {
         }
         match reaction.next {
             Next::Send(asked) => {
+                self.prolong_reading();
                 self.clients.keep(client);
                 self.ask_as(client, pending.node, asked);
             }

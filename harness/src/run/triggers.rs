@@ -55,7 +55,12 @@ impl<'a> Conductor<'a> {
 
     /// Ends the waits for this event.
     pub(super) fn happened(&mut self, event: &str, node: usize) {
-        self.end_waits(|wait| wait.event == event && wait.node.is_none_or(|its| its == node));
+        self.happened_if(node, |awaited| awaited == event);
+    }
+
+    /// Ends the waits for the events that `fits` accepts.
+    pub(super) fn happened_if(&mut self, node: usize, fits: impl Fn(&str) -> bool) {
+        self.end_waits(|wait| wait.node.is_none_or(|its| its == node) && fits(wait.event));
     }
 
     /// Ends the waits that have reached their bounds.

@@ -20,6 +20,7 @@ use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
+use crate::run::behaviours::OBSERVED;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
 use crate::store::history::History;
@@ -248,6 +249,7 @@ fn record(order: &RunSpec<'_>) -> Result<Value> {
 /// `run.json`: everything that differs from run to run.
 fn keep(folder: &RunFolder, mut record: Value, ended: &RunEnd) -> Result<()> {
     record["run"] = ended.facts.clone();
+    record["run"].as_object_mut().map(|facts| facts.remove(OBSERVED));
     record["notes"] = json!(ended.notes);
     folder.write("run.json", (serde_json::to_string_pretty(&record)? + "\n").as_bytes())
 }

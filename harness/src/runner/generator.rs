@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Once;
 
 use anyhow::Result;
 use temblor_workloads::chance::mix;
-use temblor_workloads::draw::{Wishes, draw, to_points, vary};
+use temblor_workloads::draw::{DrawnScene, Guide, Wishes, draw, draw_guided, scenes_need_us, to_points, vary};
 use temblor_workloads::faults::{FAULTS, class_of};
 use temblor_workloads::lectures;
 use temblor_workloads::plan::{Aim, Ask, Plan};
@@ -18,7 +19,7 @@ use crate::config::options::{Executor, WishArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
 use crate::host::terminal::note;
-use crate::host::text::suggested;
+use crate::host::text::{seconds, suggested, wrap};
 use crate::runner::trial::Trials;
 use crate::systems::System;
 use crate::systems::daemons::bundled;
@@ -42,12 +43,25 @@ const SHORT_FRAMES: usize = 200_000;
 /// # Errors
 /// The system's model does not allow what is wished for.
 pub fn draw_for(executor: Executor, system: &System, nodes: Vec<String>, wishes: &Wishes, seed: u64) -> Result<Plan> {
+    Ok(draw_as_guided(executor, system, nodes, (wishes, None), seed)?.0)
+}
+
+/// The same with the guide of a search, if there is one. Also returns the scenes of the plan.
+pub(crate) fn draw_as_guided(
+    executor: Executor,
+    system: &System,
+    nodes: Vec<String>,
+    (wishes, guide): (&Wishes, Option<&Guide>),
+    seed: u64,
+) -> Result<(Plan, Vec<DrawnScene>)> {
     system.check_nodes(&nodes)?;
     let mut setting = system.setting(nodes);
     if wishes.nemesis.iter().any(|name| name.trim() == "all") {
         leave_out_impossible(&mut setting);
     }
-    let mut plan = draw(&setting, wishes, seed).map_err(|error| {
+    let unguided = || Ok((draw(&setting, wishes, seed)?, Vec::new()));
+    let drawn = guide.map_or_else(unguided, |guide| draw_guided(&setting, wishes, seed, guide));
+    let (mut plan, scenes) = drawn.map_err(|error| {
         let named = wishes.nemesis.iter().find(|name| error.0.contains(*name) && wishes.nemesis == system.nemesis());
         let line = system.real().zip(named).map(|(real, name)| real.line_of(name)).filter(|line| !line.is_empty());
         usage(line.map_or(error.to_string(), |line| format!("`nemesis` in {}{line}: {error}", system.algorithm())))
@@ -57,7 +71,24 @@ pub fn draw_for(executor: Executor, system: &System, nodes: Vec<String>, wishes:
         to_points(&mut plan);
     }
     plan.settle_us = system.settle_us();
-    Ok(plan)
+    Ok((plan, scenes))
+}
+
+/// The length of a real system's run: the user's, or else one that has room for a scene of each requested fault.
+pub(crate) fn length_us(system: &System, nodes: Vec<String>, wishes: &Wishes, chosen: Option<u64>) -> u64 {
+    static SAID: Once = Once::new();
+    let needed_us = scenes_need_us(&system.setting(nodes), wishes).unwrap_or(0);
+    match chosen {
+        Some(length_us) if length_us < needed_us && wishes.interval_us.is_none() => {
+            let text = format!(
+                "this run is too short for scenes at the system's pace; they need a time limit of {} s",
+                seconds(needed_us)
+            );
+            SAID.call_once(|| note(&wrap(&text, 0)));
+            length_us
+        }
+        chosen => chosen.unwrap_or(system.length_us().max(needed_us)),
+    }
 }
 
 /// The plan of a search for a seed, which also decides the number of nodes, the workload and the length.
@@ -75,7 +106,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
     let system = &shaped(system, args)?;
     let count = args.nodes.unwrap_or(system.nodes());
     let nodes = if args.names.is_empty() { system.node_names(count) } else { args.names.clone() };
-    let wishes = Wishes {
+    let mut wishes = Wishes {
         workload: args.workload.clone().unwrap_or_else(|| first_of(system).to_owned()),
         nemesis: if args.nemesis.is_empty() { system.nemesis() } else { args.nemesis.clone() },
         length_us: args.time_limit.unwrap_or(system.length_us()),
@@ -88,6 +119,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         latency: args.latency_dist,
         requests: args.requests,
     };
+    wishes.length_us = length_us(system, nodes.clone(), &wishes, args.time_limit);
     let finished = |drawn_from: u64| -> Result<Plan> {
         let mut plan = draw_for(executor, system, nodes.clone(), &wishes, drawn_from)?;
         plan.seed = seed;

@@ -13,12 +13,17 @@ use anyhow::Result;
 use nix::sys::resource::UsageWho;
 use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 use temblor_node::bugs::BugEntry;
+use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shrink;
 
 use self::clock::SearchClock;
+use crate::config::options::Executor;
+use crate::executor::virtual_time::RunIo;
+use crate::run::behaviours::Sequences;
+use crate::runner::feedback::{Memory, Planner};
 use crate::runner::generator::varied;
-use crate::runner::trial::{Failure, SameFailure, Trials};
+use crate::runner::trial::{Failure, SameFailure, Trial, Trials};
 
 /// The smallest number of broadcasts for a run to count ...
 const BROADCASTS_MIN: u64 = 100;
@@ -72,6 +77,36 @@ pub struct Quiet {
 /// The plan of a hunt for a seed.
 pub fn plan(trials: &Trials<'_>, seed: u64) -> Result<Plan> {
     varied(trials.executor(), trials.system, seed)
+}
+
+/// Runs plans from a starting seed on, until `goes_on` refuses. With `feedback`, half of them are variants of those that reached rare
+/// behaviours. It gets each plan, whether that is the plan of its seed alone, and the result.
+///
+/// # Errors
+/// A plan can't be drawn or run, or `goes_on` fails.
+pub fn explore(
+    trials: &Trials<'_>,
+    start: u64,
+    feedback: bool,
+    mut goes_on: impl FnMut(&Plan, bool, &Trial) -> Result<bool>,
+) -> Result<()> {
+    let (system, executor) = (trials.system, trials.executor());
+    let planner = Planner { system, executor, wishes: Wishes::default(), original: &|seed| plan(trials, seed) };
+    let (feedback, mut memory) = (feedback && executor != Executor::Processes, Memory::default());
+    for seed in (0..).map(|nth| start.wrapping_add(nth)) {
+        let choice = if feedback { planner.next(&memory, seed)? } else { planner.blind(seed)? };
+        let mut sequences = feedback.then(Sequences::default);
+        let trial = if feedback {
+            trials.run_observed(&choice.plan, RunIo::default(), &mut sequences)?.0
+        } else {
+            trials.run(&choice.plan)?
+        };
+        if !goes_on(&choice.plan, choice.is_of_seed(), &trial)? {
+            break;
+        }
+        sequences.inspect(|sequences| _ = memory.learn(&choice, sequences.observed(0)));
+    }
+    Ok(())
 }
 
 /// Searches for one bug from one starting seed.

@@ -1,9 +1,11 @@
 //! From a plan to a verdict: single runs, replays and searches.
 
-mod batch;
+pub(crate) mod batch;
 mod bin_watch;
 pub(crate) mod costly;
 pub mod execution;
+pub(crate) mod expected;
+pub(crate) mod feedback;
 pub mod generator;
 pub mod hunt;
 pub mod pace;

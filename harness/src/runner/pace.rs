@@ -1,7 +1,7 @@
 //! The pace: the number of simultaneous runs.
 //!
 //! A harness that is late can't judge liveness. So each time it is late, there is one run less at a time; after several runs on
-//! time, there is one more again.
+//! time, there is one more again. A search also adds runs while processors are idle.
 
 use std::sync::Mutex;
 
@@ -9,10 +9,17 @@ use crate::executor::processes::RunEnd;
 
 /// The number of consecutive runs on time after which one more is allowed.
 const CALM: u32 = 6;
+/// Below the first share of busy processors a search adds a run, and above the second it takes one away, in percent.
+const IDLE: u64 = 65;
+const FULL: u64 = 85;
+/// For so many looks after a late run it adds none.
+const DOUBT: u32 = 60;
 
 /// The number of simultaneous runs that the machine can handle.
 #[derive(Debug)]
 pub struct Pace {
+    /// The usual number, and the largest one if processors are idle.
+    usual: usize,
     most: usize,
     state: Mutex<State>,
 }
@@ -21,13 +28,37 @@ pub struct Pace {
 struct State {
     now: usize,
     lowest: usize,
+    highest: usize,
+    /// For how many more looks at the processors a late run forbids more runs.
+    doubt: u32,
     on_time: u32,
 }
 
 impl Pace {
     /// The maximum, which is also the first value.
     pub fn new(most: usize) -> Self {
-        Self { most, state: Mutex::new(State { now: most, lowest: most, on_time: 0 }) }
+        Self::growing(most, most)
+    }
+
+    /// One that begins with the usual number, and may grow.
+    pub(crate) fn growing(usual: usize, most: usize) -> Self {
+        Self {
+            usual,
+            most,
+            state: Mutex::new(State { now: usual, lowest: usual, highest: usual, doubt: 0, on_time: 0 }),
+        }
+    }
+
+    /// Takes the share of the processors that was busy lately, in percent. Call it about once a second.
+    pub(crate) fn adapt(&self, busy: u64, has_memory: bool) {
+        let mut state = self.state();
+        state.doubt = state.doubt.saturating_sub(1);
+        if busy < IDLE && has_memory && state.doubt == 0 && state.now >= self.usual {
+            state.now = (state.now + 1).min(self.most);
+            state.highest = state.highest.max(state.now);
+        } else if (busy > FULL || !has_memory) && state.now > self.usual {
+            state.now -= 1;
+        }
     }
 
     /// The current number.
@@ -37,7 +68,8 @@ impl Pace {
 
     /// The smallest and largest number so far.
     pub fn range(&self) -> (usize, usize) {
-        (self.state().lowest, self.most)
+        let state = self.state();
+        (state.lowest, state.highest)
     }
 
     /// Records the end of a run, and whether the harness was late.
@@ -45,10 +77,10 @@ impl Pace {
         let mut state = self.state();
         if late {
             state.now = (state.now - 1).max(1);
-            state.lowest = state.lowest.min(state.now);
+            (state.lowest, state.doubt) = (state.lowest.min(state.now), DOUBT);
             state.on_time = 0;
         } else if state.on_time + 1 >= CALM {
-            state.now = (state.now + 1).min(self.most);
+            state.now += usize::from(state.now < self.usual);
             state.on_time = 0;
         } else {
             state.on_time += 1;
@@ -78,6 +110,18 @@ pub(crate) fn was_late(ended: &RunEnd, bound_ms: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{CALM, Pace};
+
+    #[test]
+    fn idle_processors_get_more_runs_but_not_soon_after_a_late_one() {
+        let pace = Pace::growing(4, 6);
+        (0..9).for_each(|_| pace.adapt(20, true));
+        assert_eq!(pace.now(), 6);
+        pace.heed(true);
+        pace.adapt(20, true);
+        assert_eq!(pace.now(), 5);
+        (0..9).for_each(|_| pace.adapt(99, true));
+        assert_eq!((pace.now(), pace.range()), (4, (4, 6)));
+    }
 
     #[test]
     fn lateness_slows_down_and_calm_speeds_up() {

@@ -20,6 +20,7 @@ use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run_with_facts};
 use crate::host::exit::usage;
 use crate::host::info;
+use crate::run::behaviours::Sequences;
 use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
 use crate::runner::plan_clock::PlanClock;
 use crate::runner::trace_plan::{bitten, came_about};
@@ -169,6 +170,16 @@ impl<'a> Trials<'a> {
 
     /// Runs a plan in virtual time. Also returns what it reached, as in `run.json`.
     pub(crate) fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<(Trial, Value)> {
+        self.run_observed(plan, files, &mut None)
+    }
+
+    /// The same. If there are `sequences`, they get what the nodes met.
+    pub(crate) fn run_observed(
+        &self,
+        plan: &Plan,
+        files: RunIo<'_>,
+        sequences: &mut Option<Sequences>,
+    ) -> Result<(Trial, Value)> {
         self.system.check_needs(plan, Executor::Sim)?;
         let header = self.system.header(plan)?.judged_by(&self.options);
         let bound_ms = self.system.bound_ms(plan);
@@ -176,13 +187,15 @@ impl<'a> Trials<'a> {
             Ground::Processes { .. } => {
                 return Err(usage("single messages are only possible in virtual time".to_owned()));
             }
-            Ground::Simulated => run_with_facts(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files),
+            Ground::Simulated => {
+                run_with_facts(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files, sequences)
+            }
             Ground::Lockstep { launch, folder } => {
                 // A node's directory is empty at its first start.
                 let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the nodes")?;
                 let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned())
                     .with_init_timeout(std::time::Duration::from_micros(self.init_timeout_us));
-                run_with_facts(plan, &header, bound_ms, cluster, files)
+                run_with_facts(plan, &header, bound_ms, cluster, files, sequences)
             }
         };
         let (facts, reached) = facts?;

@@ -80,6 +80,8 @@ impl System {
             promises,
             nodes,
             transactions: Default::default(),
+            search: None,
+            expected: Vec::new(),
         })
     }
 

@@ -28,6 +28,7 @@ use temblor_workloads::workloads::{self, Transactions, WORKLOADS, Workload};
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::SystemArgs;
+use crate::config::search::{ExpectedFailure, Search};
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::systems::daemons::{Real, bundled};
@@ -45,6 +46,9 @@ pub struct System {
     nodes: Nodes,
     /// The transactions that the user wants it to get.
     transactions: Transactions,
+    /// What a campaign says of it: that it is searched, and which failures are expected beside those of its description.
+    pub(crate) search: Option<Search>,
+    pub(crate) expected: Vec<ExpectedFailure>,
 }
 
 /// What the nodes of a system are.
@@ -139,6 +143,12 @@ impl System {
     #[must_use]
     pub fn with_transactions(self, transactions: Transactions) -> Self {
         Self { transactions, ..self }
+    }
+
+    /// The failures that many runs may meet without failing as a whole.
+    pub(crate) fn expected_failures(&self) -> Vec<&ExpectedFailure> {
+        let described = self.real().into_iter().flat_map(|real| &real.description.expected);
+        described.map(toml::Spanned::get_ref).chain(&self.expected).collect()
     }
 
     /// Whether it promises a property, perhaps under a condition.

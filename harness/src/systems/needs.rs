@@ -80,6 +80,11 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
     }
 }
 
+/// Whether this host can serve disks.
+pub(crate) fn can_serve_disks() -> bool {
+    obstacle("disk").is_none()
+}
+
 /// Why this host can't inject the faults of a class, with the remedy. Only temblor itself can try that.
 fn obstacle(class: &str) -> Option<String> {
     match class {

@@ -61,6 +61,8 @@ impl System {
             promises: promises.collect(),
             nodes: Nodes::Daemons(real, served),
             transactions: Transactions::default(),
+            search: None,
+            expected: Vec::new(),
         })
     }
 

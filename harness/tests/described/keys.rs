@@ -29,8 +29,8 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
-/// crashes and recovery have them.
-const OF_COMMANDS: [&str; 17] = [
+/// crashes, recovery and searches have them.
+const OF_COMMANDS: [&str; 18] = [
     "about",
     "install",
     "breaks",
@@ -48,6 +48,7 @@ const OF_COMMANDS: [&str; 17] = [
     "majority",
     "forbidden",
     "allowed",
+    "expected",
 ];
 
 pub fn trials() -> Vec<Trial> {

@@ -10,6 +10,7 @@ mod recovery;
 mod requests;
 mod roles;
 mod schema;
+mod searches;
 mod setup;
 mod stupid;
 pub mod upgrades;
@@ -25,7 +26,7 @@ pub fn trials() -> Vec<Trial> {
     [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials(), own::trials()]
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
-        .chain([crashes::trials(), recovery::trials()])
+        .chain([crashes::trials(), recovery::trials(), searches::trials()])
         .flatten()
         .collect()
 }

@@ -11,7 +11,9 @@
 mod clients;
 mod ending;
 mod faults;
+mod guide;
 mod maelstrom;
+mod mutation;
 mod pace;
 mod random;
 mod requested;
@@ -32,11 +34,13 @@ use crate::workloads::{Pattern, Workload};
 use random::log_uniform;
 use requested::selection;
 use requested::targets::Target;
-use scenes::Spent;
+use scenes::{SCENE_MAX, Scenery, Spent};
 
 pub use crate::plan::Latency;
 pub use crate::spelling::nearest;
 pub use faults::crash_points::to_points;
+pub use guide::{DrawnScene, Guide, Rate, Revisit, Spot, Stage};
+pub use mutation::mutate;
 pub use requested::selection::needs_peers;
 pub use templates::{TEMPLATES, Template};
 pub use variety::vary;
@@ -48,12 +52,34 @@ const RATE_OF_CLIENT: u32 = 25;
 const CLIENTS_MAX: u32 = 60;
 /// A new client steps in for one that has waited this long, us. Otherwise two lost requests would silence a node for seconds.
 const OVERDUE_US: u64 = 250_000;
+/// A run goes on for at most so many times the patience, until each requested fault has had its effect.
+const OVERTIME: u64 = 30;
 /// Fewer requests than this are few.
 const REQUESTS_FEW: u64 = 20;
 /// Sets the choice of scenes apart from all other draws.
 const SCENES: u64 = 0x53_43_45_4E_45_53;
 /// The most broadcasts that are drawn for one plan.
 pub const OPERATIONS_MAX: u64 = 10_000_000;
+
+/// Where the faults of a plan without scenes come from.
+#[derive(Clone, Copy)]
+enum Source {
+    LeadersInTurn,
+    RotatingQuorums,
+    CompetingCandidates,
+    Broadcasts,
+    Random,
+}
+
+/// Their odds where leaders are elected, and elsewhere.
+const ODDS_WITH_ELECTIONS: [(Source, u32); 5] = [
+    (Source::LeadersInTurn, 2),
+    (Source::RotatingQuorums, 5),
+    (Source::CompetingCandidates, 2),
+    (Source::Broadcasts, 1),
+    (Source::Random, 2),
+];
+const ODDS: [(Source, u32); 3] = [(Source::RotatingQuorums, 2), (Source::Broadcasts, 4), (Source::Random, 6)];
 
 /// The user's wishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,10 +171,44 @@ struct Draft<'a> {
     broadcasts: u64,
     /// How many links all faults together name.
     links: usize,
+    /// The wishes of a search.
+    guide: Option<&'a Guide>,
+    scenery: Scenery,
 }
 
 /// Draws the plan of a seed.
 pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawError> {
+    Ok(draw_with(setting, wishes, seed, None)?.0)
+}
+
+/// Draws a plan for a search, and says which scenes it has. It requests no fault: the search as a whole has to have each.
+///
+/// # Errors
+/// As for [`draw`].
+pub fn draw_guided(
+    setting: &Setting,
+    wishes: &Wishes,
+    seed: u64,
+    guide: &Guide,
+) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
+    draw_with(setting, wishes, seed, Some(guide))
+}
+
+/// The shortest run in which a real system has a scene for each requested fault, us.
+pub fn scenes_need_us(setting: &Setting, wishes: &Wishes) -> Option<u64> {
+    let (targets, requested) = selection::choose(setting, wishes).ok()?;
+    let scenes =
+        requested.iter().filter(|name| targets.iter().any(|of| of.name == **name && of.fault.class != VERSION));
+    let pace_us = setting.patience_us.filter(|_| targets.iter().any(|of| of.fault.class != VERSION))?;
+    Some((pace_us / 100).max(10).saturating_mul(SCENE_MAX * scenes.count().max(1) as u64))
+}
+
+fn draw_with(
+    setting: &Setting,
+    wishes: &Wishes,
+    seed: u64,
+    guide: Option<&Guide>,
+) -> Result<(Plan, Vec<DrawnScene>), DrawError> {
     let workload = selection::workload(&wishes.workload, setting)?;
     check_size(setting, wishes)?;
     let (targets, requested) = selection::choose(setting, wishes)?;
@@ -156,7 +216,7 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     let (upgrades, targets): (Vec<Target>, _) = targets.into_iter().partition(|target| target.fault.class == VERSION);
     let (of_upgrades, requested): (Vec<String>, _) =
         requested.into_iter().partition(|name| upgrades.iter().any(|target| target.name == *name));
-    let roles = setting.by_role();
+    let (roles, requested) = (setting.by_role(), if guide.is_some() { Vec::new() } else { requested });
     let mut draft = Draft {
         setting,
         wishes,
@@ -176,6 +236,8 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
         unit: 1,
         broadcasts: 0,
         links: 0,
+        guide,
+        scenery: Scenery::default(),
     };
     draft.plan.nodes = setting.serving();
     draft.draw_operations(workload.pattern);
@@ -185,33 +247,13 @@ pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawE
     }
     draft.slow_links();
     draft.draw_faults();
-    if !draft.damaged.is_empty() || draft.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
-        // A damaged node may stay down, and the others have to be a majority without it, or without one that leaves.
-        draft.plan.faulty.clear();
-    }
-    // Of two nodes, some stories leave no link to cut.
-    let cuts = |kind: &Kind| !matches!(kind, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty());
-    draft.plan.faults.retain(|fault| cuts(&fault.fault));
-    draft.spare_the_dead();
-    draft.sort();
-    // Scenes have requests of their own.
-    if draft.plan.scenes.is_empty() {
-        draft.aim();
-    }
-    draft.shape_data();
-    draft.surround();
-    draft.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
-    draft.draw_disk();
-    if let Some(bodies) = workload.bodies {
-        (bodies.draw)(&mut draft.plan, setting, &mut draft.chance);
-    }
-    draft.send_to_adapters();
+    draft.finish();
     draft.draw_upgrades(&upgrades);
     draft.plan.requested.extend(of_upgrades);
     if !upgrades.is_empty() {
         draft.sort();
     }
-    Ok(draft.plan)
+    Ok((draft.plan, draft.scenery.drawn))
 }
 
 /// A plan without requests and faults.
@@ -277,6 +319,37 @@ fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {
 }
 
 impl Draft<'_> {
+    /// Fits the requests and the surroundings to the faults.
+    fn finish(&mut self) {
+        let setting = self.setting;
+        if !self.damaged.is_empty() || self.plan.faults.iter().any(|fault| fault.fault.changes_members()) {
+            // A damaged node may stay down, and the others have to be a majority without it, or without one that leaves.
+            self.plan.faulty.clear();
+        }
+        // Of two nodes, some stories leave no link to cut.
+        let cuts = |kind: &Kind| !matches!(kind, Kind::Partition { cut, around_leader: None, .. } if cut.is_empty());
+        self.plan.faults.retain(|fault| cuts(&fault.fault));
+        self.maybe_add_long_holders();
+        self.empty_quiet_times();
+        self.spare_the_dead();
+        self.sort();
+        // Scenes have requests of their own.
+        if self.plan.scenes.is_empty() && !self.plan.surroundings.from_first_start {
+            self.aim();
+        }
+        self.shape_data();
+        self.finish_scenes();
+        self.surround();
+        self.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
+        let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
+        self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
+        self.draw_disk();
+        if let Some(bodies) = self.workload.bodies {
+            (bodies.draw)(&mut self.plan, setting, &mut self.chance);
+        }
+        self.send_to_adapters();
+    }
+
     fn draw_faults(&mut self) {
         if self.has_targets() {
             return self.draw_scenes();
@@ -313,15 +386,14 @@ impl Draft<'_> {
 
     /// May add stories: where leaders are elected, mostly how they follow each other.
     fn maybe_add_stories(&mut self) -> bool {
-        let chance = self.chance.random_range(0..12);
-        match (self.elects(), chance) {
-            (true, 0..=1) => self.add_in_turn() || self.add_regimes(),
-            (true, 2..=6) => self.add_regimes(),
-            (true, 7..=8) => self.add_rivals(),
-            (false, 0..=1) if self.recovers() => self.add_regimes(),
+        match self.by_odds(if self.elects() { &ODDS_WITH_ELECTIONS } else { &ODDS }) {
+            Some(Source::LeadersInTurn) => self.add_in_turn() || self.add_regimes(),
+            Some(Source::RotatingQuorums) if self.elects() || self.recovers() => self.add_regimes(),
+            Some(Source::CompetingCandidates) => self.add_rivals(),
             // The stories of broadcasts are over before a real system notices them.
-            (false, _) if self.setting.is_real() => false,
-            (true, 9) | (false, 0..=5) => self.add_stories(),
+            Some(Source::RotatingQuorums | Source::Broadcasts) if self.elects() || !self.setting.is_real() => {
+                self.add_stories()
+            }
             _ => false,
         }
     }
@@ -420,8 +492,12 @@ impl Draft<'_> {
         self.add(when, for_us, fault)
     }
 
+    fn next_id(&self) -> u32 {
+        1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0)
+    }
+
     fn add(&mut self, when: When, for_us: Option<u64>, fault: Kind) -> u32 {
-        let id = 1 + self.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0);
+        let id = self.next_id();
         self.links += fault.links().len();
         self.plan.faults.push(plan::Fault { id, when, for_us, on: None, fault });
         id

@@ -8,6 +8,14 @@ impl Draft<'_> {
         choices[self.chance.random_range(0..choices.len())].clone()
     }
 
+    /// One of these, by their odds; `None` if none has any.
+    pub(super) fn by_odds<T: Copy>(&mut self, choices: &[(T, u32)]) -> Option<T> {
+        let sum: u32 = choices.iter().map(|(_, odds)| odds).sum();
+        let mut drawn = (sum > 0).then(|| self.chance.random_range(0..sum))?;
+        let is_it = |(_, odds): &&(T, u32)| drawn.checked_sub(*odds).inspect(|left| drawn = *left).is_none();
+        choices.iter().find(is_it).map(|(choice, _)| *choice)
+    }
+
     pub(super) fn any_node(&mut self) -> String {
         let at = self.chance.random_range(0..self.plan.nodes.len());
         self.plan.nodes[at].clone()

@@ -11,6 +11,7 @@ use crate::shapes::{LEADER_SHAPES, SHAPES, SPLIT};
 use crate::validity::{check, check_against};
 use crate::workloads;
 
+mod grammar;
 mod machines;
 mod requested;
 mod roles;

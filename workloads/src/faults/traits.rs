@@ -42,6 +42,8 @@ pub(crate) const ON_VERSION: Traits = Traits(1 << 15);
 pub(crate) const IS_ACTION: Traits = Traits(1 << 16);
 /// It takes the power of any number of nodes at once.
 pub(crate) const ON_POWER: Traits = Traits(1 << 17);
+/// Every fault has some trait.
+pub(crate) const ANY: Traits = Traits(u32::MAX);
 
 impl Traits {
     /// Both sets.
@@ -90,7 +92,7 @@ table! {
     TornWrite           "torn-write"            [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
     TruncateTail        "truncate-tail"         [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
     Bitflip             "bitflip"               [6, 8]   CRASHES DAMAGES AT_FILE LASTS;
-    Wipe                "wipe"                  [6, 2]   CRASHES DAMAGES AT_FILE LASTS;
+    Wipe                "wipe"                  [6, 2]   CRASHES DAMAGES LASTS;
     DiskFull            "disk-full"             [2, 10]  NEEDS_DISK LASTS;
     DiskSlow            "disk-slow"             [2, 3]   NEEDS_DISK HOLDS_UP SLOWS LASTS;
     FsyncError          "fsync-error"           [2, 10]  NEEDS_DISK AT_FILE LASTS;

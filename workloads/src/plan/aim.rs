@@ -1,26 +1,81 @@
-//! The part of a cluster that a fault is for: `db`, `db.patroni` or `db/dcs`.
+//! The part of a cluster that a fault is for: `db`, `db.patroni` or `db/dcs`; and within it, a file or some ports.
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A role, one of its processes, or its links with another role.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Aim {
-    /// The role. `leader` means its leader, and a fault of all nodes hits only its nodes.
+    /// The role. `leader` means its leader, and a fault of all nodes hits only its nodes. Empty if only a file or ports are named.
     pub role: String,
     /// The only process that is hit. The rest of its node goes on.
     pub process: Option<String>,
     /// The role at the other end of the links.
     pub peer: Option<String>,
+    /// A pattern for the file that is damaged, as in an [`super::IoPoint`].
+    pub file: Option<String>,
+    /// The only ports on which a fault of links acts, at either end of a connection. Empty: all.
+    pub ports: Vec<u16>,
+}
+
+/// An aim with a file or ports, as it is written.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Detailed {
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    role: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    file: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ports: Option<Vec<u16>>,
+}
+
+impl Serialize for Aim {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let ports = Some(self.ports.clone()).filter(|ports| !ports.is_empty());
+        match (self.file.clone(), ports) {
+            (None, None) => serializer.collect_str(self),
+            (file, ports) => Detailed { role: self.to_string(), file, ports }.serialize(serializer),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Aim {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(AimVisitor)
+    }
+}
+
+struct AimVisitor;
+
+impl<'de> Visitor<'de> for AimVisitor {
+    type Value = Aim;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"a role such as "db", or an object with `file` or `ports`"#)
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Aim, E> {
+        Ok(text.to_owned().into())
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Aim, M::Error> {
+        let Detailed { role, file, ports } = Detailed::deserialize(MapAccessDeserializer::new(map))?;
+        if ports.as_ref().is_some_and(|ports| ports.is_empty() || ports.contains(&0)) {
+            return Err(de::Error::custom("`ports` needs at least one port, and each is from 1 to 65535"));
+        }
+        Ok(Aim { file, ports: ports.unwrap_or_default(), ..role.into() })
+    }
 }
 
 impl Aim {
     /// A whole role.
     pub(crate) fn at(role: &str) -> Self {
-        Self { role: role.to_owned(), process: None, peer: None }
+        Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new() }
     }
 
     /// Splits a name for `--nemesis`, such as `kill:db`, into the fault and its aim.

@@ -53,7 +53,7 @@ pub struct IoPoint {
 }
 
 /// The calls that change a disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Call {
@@ -125,7 +125,7 @@ impl Plan {
     }
 }
 
-pub(super) fn check_pattern(pattern: Option<&str>) -> Result<(), String> {
+pub(crate) fn check_pattern(pattern: Option<&str>) -> Result<(), String> {
     match pattern {
         Some(pattern) if pattern.is_empty() || pattern.starts_with('/') => Err(format!(
             "no file matches {pattern:?}; write a name or a path within the data directory, like \"*.wal\""

@@ -24,6 +24,12 @@ pub struct Surroundings {
     /// The lease that clients ask for with a lock, ms. Absent: that of the system's description, or else a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
+    /// Whether the main phase begins with the first start of the nodes, and not when all are ready.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub from_first_start: bool,
+    /// For how long the main phase may go on, to repeat requested faults that have had no effect, us.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overtime_us: Option<u64>,
 }
 
 /// How the time varies that a frame takes.

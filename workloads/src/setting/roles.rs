@@ -54,7 +54,7 @@ impl Setting {
     pub fn is_hit_by(&self, fault: &Fault, position: usize) -> bool {
         let mut nodes = fault.fault.victims();
         nodes.extend(fault.fault.target());
-        match (&fault.on, self.features.roles.first()) {
+        match (fault.on.as_ref().filter(|aim| !aim.role.is_empty()), self.features.roles.first()) {
             (Some(aim), Some(role)) => aim.role == role.name,
             (_, None) => true,
             _ => nodes.is_empty() || nodes.iter().any(|node| self.has_node(node) || *node == LEADER && position == 0),

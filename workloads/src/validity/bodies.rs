@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Flaw, Place};
-use crate::plan::Plan;
+use crate::plan::{Ask, Plan};
 use crate::workloads;
 
 /// The most bytes of a body, so that its ops fit the lines of a history.
@@ -19,6 +19,7 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
         let checked = match workload.bodies.filter(|_| operation.ask.principal() == workload.asks) {
             _ if body.is_some_and(|body| size(body) > SIZE_MAX) => Err(format!("has more than {SIZE_MAX} bytes")),
             Some(bodies) => (bodies.check)(plan, operation.ask, body),
+            None if operation.ask == Ask::Renew => body.map_or(Ok(()), check_renewals),
             None if body.is_some() => Err("has no body".to_owned()),
             None => Ok(()),
         };
@@ -34,6 +35,11 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
         Some(number) => Err(Place::Whole("bodies").flaw(format!("no operation has the number {number}"))),
         None => Ok(()),
     }
+}
+
+fn check_renewals(body: &serde_json::Value) -> Result<(), String> {
+    let is_right = body.as_object().is_some_and(|fields| fields.len() == 1) && body["renewals"].as_u64() > Some(0);
+    if is_right { Ok(()) } else { Err(r#"has a body that is not like {"renewals":30}"#.to_owned()) }
 }
 
 /// Roughly the length of a value as JSON, without writing it.

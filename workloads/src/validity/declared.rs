@@ -1,11 +1,15 @@
 //! Checks that a plan names only actions and events that its system has. No model lets it do more.
 
 use super::{Flaw, Place};
-use crate::plan::{Anchor, EVENTS, Kind, Plan, Seen, When};
+use crate::plan::{Behaviour, EVENTS, Kind, Plan, STARTS, When};
 use crate::setting::Setting;
 
 /// Checks every entry.
 pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
+    if plan.surroundings.from_first_start && !setting.is_real() {
+        let what = format!("from_first_start needs a real system, and {} is none", setting.algorithm);
+        return Err(Place::Whole("surroundings").flaw(what));
+    }
     for (at, operation) in plan.operations.iter().enumerate() {
         check_event(&operation.when, setting).map_err(|what| Place::Operation(at).flaw(what))?;
     }
@@ -17,7 +21,15 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
 }
 
 fn check_event(when: &When, setting: &Setting) -> Result<(), String> {
-    let When::After(Anchor { seen: Seen::Next { event, .. }, .. }) = when else { return Ok(()) };
+    let Some(event) = when.event().filter(|event| *event != STARTS) else { return Ok(()) };
+    if event.starts_with("log:") || event.starts_with("disk:") {
+        let forms = "write log:TEXT, or disk:CALL FILE with write, sync, rename, unlink or create";
+        return match Behaviour::parse(event) {
+            None => Err(format!("{event:?} is no event; {forms}")),
+            Some(_) if setting.is_real() => Ok(()),
+            Some(_) => Err(format!("only a real system shows {event}, and {} is none", setting.algorithm)),
+        };
+    }
     let known = || EVENTS.into_iter().chain(setting.features.events.iter().map(String::as_str));
     match known().any(|known| known == event) {
         true => Ok(()),

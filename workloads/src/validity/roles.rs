@@ -1,8 +1,9 @@
 //! Checks that a plan fits the roles of its system: requests go to adapters, and faults hit what they aim at.
 
 use super::{Flaw, Place};
+use crate::faults::traits::{AT_FILE, ON_LINKS};
 use crate::faults::{find, name_of};
-use crate::plan::{Aim, Fault, Kind, LEADER, Plan};
+use crate::plan::{Aim, Fault, Kind, LEADER, Plan, check_pattern};
 use crate::setting::{RoleSetting, Setting};
 
 /// Checks every entry.
@@ -36,6 +37,14 @@ fn check_nodes(plan: &Plan, setting: &Setting) -> Result<(), String> {
 
 fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> {
     let (kind, name) = (&fault.fault, name_of(&fault.fault));
+    check_details(kind, aim, setting)?;
+    if aim.role.is_empty()
+        && (aim.file.is_some() || !aim.ports.is_empty())
+        && aim.process.is_none()
+        && aim.peer.is_none()
+    {
+        return Ok(());
+    }
     setting.check_aim(aim)?;
     if !find(name).is_some_and(|entry| aim.suits(entry)) {
         return Err(aim.misfit(name));
@@ -50,6 +59,26 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
     match kind.links().iter().find(|(from, to)| !joins(from, to) && !joins(to, from)) {
         Some((from, to)) => Err(format!("the fault is on {aim}, but the link from {from} to {to} is not")),
         None => Ok(()),
+    }
+}
+
+/// Checks the file and the ports of an aim.
+fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String> {
+    let name = name_of(kind);
+    check_pattern(aim.file.as_deref())?;
+    match (&aim.file, aim.ports.as_slice()) {
+        (None, []) => Ok(()),
+        _ if !setting.is_real() => {
+            Err(format!("a file or ports need a real system, and {} is none", setting.algorithm))
+        }
+        (Some(_), _) if !kind.has(AT_FILE) => {
+            Err(format!("{name} can't be aimed at a file; torn-write, truncate-tail and bitflip can"))
+        }
+        (Some(_), _) if !kind.damages() => Err(format!("{name} names its file itself, not under `on`")),
+        (_, [_, ..]) if !kind.has(ON_LINKS) || matches!(kind, Kind::Bites { .. }) => {
+            Err(format!("{name} can't be limited to ports; faults of links can"))
+        }
+        _ => Ok(()),
     }
 }
 

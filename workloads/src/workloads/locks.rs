@@ -54,13 +54,16 @@ struct Holder {
     ask: Ask,
     number: u64,
     renewals: u64,
+    /// How often it renews, if the plan says so. Then it goes on after a refusal, as the keep-alive of a driver does.
+    planned: Option<u64>,
     /// Its next request, with the node.
     next: Option<(usize, Asked)>,
 }
 
 impl Clients for Holders {
-    fn request(&mut self, _: &Plan, turn: Turn) -> Asked {
-        self.0.insert(turn.client, Holder { ask: turn.ask, number: turn.number, renewals: 0, next: None });
+    fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
+        let planned = plan.bodies.get(&turn.number).and_then(|body| body["renewals"].as_u64());
+        self.0.insert(turn.client, Holder { ask: turn.ask, number: turn.number, renewals: 0, planned, next: None });
         turn.plain()
     }
 
@@ -97,9 +100,11 @@ impl Holder {
                     _ => (held_us(client, token), Asked::Release { key, token }),
                 }
             }
-            (Asked::Renew { key, token }, Outcome::Done(_)) => {
+            (Asked::Renew { key, token }, Outcome::Done(_) | Outcome::Refused | Outcome::Unsent)
+                if self.planned.is_some() || matches!(outcome, Outcome::Done(_)) =>
+            {
                 self.renewals += 1;
-                let is_last = self.renewals > chance % RENEWALS_MAX;
+                let is_last = self.renewals >= self.planned.unwrap_or(1 + chance % RENEWALS_MAX);
                 (
                     if is_last { RENEWAL_US / 10 } else { RENEWAL_US },
                     if is_last { Asked::Release { key, token } } else { asked },

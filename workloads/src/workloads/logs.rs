@@ -100,11 +100,7 @@ impl Clients for Consumers {
         }
     }
 
-    fn completed(
-        &mut self,
-        &Completion { client, asked, outcome, .. }: &Completion<'_>,
-        run: &RunState<'_>,
-    ) -> Reaction {
+    fn completed(&mut self, &Completion { client, asked, outcome, .. }: &Completion<'_>, _: &RunState<'_>) -> Reaction {
         let (is_final, mut reaction) = (self.finals.remove(&client), Reaction::default());
         let Outcome::Done(result) = outcome else { return reaction };
         let keys = match asked {
@@ -125,10 +121,6 @@ impl Clients for Consumers {
                 self.finals.insert(client);
                 reaction.next = Next::Send(Asked::Poll { key, from });
             }
-        }
-        // They let the drain end before its bound. Without one in the plan, nobody polls during the drain.
-        if run.plan.settle_us.is_none() {
-            reaction.facts.clear();
         }
         reaction
     }

@@ -18,6 +18,7 @@ use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line, RegressionLine, Today};
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::retrial::TimeLeft;
+use crate::campaign::search::Searcher;
 use crate::campaign::services::{self, Service};
 use crate::campaign::shard::Shard;
 use crate::campaign::summary::{Summary, cell_of};
@@ -40,6 +41,10 @@ use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_fol
 
 /// Why an earlier failure was not tried again.
 const INTERRUPTED: &str = "the campaign was interrupted";
+
+/// A search may have so many times the usual number of runs at once, up to so many.
+const GROWTH: usize = 6;
+const SEARCHES_MAX: usize = 128;
 
 /// A campaign file, or a preset.
 pub struct Written {
@@ -89,11 +94,14 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     let ground = Ground { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
     // If another process holds the journal, nothing in the folder may be touched.
     let (journal, lines) = Journal::open(&folder.journal())?;
+    let searcher = Searcher::open(definition, folder)?;
     announce(&ground);
-    let failed = session(&ground, journal, &lines, width(definition, args)).err();
-    failed.iter().for_each(complain);
+    let failed = session(&ground, searcher.as_ref(), journal, &lines, args).err();
     let _ = folder.remove(SCRATCH);
     let lines = journal::read(&folder.journal())?;
+    let unsaved = searcher.and_then(|of| of.save().and_then(|()| of.report(definition, folder, &lines)).err());
+    let failed = failed.or(unsaved);
+    failed.iter().for_each(complain);
     let summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
     let unpublished = publish(&summary, folder, args.json);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
@@ -209,11 +217,13 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
-/// The most simultaneous runs.
-fn width(definition: &Definition, args: &CampaignArgs) -> usize {
+/// The usual number of simultaneous runs, and the largest one: a search fills the machine.
+fn width(definition: &Definition, args: &CampaignArgs) -> (usize, usize) {
     let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
     let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
-    args.jobs.map(|jobs| jobs as usize).or(definition.jobs).unwrap_or(own).max(1)
+    let grows = real && definition.cells.iter().any(|cell| cell.system.search.is_some());
+    let chosen = args.jobs.map(|jobs| jobs as usize).or(definition.jobs).map(|jobs| jobs.max(1));
+    (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
 }
 
 fn announce(ground: &Ground<'_>) {
@@ -239,11 +249,18 @@ fn announce(ground: &Ground<'_>) {
 }
 
 /// One session: the remaining part of the campaign, within its budget, until a person interrupts.
-fn session(ground: &Ground<'_>, mut journal: Journal, lines: &[Line], width: usize) -> Result<()> {
-    let begun = Instant::now();
+fn session(
+    ground: &Ground<'_>,
+    searcher: Option<&Searcher>,
+    mut journal: Journal,
+    lines: &[Line],
+    args: &CampaignArgs,
+) -> Result<()> {
+    let (begun, (usual, mut width)) = (Instant::now(), width(ground.definition, args));
     sweep(ground, &done(lines))?;
     let largest = ground.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
     if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
+        width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
         provide_descriptors(nodes, width)?;
     }
     journal.append(&Line::Began(Began {
@@ -265,7 +282,9 @@ fn session(ground: &Ground<'_>, mut journal: Journal, lines: &[Line], width: usi
     let lines = journal::read(&ground.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let crew = Crew::new(ground, journal, &lines, width, time.zip(until)).within(Quota::open(ground.folder, &lines)?);
+    let crew = Crew::new(ground, journal, &lines, width, time.zip(until))
+        .within(Quota::open(ground.folder, &lines)?)
+        .searching(searcher, usual);
     for line in &lines {
         if let Line::Run(run) = line
             && let Some(failure) = run.failure.as_ref().filter(|_| !is_triaged(&lines, run.k))
@@ -274,7 +293,9 @@ fn session(ground: &Ground<'_>, mut journal: Journal, lines: &[Line], width: usi
         }
     }
     let mut outcome = crew.work(width)?;
-    try_again(ground, &mut outcome.journal, until)?;
+    let is_hasty =
+        ground.definition.cells.iter().flat_map(|cell| &cell.system.search).any(|search| search.table.fail_fast);
+    try_again(ground, &mut outcome.journal, if is_hasty { Some(Instant::now()) } else { until })?;
     let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,

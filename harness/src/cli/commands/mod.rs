@@ -27,7 +27,7 @@ mod shell;
 mod shrink;
 mod test;
 
-use crate::cli::{Cli, Verb};
+use crate::cli::{Cli, SearchArgs, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::terminal::show_panics;
@@ -37,6 +37,11 @@ use crate::testbed::machines;
 
 /// Does what was asked, in the processes that it takes, and gives the exit code. To be called before there is any other thread.
 pub fn begin(cli: Cli) -> u8 {
+    begin_with(cli, &SearchArgs::default())
+}
+
+/// The same with the flags of searches.
+pub(super) fn begin_with(cli: Cli, search: &SearchArgs) -> u8 {
     match cli.verb {
         Verb::Machine(machine) => machines::run(machine.blueprint.as_deref()),
         // Verbs that start processes are contained.
@@ -49,7 +54,7 @@ pub fn begin(cli: Cli) -> u8 {
         | Verb::Hunt(_)
         | Verb::Replay(_)
         | Verb::Shrink(_) => match ContainmentMode::from_environment() {
-            Ok(mode) => contain(mode, || execute(cli).code()),
+            Ok(mode) => contain(mode, || execute_with(cli, search).code()),
             Err(text) => {
                 note(&format!("error: {text}"));
                 Exit::Usage.code()
@@ -61,10 +66,14 @@ pub fn begin(cli: Cli) -> u8 {
 
 /// Runs the command and returns the exit code. It has already printed all errors.
 pub fn execute(cli: Cli) -> Exit {
+    execute_with(cli, &SearchArgs::default())
+}
+
+fn execute_with(cli: Cli, search: &SearchArgs) -> Exit {
     show_panics();
     let done = match cli.verb {
-        Verb::Run(args) => run::run(&args),
-        Verb::Test(args) => test::test(&args),
+        Verb::Run(args) => run::run(&args, search),
+        Verb::Test(args) => test::test(&args, search),
         Verb::New(args) => new::new(&args),
         Verb::Check(args) => check::check(&args),
         Verb::Explain(args) => explain::explain(&args),

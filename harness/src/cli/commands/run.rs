@@ -1,13 +1,16 @@
 //! `temblor run`: from the command line to files in a run folder and a verdict.
 
 mod cost;
+mod search;
 mod series;
+mod several;
 
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
 use temblor_checkers::isolation::is_level;
+use temblor_checkers::options::Options;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::class_of;
@@ -18,7 +21,8 @@ use super::explain::{in_words, show, style};
 use super::next::next;
 use super::{answer, answer_json, complain, note, scene};
 use crate::campaign::reached::Reached;
-use crate::cli::RunArgs;
+use crate::cli::{RunArgs, SearchArgs};
+use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, RunEnd};
 use crate::host::exit::{Exit, usage};
@@ -36,10 +40,12 @@ use crate::store::ranking::broken;
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System, upgrade};
 use cost::{Cost, available};
-use series::Series;
 
 /// Runs one plan, or one plan per seed, and judges each run.
-pub fn run(args: &RunArgs) -> Result<Exit> {
+pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
+    if many.resume.is_some() {
+        return search::resume(args, many);
+    }
     options(&args.judge)?;
     if args.verify && args.executor == Executor::Processes {
         return Err(usage("--verify needs virtual time: --executor lockstep or sim".to_owned()));
@@ -55,6 +61,9 @@ pub fn run(args: &RunArgs) -> Result<Exit> {
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;
     let mut launch = system.launch(args.foreign().as_ref())?;
+    if many.time.is_some() {
+        return search::search(args, many, &system);
+    }
     let mut args = args.clone();
     args.wishes.nemesis = system.with_upgrade(&args.wishes.nemesis, args.foreign().as_ref())?;
     let args = &args;
@@ -62,7 +71,7 @@ pub fn run(args: &RunArgs) -> Result<Exit> {
     launch.in_machines |= args.machines;
     let plans = Plans::new(args, &system)?;
     die_of_panics();
-    block_on(run_all(args, Subject { system: &system, launch: &launch }, &plans))
+    several::run_all(args, Subject { system: &system, launch: &launch }, &plans, many.jobs.unwrap_or(1) as usize)
 }
 
 /// The system of this command. A real one's promises depend on the workload, which a plan has as well.
@@ -144,65 +153,6 @@ fn is_for_real_time(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-async fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>) -> Result<Exit> {
-    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let program = info::program(&subject.launch.program)?;
-    let mut series = Series::default();
-    let in_brief = args.runs > 1 && !args.judge.json;
-    let (mut shown, mut reached): (Option<FinishedRun>, Option<Reached>) = (None, None);
-    for at in 0..args.runs {
-        let plan = plans.plan(subject.system, at)?;
-        let run = run_one(args, subject, &program, &plan, &interrupts, at == 0 || !in_brief).await?;
-        if in_brief {
-            answer(&brief(&plan, &run))?;
-            // The first violation is shown in full, with its notes, at the end.
-            if run.exit != Exit::Violation || series.violations > 0 {
-                run.notes.iter().for_each(|text| note(text));
-            }
-        } else {
-            report(args, &run)?;
-        }
-        // `latest` stays at the first violation.
-        if series.violations == 0 {
-            run.folder.make_latest()?;
-        }
-        series.add(run.exit, &run.verdict);
-        reached = Reached::sum([&reached, &run.reached].into_iter());
-        let over =
-            run.exit == Exit::Violation && !args.keep_going || run.exit == Exit::Failed || run.verdict.never_started();
-        if shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
-            shown = Some(run);
-        }
-        if over || interrupts.count() > 0 {
-            break;
-        }
-    }
-    let mut exit = series.exit();
-    if interrupts.count() > 0 && series.finished < args.runs {
-        // Some requested runs are missing.
-        exit = exit.worst(Exit::Inconclusive);
-    }
-    if args.runs > 1 {
-        let text = wrap(&series.in_words(args.runs), 2);
-        if in_brief {
-            answer(&format!("\n{text}\n"))?
-        } else {
-            note(&text)
-        }
-        note_reached("reached in all", reached.as_ref());
-    }
-    // The first violation, or what to do next.
-    match shown.filter(|_| in_brief) {
-        Some(run) if series.violations > 0 => {
-            answer("\n")?;
-            report(args, &run)?;
-        }
-        Some(run) => advise(args, &run),
-        None => {}
-    }
-    Ok(exit)
-}
-
 /// What the runs reached, unless that is nothing.
 fn note_reached(label: &str, reached: Option<&Reached>) {
     if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
@@ -273,24 +223,29 @@ async fn run_one(
     interrupts: &Interrupts,
     is_announced: bool,
 ) -> Result<FinishedRun> {
-    let Subject { system, launch } = subject;
-    let foreign = args.foreign();
-    let order = RunSpec {
-        system,
-        launch,
-        program,
-        foreign: foreign.as_ref(),
-        plan,
-        executor: args.executor,
-        init_timeout_us: args.init_timeout.max(system.ready_us()),
-        results: &args.out,
-        options: &options(&args.judge)?,
-    };
+    let (foreign, options) = (args.foreign(), options(&args.judge)?);
+    let order = order(args, subject, program, plan, (foreign.as_ref(), &options));
     let folder = open(&order)?;
     if is_announced {
-        announce(args, system, plan);
+        announce(args, subject.system, plan);
     }
-    let execution = execute(&order, folder, interrupts).await?;
+    finish(args, subject, plan, execute(&order, folder, interrupts).await?)
+}
+
+fn order<'a>(
+    args: &'a RunArgs,
+    Subject { system, launch }: Subject<'a>,
+    program: &'a Value,
+    plan: &'a Plan,
+    (foreign, options): (Option<&'a NodeCommand>, &'a Options),
+) -> RunSpec<'a> {
+    let (executor, init_timeout_us) = (args.executor, args.init_timeout.max(system.ready_us()));
+    RunSpec { system, launch, program, foreign, plan, executor, init_timeout_us, results: &args.out, options }
+}
+
+/// All that is reported of a run that has ended.
+fn finish(args: &RunArgs, subject: Subject<'_>, plan: &Plan, execution: Execution) -> Result<FinishedRun> {
+    let system = subject.system;
     let (mut exit, cost) = (execution.exit(), Cost::of(args, plan, &execution));
     let Execution { folder, ended, verdict, failures } = execution;
     let mut notes: Vec<String> = ended.notes.iter().map(|text| wrapped(text)).collect();

@@ -17,7 +17,7 @@ use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::clock::SearchClock;
-use crate::runner::hunt::plan;
+use crate::runner::hunt::explore;
 use crate::systems::Subject;
 
 /// The most seeds of undecided runs to list.
@@ -37,10 +37,9 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     let (clock, budget) =
         (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
     let (mut runs, mut undecided, mut idle) = (0, Vec::new(), Vec::new());
-    while runs == 0 || clock.spent() < budget {
+    let mut is_found = false;
+    explore(&trials, args.seed, true, |plan, is_of_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
-        let plan = plan(&trials, seed)?;
-        let trial = trials.run(&plan)?;
         runs += 1;
         match &trial.verdict.outcome {
             Outcome::Violation => {
@@ -49,8 +48,8 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
                 answer(&format!("VIOLATION: {}: {property}seed {seed}, {of}\n", system.name()))?;
                 // A description is named by its path.
                 let name = system.name().rsplit('/').next().unwrap_or_default().replace(' ', "-");
-                save_plan(args, &format!("{name}-{seed}"), &plan)?;
-                return Ok(Exit::Violation);
+                save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
+                is_found = true;
             }
             Outcome::Clean => {}
             Outcome::Inconclusive(reasons) if trial.verdict.is_hardly_tested() => idle.push((seed, reasons.join("; "))),
@@ -58,6 +57,10 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
             Outcome::Inconclusive(reasons) => undecided.push((seed, reasons.join("; "))),
             Outcome::Nothing(reason) => undecided.push((seed, reason.clone())),
         }
+        Ok(!is_found && clock.spent() < budget)
+    })?;
+    if is_found {
+        return Ok(Exit::Violation);
     }
     if idle.len() as u64 * IDLE_ONE_IN > runs {
         undecided.append(&mut idle);
@@ -79,9 +82,12 @@ fn undecided_text(undecided: &[(u64, String)]) -> String {
 }
 
 /// Saves the plan, or explains how to get it.
-fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan) -> Result<()> {
+fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan, is_of_seed: bool) -> Result<()> {
     let Some(folder) = &args.save else {
-        let again = format!("--seed {} --save DIR finds it at once and keeps its plan", plan.seed);
+        let again = match is_of_seed {
+            true => format!("--seed {} --save DIR finds it at once and keeps its plan", plan.seed),
+            false => format!("--seed {} --save DIR finds it again and keeps its plan", args.seed),
+        };
         note(&wrap(&again, 0));
         return Ok(());
     };

@@ -3,16 +3,15 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use clap::CommandFactory;
 
 use super::{answer, note};
-use crate::cli::{Cli, CompletionsArgs, ManArgs};
+use crate::cli::{CompletionsArgs, ManArgs, extended};
 use crate::host::exit::Exit;
 
 /// Prints a completion script.
 pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "temblor", &mut script);
+    clap_complete::generate(args.shell, &mut extended(), "temblor", &mut script);
     answer(&String::from_utf8(script).context("a completion script is text")?)?;
     Ok(Exit::Clean)
 }
@@ -21,7 +20,7 @@ pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
 pub fn man(args: &ManArgs) -> Result<Exit> {
     let folder = &args.folder;
     fs::create_dir_all(folder).with_context(|| format!("failed to make {}", folder.display()))?;
-    clap_mangen::generate_to(Cli::command(), folder)
+    clap_mangen::generate_to(extended(), folder)
         .with_context(|| format!("failed to write manual pages into {}", folder.display()))?;
     note(&format!("pages: {}", folder.display()));
     Ok(Exit::Clean)

@@ -15,7 +15,7 @@ use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::{WORKLOADS, Workload};
 
 use super::{note, run};
-use crate::cli::{Distribution, RunArgs, TestArgs};
+use crate::cli::{Distribution, RunArgs, SearchArgs, TestArgs};
 use crate::config::options::{SystemArgs, WishArgs};
 use crate::config::transactions::TransactionArgs;
 use crate::host::exit::{Exit, usage};
@@ -30,8 +30,14 @@ const MODEL: &str = "strict-serializable";
 const WRITES_PER_KEY: u32 = 16;
 
 /// Tests a node.
-pub fn test(args: &TestArgs) -> Result<Exit> {
+pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     let mut run = as_run(args);
+    if many.resume.is_some() {
+        return run::run(&run, many);
+    }
+    if many.time.is_some() && args.availability.is_some() {
+        return Err(usage("a search can't judge --availability; use --runs instead of --for".to_owned()));
+    }
     if args.rest.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
         remark(&format!(
@@ -59,8 +65,10 @@ pub fn test(args: &TestArgs) -> Result<Exit> {
     }
     args.rest.notes.iter().for_each(|text| remark(text));
     faults::fit(args, &system, &mut run.wishes).iter().for_each(|text| remark(text));
-    let exit = run::run(&run)?;
-    faults::report_none(&run, &system, exit)?;
+    let exit = run::run(&run, many)?;
+    if many.time.is_none() {
+        faults::report_none(&run, &system, exit)?;
+    }
     Ok(exit)
 }
 

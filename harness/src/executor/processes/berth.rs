@@ -12,6 +12,8 @@ use super::network::Network;
 use super::{Launch, Setup};
 use crate::systems::daemons::{MemberView, Membership};
 use crate::testbed::clock::WallClock;
+use crate::testbed::disk::directory::Directory;
+use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::served::ServedDisk;
 use crate::testbed::machines::{self, BOOT_VARIABLE, Blueprint, Namespace, Program, address, boot_id};
 
@@ -46,10 +48,19 @@ impl<'a> Berth<'a> {
         let logs = data.parent().unwrap_or(Path::new("/")).to_owned();
         if let Some(real) = &launch.real {
             let is_empty = || std::fs::read_dir(&data).map_or(true, |mut entries| entries.next().is_none());
+            // An operator would begin again too. What half a preparation leaves says nothing about the system.
+            let mark = logs.join(machines::preparing(name));
+            if mark.exists() {
+                disk.inspect(|disk| disk.erase());
+                Directory::new(&data).clear()?;
+            }
             let is_new = disk.map_or_else(is_empty, ServedDisk::is_empty);
             std::fs::create_dir_all(&data)?;
             let mut blueprint =
                 real.blueprint_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
+            if !blueprint.preparations.is_empty() && plan.surroundings.from_first_start {
+                std::fs::write(mark, "")?;
+            }
             blueprint.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
             disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&blueprint.data))?;
             return Ok(Some(Self { unset: real.unset(), disk, ..Self::begin(network, plan.seed, node, &blueprint)? }));

@@ -15,7 +15,7 @@ use super::Machine;
 use super::events::ControllerEvent;
 use crate::host::containment::Family;
 use crate::run::order::Event;
-use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk};
+use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, is_meant};
 
 /// The disks of all nodes; none if the plan has none.
 pub(super) struct Disks {
@@ -95,6 +95,13 @@ impl Machine<'_> {
                     Notice::Overflowed(what) => self.notify(Event::Overflowed { node, what }),
                 }
             }
+        }
+    }
+
+    /// Tells it the calls that a node has made since the last time.
+    pub(super) fn read_calls(&mut self, node: usize) {
+        for ((call, path), times) in self.disks.of(node).map(ServedDisk::calls).unwrap_or_default() {
+            self.conductor.called(self.clock.now_ns(), node, (call, &path), times, |pattern| is_meant(pattern, &path));
         }
     }
 

@@ -146,6 +146,8 @@ impl Machine<'_> {
             let why = "sent init_ok without the msg_id of init in in_reply_to".to_owned();
             return self.notify(order::Event::Refused { node, why });
         }
+        // What it has done until now belongs to its start.
+        self.read_logs(node, Extent::Piece);
         self.seats[node].is_introduced = true;
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
         self.seats[node].listen = listen;

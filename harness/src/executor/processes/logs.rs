@@ -30,6 +30,7 @@ impl Machine<'_> {
 
     /// The same for one node.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
+        self.read_calls(node);
         let each = self.seats[node].logs.iter_mut();
         let signs = each.flat_map(|(daemon, log)| log.signs(extent).into_iter().map(|sign| (*daemon, sign)));
         for (daemon, sign) in Vec::from_iter(signs) {
@@ -42,6 +43,10 @@ impl Machine<'_> {
                     }
                 }
                 Sign::Event(event) => Indication::Other("event".to_owned(), serde_json::json!({ "name": event })),
+                Sign::Line(line) => {
+                    self.conductor.wrote_line(self.clock.now_ns(), node, &line);
+                    continue;
+                }
                 // A process may have seen another one die of the same kill.
                 Sign::Hit(_) if self.seats[node].is_dying => continue,
                 Sign::Hit(hit) => {

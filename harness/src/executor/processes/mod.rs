@@ -48,6 +48,7 @@ pub use rehearsal::{Rehearsal, rehearse};
 use super::create;
 use crate::host::clock::RunClock;
 use crate::host::text::listed;
+use crate::run::behaviours::OBSERVED;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::order::Order;
 use crate::run::recorder::Recorder;
@@ -360,6 +361,9 @@ impl Machine<'_> {
             facts["wrong_clocks"] = nodes;
         }
         self.conductor.add_reached(&features, &mut facts);
+        if self.setup.launch.real.is_some() {
+            facts[OBSERVED] = self.conductor.observed();
+        }
         facts
     }
 }

@@ -102,6 +102,13 @@ impl Network {
         }
     }
 
+    /// Limits the link fault `id` to these ports, before it begins. Only machines have ports of their own.
+    pub fn limit(&self, id: u32, ports: &[u16]) {
+        if let (Network::Packets(network), [_, ..]) = (self, ports) {
+            network.limit(id, ports);
+        }
+    }
+
     /// Begins the link fault `id`.
     pub fn apply(&self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
         match self {
@@ -122,7 +129,7 @@ impl Network {
     pub fn reset(&self, id: u32, links: &[(usize, usize)]) -> Bites {
         match self {
             Network::Frames(proxy) => proxy.reset(id, links),
-            Network::Packets(network) => network.reset(links),
+            Network::Packets(network) => network.reset_for(id, links),
         }
     }
 

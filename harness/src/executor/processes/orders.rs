@@ -49,19 +49,25 @@ impl<'a> Machine<'a> {
                 self.notify(order::Event::Inspected { fault, restless });
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
-            Order::Disturb { fault, kind, links } => self.network.apply(fault, &kind, &links),
+            Order::Disturb { fault, kind, links } => {
+                self.network.limit(fault, self.ports_of(fault));
+                self.network.apply(fault, &kind, &links);
+            }
             Order::Calm { fault, .. } => {
                 let bites = self.network.lift(fault);
                 self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Reset { fault, links } => {
+                self.network.limit(fault, self.ports_of(fault));
                 let bites = self.network.reset(fault, &links);
                 self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Damage { fault, node, kind, mut synced } => {
                 let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
                 let files = match self.disks.of(node) {
-                    Some(disk) => disk.damage(fault, &kind),
+                    Some(disk) => {
+                        disk.damage(fault, &kind, self.conductor.aim_of(fault).and_then(|aim| aim.file.as_deref()))
+                    }
                     None => inflict(&kind, &mut directory, &mut synced),
                 };
                 self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
@@ -99,6 +105,10 @@ impl<'a> Machine<'a> {
                 self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
             }
         }
+    }
+
+    fn ports_of(&self, fault: u32) -> &'a [u16] {
+        self.conductor.aim_of(fault).map_or(&[], |aim| &aim.ports)
     }
 
     pub(super) fn notify(&mut self, event: order::Event) {

@@ -34,6 +34,7 @@ impl<C: Cluster> World<'_, C> {
     pub(super) fn start(&mut self, node: usize, life: Life) {
         let seat = &mut self.seats[node];
         (seat.is_up, seat.is_stopped, seat.is_interrupted, seat.incarnation) = (true, false, false, life.incarnation);
+        self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "start"));
         self.notify(order::Event::Started(node));
         let answer = self.cluster.start(node, life, self.now_ns);
         let is_ready = answer.end.is_none();
@@ -56,6 +57,7 @@ impl<C: Cluster> World<'_, C> {
         let seat = &mut self.seats[node];
         (seat.is_up, seat.wake, seat.unsaid) = (false, None, None);
         seat.inbox.clear();
+        self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "crash"));
         self.traps.retain(|trap| trap.node != node);
         self.notify(order::Event::Exited { node, status, why });
     }
@@ -142,6 +144,9 @@ impl<C: Cluster> World<'_, C> {
 
     fn take(&mut self, node: usize, input: Input<C::Body>) {
         self.inputs += 1;
+        if let (Some(sequences), Input::Frame(frame)) = (&mut self.sequences, &input) {
+            sequences.received(self.now_ns, node, &frame.key, C::text(&frame.body));
+        }
         let (spins, is_trapped) = (self.spins(node), self.traps.iter().any(|trap| trap.node == node));
         let before = if is_trapped { self.cluster.files(node).unwrap_or_default() } else { Files::new() };
         let answer = self.cluster.input(node, self.now_ns, input);

@@ -32,6 +32,7 @@ pub use simulated::{Build, Simulated};
 use super::create;
 use super::processes::{Interrupts, RunEnd, Setup};
 use crate::host::exit::{UsageError, usage};
+use crate::run::behaviours::Sequences;
 use crate::run::conductor::{Conductor, Report, Task};
 use crate::run::recorder::Recorder;
 use crate::testbed::proxy::trace::Trace;
@@ -93,7 +94,7 @@ pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
     let (history, messages) = (setup.folder.file("history.jsonl"), setup.folder.file("messages.jsonl"));
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
     let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
-    let (report, mut facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files)?;
+    let (report, mut facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files, &mut None)?;
     let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } = report;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
     let counts =
@@ -113,16 +114,17 @@ pub fn run<C: Cluster>(
     cluster: C,
     files: RunIo<'_>,
 ) -> Result<VirtualReport> {
-    Ok(run_with_facts(plan, header, bound_ms, cluster, files)?.0)
+    Ok(run_with_facts(plan, header, bound_ms, cluster, files, &mut None)?.0)
 }
 
-/// The same, with what the run reached, as in `run.json`.
+/// The same, with what the run reached, as in `run.json`. If there are `sequences`, they get what the nodes met.
 pub(crate) fn run_with_facts<C: Cluster>(
     plan: &Plan,
     header: &Header,
     bound_ms: u64,
     cluster: C,
     files: RunIo<'_>,
+    sequences: &mut Option<Sequences>,
 ) -> Result<(VirtualReport, Value)> {
     let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
     let file = files.history.map(create).transpose().with_context(unwritten)?;
@@ -131,11 +133,13 @@ pub(crate) fn run_with_facts<C: Cluster>(
     let task = Task { plan, header, bound_ms, init_timeout_us: 0, is_real: false };
     let conductor = Conductor::new(task, recorder.with_context(unwritten)?);
     let mut world = World::new(conductor, plan, files.messages.map(Trace::new), cluster);
+    world.sequences = sequences.take();
     world.begin();
     if world.is_clockless {
         return Err(usage(CLOCKLESS));
     }
     play(&mut world, &files.interrupts);
+    *sequences = world.sequences.take();
     let (frames, bytes) = world.network.sent;
     let untraced = world.network.close_trace();
     let mut facts = json!({});

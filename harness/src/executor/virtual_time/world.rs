@@ -13,6 +13,7 @@ use super::cluster::{Cluster, Input, PeerFrame, Reaction};
 use super::inputs::Trap;
 use super::network::{Transit, VirtualNetwork};
 use crate::executor::inflict;
+use crate::run::behaviours::Sequences;
 use crate::run::client_op::Asked;
 use crate::run::conductor::Conductor;
 use crate::run::large_values::wire_body;
@@ -47,6 +48,8 @@ pub struct World<'a, C: Cluster> {
     pub(super) chains: Chains,
     /// The services for nodes.
     pub(super) services: Calls,
+    /// What the nodes have met, if a search wants to know.
+    pub(super) sequences: Option<Sequences>,
 }
 
 /// The state of one node.
@@ -130,6 +133,7 @@ impl<'a, C: Cluster> World<'a, C> {
             traps: Vec::new(),
             chains: Chains::default(),
             services: Calls::new(plan),
+            sequences: None,
         }
     }
 

@@ -46,7 +46,10 @@ impl Conductor<'_> {
     pub(in crate::run) fn disturb(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
         let links = self.links_of(kind)?;
         let named: Vec<(&str, &str)> = links.iter().map(|(from, to)| (self.name(*from), self.name(*to))).collect();
-        let value = described(id, kind, &json!(named));
+        let mut value = described(id, kind, &json!(named));
+        if let Some(aim) = self.aim.filter(|aim| !aim.ports.is_empty()) {
+            value["ports"] = json!(aim.ports);
+        }
         self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
         let what = match kind {
             Kind::Flap { up_us, down_us, .. } => What::Flap(Flap::new(kind, &links, *up_us, *down_us)),

@@ -83,7 +83,7 @@ impl Conductor<'_> {
     /// Handles such a node that has exited by itself.
     pub(in crate::run) fn stopped_itself(&mut self, node: usize, status: &str) {
         let Some(cause) = self.nodes[node].impaired_by else { return };
-        let fault = self.task.plan.faults.iter().find(|fault| fault.id == cause).map(|fault| &fault.fault);
+        let fault = self.planned(cause).map(|fault| &fault.fault);
         let (name, f) = (self.name(node), fault.map_or("fault", name_of));
         let restored_ns = self.nodes[node].restored_ns;
         if restored_ns.is_some_and(|restored_ns| self.nodes[node].started_ns >= restored_ns) {

@@ -17,7 +17,7 @@ mod versions;
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{FaultEntry, class_of, find, name_of};
-use temblor_workloads::plan::{Fault, Kind, LEADER, When};
+use temblor_workloads::plan::{Aim, Fault, Kind, LEADER, When};
 
 use super::conductor::Conductor;
 use super::node::MemberState;
@@ -65,18 +65,24 @@ const AWAITED_NS: u64 = 20_000_000;
 /// The longest wait for such a node if the fault has no end, in ns.
 const AWAITED_MAX_NS: u64 = 5_000_000_000;
 
-impl Conductor<'_> {
+impl<'a> Conductor<'a> {
     /// Begins the fault at this position in the plan.
     pub(super) fn begin_fault(&mut self, at: usize) {
         let fault = &self.task.plan.faults[at];
-        let (id, kind) = (fault.id, &fault.fault);
         self.aim = fault.on.as_ref();
         if self.is_queued_behind(at) || self.is_awaited(fault) {
             self.aim = None;
             return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Fault(at));
         }
         self.queued.retain(|other| *other != at);
-        self.aim.inspect(|aim| self.recorder.aim(id, aim.to_string()));
+        self.inject(fault, fault.on.as_ref());
+    }
+
+    /// Begins a fault, with its aim from the plan.
+    pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) {
+        let (id, kind) = (fault.id, &fault.fault);
+        self.aim = aim;
+        aim.filter(|aim| !aim.role.is_empty()).inspect(|aim| self.recorder.aim(id, aim.to_string()));
         let begun = match kind {
             _ if fault.process().is_some() => self.hit_daemon(fault),
             kind if kind.changes_members() => self.change_members(fault),
@@ -110,6 +116,16 @@ impl Conductor<'_> {
             }
         }
         self.aim = None;
+    }
+
+    /// Whether all faults in force are crashes, or wait for their moment to be one.
+    pub(super) fn has_only_crashes(&self) -> bool {
+        self.faults.values().all(|active| matches!(active.what, What::Reboot(_)))
+    }
+
+    /// Whether no fault is in force, except for crashes whose nodes have been started again.
+    pub(super) fn is_undisturbed(&self) -> bool {
+        self.faults.values().all(|active| matches!(&active.what, What::Reboot(of) if of.is_lifted))
     }
 
     /// Notes the faults of the plan that were impossible.
@@ -215,7 +231,7 @@ impl Conductor<'_> {
 
     /// The nodes that the beginning fault hits if it names none.
     fn all_aimed_at(&self) -> Vec<usize> {
-        self.aim.map_or_else(
+        self.aim.filter(|aim| !aim.role.is_empty()).map_or_else(
             || (0..self.nodes.len()).collect(),
             |aim| self.layout.roles[self.role_named(&aim.role)].nodes.clone(),
         )

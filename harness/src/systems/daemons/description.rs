@@ -19,6 +19,7 @@ use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP};
 use super::workload::OwnWorkload;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
+use crate::config::search::ExpectedFailure;
 
 /// The version of the format.
 const FORMAT: i64 = 1;
@@ -59,6 +60,9 @@ pub struct Description {
     /// Promises that some fault is known to break.
     #[serde(default)]
     pub breaks: Vec<String>,
+    /// The failures that a search counts, and goes on.
+    #[serde(default)]
+    pub(crate) expected: Vec<Spanned<ExpectedFailure>>,
     /// The default faults.
     #[serde(default = "all")]
     pub nemesis: Vec<String>,
@@ -330,6 +334,7 @@ impl Description {
             }
         }
         self.check_guarantees()?;
+        ExpectedFailure::check(&self.expected)?;
         self.check_features(text)
     }
 

@@ -15,6 +15,8 @@ const TERM: &str = "<term>";
 const GROUP: &str = "<group>";
 /// The longest such name, in characters.
 const GROUP_MAX: usize = 1_000;
+/// How much of a line a fault can wait for, in characters.
+const LINE_MAX: usize = 2_000;
 /// The size of a read, in bytes.
 const PIECE: u64 = 1 << 20;
 
@@ -53,6 +55,8 @@ pub(crate) enum Sign {
     Event(String),
     /// A text that is forbidden, or that looks like a crash.
     Hit(Hit),
+    /// The beginning of any line.
+    Line(String),
 }
 
 /// How much of a log to read.
@@ -151,6 +155,7 @@ impl Claims {
             self.forbidden.take_if(|_| self.last.is_some_and(|last| line.contains(last)));
             let forbidden = self.forbidden.as_ref().filter(|_| may_match);
             signs.extend(forbidden.and_then(|forbidden| forbidden.hit(&lines[at..])).map(Sign::Hit));
+            signs.push(Sign::Line(line.chars().take(LINE_MAX).collect()));
         }
     }
 }

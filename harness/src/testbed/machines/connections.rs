@@ -110,11 +110,23 @@ impl Connections {
     }
 
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
-    pub fn reset_all(&mut self, from: usize, to: usize, target: ResetTarget) -> (Vec<RouterFrame>, u64) {
+    #[cfg(test)]
+    fn reset_all(&mut self, from: usize, to: usize, target: ResetTarget) -> (Vec<RouterFrame>, u64) {
+        self.reset_on(&[], (from, to), target)
+    }
+
+    /// The same for those with one of these ports, if any are named.
+    pub(super) fn reset_on(
+        &mut self,
+        ports: &[u16],
+        (from, to): (usize, usize),
+        target: ResetTarget,
+    ) -> (Vec<RouterFrame>, u64) {
         let (mut sent, mut count) = (Vec::new(), 0);
         for (ends, connection) in &mut self.all {
             let accepter = if connection.opener == ends.1 { ends.2 } else { ends.1 };
-            let is_meant = (connection.opener.machine, accepter.machine) == (from, to);
+            let is_meant = (connection.opener.machine, accepter.machine) == (from, to)
+                && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&connection.opener.port));
             let is_there = if target == ResetTarget::Opener { connection.is_reset } else { connection.is_open() };
             if is_meant && is_there {
                 sent.extend(connection.reset(ends, target));

@@ -115,6 +115,7 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
         // A power failure must not undo the set-up.
         sync();
     }
+    let _ = std::fs::remove_file(blueprint.logs.join(super::preparing(&blueprint.name)));
     let daemons: Result<Vec<(Pid, &Program)>, String> =
         blueprint.daemons.iter().map(|daemon| Ok((start(blueprint, daemon)?, daemon))).collect();
     let daemons = daemons?;

@@ -1,13 +1,13 @@
 //! A link: one ordered pair of machines. It decides the fate of packets, and keeps those that wait.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use temblor_workloads::link::{ActiveFault, Decision, Frame};
 use temblor_workloads::plan::PartitionMode;
 
 use super::packet::HEADERS;
 use crate::testbed::proxy::LinkCounters;
-use crate::testbed::proxy::policy::{Marks, Policy};
+use crate::testbed::proxy::policy::{Marks, Policy, Ports};
 use crate::testbed::proxy::queue::{After, Gate};
 
 /// The capacity of a link's queue, in bytes. Further packets are lost, as in any router.
@@ -20,8 +20,8 @@ pub struct MachineLink {
     pub policy: Policy,
     /// Its counters.
     pub counters: LinkCounters,
-    /// Waiting frames, in their order.
-    line: VecDeque<Kept>,
+    /// Waiting frames, in their order. Those of a port that a fault names don't hold the others up.
+    lines: BTreeMap<Ports, VecDeque<Kept>>,
     /// Frames that faults have set aside, so that others overtake them.
     aside: Vec<Kept>,
     waiting: usize,
@@ -48,6 +48,7 @@ struct Kept {
     frame: Vec<u8>,
     in_ns: u64,
     gate: Gate,
+    ports: Ports,
     /// Its position among all frames.
     place: u64,
     /// The fault that set it aside, until another frame overtakes it.
@@ -74,22 +75,28 @@ impl MachineLink {
 
     /// Whether frames wait.
     pub fn is_waiting(&self) -> bool {
-        !self.line.is_empty() || !self.aside.is_empty()
+        !self.lines.is_empty() || !self.aside.is_empty()
     }
 
     /// Decides the fate of a new frame. `on_link` is the frame from the point of view of faults.
-    pub fn admit(&mut self, seed: u64, on_link: Frame<'_>, frame: &[u8]) -> Forwarding {
+    #[cfg(test)]
+    fn admit(&mut self, seed: u64, on_link: Frame<'_>, frame: &[u8]) -> Forwarding {
+        self.admit_between(seed, on_link, [0; 2], frame)
+    }
+
+    /// The same for a packet between these ports.
+    pub(super) fn admit_between(&mut self, seed: u64, on_link: Frame<'_>, ports: Ports, frame: &[u8]) -> Forwarding {
         self.counters.tally.frames_in += 1;
         self.counters.tally.bytes_in += on_link.bytes;
         self.count += 1;
         if self.policy.is_clear() && !self.is_waiting() {
             return Forwarding::Passes(1);
         }
-        let decision = self.policy.decide(seed, on_link);
-        self.obey(decision, on_link.at_ns, frame)
+        let decision = self.policy.decide_between(seed, on_link, ports);
+        self.obey(decision, on_link.at_ns, (self.policy.named(ports), frame))
     }
 
-    fn obey(&mut self, decision: Decision, in_ns: u64, frame: &[u8]) -> Forwarding {
+    fn obey(&mut self, decision: Decision, in_ns: u64, (ports, frame): (Ports, &[u8])) -> Forwarding {
         let tally = &mut self.counters.tally;
         let gate = match (decision.blocked, decision.delayed_by) {
             (Some((id, PartitionMode::Hold)), _) => {
@@ -112,11 +119,11 @@ impl MachineLink {
         };
         let copies = 1 + u32::from(decision.blocked.is_none() && decision.doubled_by.is_some());
         self.counters.tally.doubled += u64::from(copies - 1);
-        if gate == Gate::Open && self.line.is_empty() {
+        if gate == Gate::Open && !self.lines.contains_key(&ports) {
             return Forwarding::Passes(copies);
         }
         for _ in 0..copies {
-            if let Some(id) = self.keep(frame, in_ns, gate, decision.set_aside_by) {
+            if let Some(id) = self.keep((ports, frame), in_ns, gate, decision.set_aside_by) {
                 return Forwarding::Lost(id);
             }
         }
@@ -128,18 +135,18 @@ impl MachineLink {
     }
 
     /// Queues a frame. If there is no room, returns the responsible fault.
-    fn keep(&mut self, frame: &[u8], in_ns: u64, gate: Gate, overtakes: Option<u32>) -> Option<u32> {
+    fn keep(&mut self, (ports, frame): (Ports, &[u8]), in_ns: u64, gate: Gate, overtakes: Option<u32>) -> Option<u32> {
         if self.waiting + frame.len() > WAITING_MAX {
-            let fault = self.line.iter().chain(&self.aside).find_map(Kept::fault);
+            let fault = self.lines.values().flatten().chain(&self.aside).find_map(Kept::fault);
             self.counters.tally.dropped += 1;
             return Some(fault.unwrap_or(0));
         }
         self.waiting += frame.len();
-        let kept = Kept { frame: frame.to_vec(), in_ns, gate, place: self.count, overtakes };
+        let kept = Kept { frame: frame.to_vec(), in_ns, gate, ports, place: self.count, overtakes };
         if overtakes.is_some() {
             self.aside.push(kept)
         } else {
-            self.line.push_back(kept)
+            self.lines.entry(ports).or_default().push_back(kept)
         }
         None
     }
@@ -147,15 +154,20 @@ impl MachineLink {
     /// Sends the frames that are due. Returns when the next one is due, in ns, if known.
     pub fn release(&mut self, now_ns: u64, mut send: impl FnMut(&[u8])) -> Option<u64> {
         let mut due_ns = None;
-        while let Some(first) = self.line.front_mut() {
-            let next = first.next(&mut self.policy, now_ns);
-            if let Next::Stay(until_ns) = next {
-                due_ns = until_ns;
-                break;
+        let mut lines = std::mem::take(&mut self.lines);
+        for line in lines.values_mut() {
+            while let Some(first) = line.front_mut() {
+                let next = first.next(&mut self.policy, now_ns);
+                if let Next::Stay(until_ns) = next {
+                    due_ns = due_ns.into_iter().chain(until_ns).min();
+                    break;
+                }
+                let kept = line.pop_front().expect("it was just seen");
+                self.part_with(&kept, &next, now_ns, &mut send);
             }
-            let kept = self.line.pop_front().expect("it was just seen");
-            self.part_with(&kept, &next, now_ns, &mut send);
         }
+        lines.retain(|_, line| !line.is_empty());
+        self.lines = lines;
         for kept in std::mem::take(&mut self.aside) {
             let mut kept = kept;
             match kept.next(&mut self.policy, now_ns) {
@@ -215,7 +227,7 @@ impl Kept {
 
     /// What it must do now, with the current faults.
     fn next(&mut self, policy: &mut Policy, now_ns: u64) -> Next {
-        match (policy.after(self.gate), self.gate) {
+        match (policy.after_between(self.gate, self.ports), self.gate) {
             (After::Stay, Gate::Until(_, until_ns)) if until_ns <= now_ns => Next::Go,
             (After::Stay, Gate::Until(_, until_ns)) => Next::Stay(Some(until_ns)),
             (After::Stay, _) => Next::Stay(None),
@@ -225,7 +237,7 @@ impl Kept {
                 policy.bite(id, 1);
                 Next::Stay(None)
             }
-            (After::Lost, _) => Next::Lost(policy.cut().map_or(0, |(id, _)| id)),
+            (After::Lost, _) => Next::Lost(policy.cut_between(self.ports).map_or(0, |(id, _)| id)),
         }
     }
 }
@@ -319,6 +331,19 @@ mod tests {
         let fates: Vec<Forwarding> = (0..5).map(|_| link.admit(7, on_link, &frame)).collect();
         let waits = Forwarding::Waits(Some(1), None);
         assert_eq!(fates, [waits, waits, waits, waits, Forwarding::Lost(1)]);
+    }
+
+    #[test]
+    fn a_fault_of_one_port_neither_meets_nor_holds_up_the_packets_of_another() {
+        let mut link = link(&[cut(PartitionMode::Hold), Kind::Delay { delay_us: 1, links: vec![] }]);
+        link.policy.limit(1, &[7000]);
+        for (name, ports) in [(b'a', [40_000, 7000]), (b'b', [40_000, 7001]), (b'c', [7000, 40_001])] {
+            let frame = [&[0; HEADERS][..], &[name]].concat();
+            link.admit_between(7, Frame { from: 0, to: 1, key: b"", bytes: 1, at_ns: 0 }, ports, &frame);
+        }
+        assert_eq!(release(&mut link, 1_000), ("b".to_owned(), None));
+        assert_eq!(link.lift(1).unwrap().frames, 2);
+        assert_eq!(release(&mut link, 1_001), ("ac".to_owned(), None));
     }
 
     #[test]

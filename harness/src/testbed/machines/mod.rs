@@ -47,3 +47,8 @@ pub(crate) use furnish::{BOOT_VARIABLE, boot_id};
 pub(crate) use furnish::{seen_inside, user_inside};
 pub(crate) use init::EXITED;
 pub(crate) use init::ended_daemon;
+
+/// The name of the file beside the logs that exists until the preparations of this machine are complete.
+pub(crate) fn preparing(machine: &str) -> String {
+    format!("{machine}.preparing")
+}

@@ -89,6 +89,16 @@ impl MachineNetwork {
         self.router.with(|board| board.apply(id, kind, links));
     }
 
+    /// Limits the fault `id` to these ports, before it begins.
+    pub(crate) fn limit(&self, id: u32, ports: &[u16]) {
+        self.router.with(|board| board.limit(id, ports));
+    }
+
+    /// Resets the connections on these links that the fault `id` is for.
+    pub(crate) fn reset_for(&self, id: u32, links: &[(usize, usize)]) -> Bites {
+        self.router.with(|board| board.reset_for(Some(id), links))
+    }
+
     /// Ends the fault `id`. Its delayed packets continue. Returns its effects on each link.
     pub fn lift(&self, id: u32) -> Bites {
         self.router.with(|board| board.lift(id))

@@ -1,7 +1,7 @@
 //! The switchboard: every packet between machines passes here, and meets its fate. The harness changes its state and the router
 //! reads it, under one lock.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Arc;
 
@@ -43,6 +43,8 @@ pub struct Switchboard {
     /// The links with waiting frames.
     waiting: BTreeSet<usize>,
     connections: Connections,
+    /// The ports of the faults that are limited to some, by their ids.
+    ports: BTreeMap<u32, Vec<u16>>,
     journal: PacketJournal,
     /// The watched frames.
     pub lookout: Lookout,
@@ -73,6 +75,7 @@ impl Switchboard {
             links: (0..count * count).map(|_| MachineLink::default()).collect(),
             waiting: BTreeSet::new(),
             connections: Connections::default(),
+            ports: BTreeMap::new(),
             lookout: Lookout::default(),
             journal: PacketJournal::new(Trace::new(trace), &names),
             losses: Losses::default(),
@@ -112,7 +115,7 @@ impl Switchboard {
         let is_open = self.connections.note(&packet, in_ns);
         // Packets have no keys, so random decisions depend on their number.
         let on_link = Frame { from: machine, to, key: b"", bytes, at_ns: in_ns };
-        let fate = self.links[at].admit(self.seed, on_link, frame);
+        let fate = self.links[at].admit_between(self.seed, on_link, [packet.from.port, packet.to.port], frame);
         let (what, fault, out_ns) = match fate {
             Forwarding::Lost(id) => {
                 self.connections.lost(&packet, frame);
@@ -161,6 +164,11 @@ impl Switchboard {
         next_ns
     }
 
+    /// Limits a fault to these ports, before it begins.
+    pub(super) fn limit(&mut self, id: u32, ports: &[u16]) {
+        self.ports.insert(id, ports.to_vec());
+    }
+
     /// Begins a fault on these links.
     pub fn apply(&mut self, id: u32, kind: &Kind, links: &[(usize, usize)]) {
         for (from, to) in links {
@@ -168,12 +176,13 @@ impl Switchboard {
             let fault = fault.expect("a fault of processes is none of the network's");
             let (effect, at) = (fault.effect, self.place(*from, *to));
             self.links[at].apply(fault);
+            self.ports.get(&id).inspect(|ports| self.links[at].policy.limit(id, ports));
             let target = match effect {
                 FaultEffect::Cut(PartitionMode::Reset) => ResetTarget::Both,
                 FaultEffect::HalfOpen => ResetTarget::Accepter,
                 _ => continue,
             };
-            let closed = self.break_connections((*from, *to), target);
+            let closed = self.break_connections(Some(id), (*from, *to), target);
             self.links[at].policy.close(id, closed);
         }
     }
@@ -188,12 +197,12 @@ impl Switchboard {
             let (from, to) = (at / count, at % count);
             bites.push(FaultImpact::new((from, to), &marks));
             if was_half_open {
-                self.break_connections((from, to), ResetTarget::Opener);
+                self.break_connections(Some(id), (from, to), ResetTarget::Opener);
             }
         }
         self.release();
         for bite in &bites {
-            if self.links[self.place(bite.from, bite.to)].policy.cut().is_none() {
+            if !self.links[self.place(bite.from, bite.to)].policy.cuts_any_port() {
                 let late = self.connections.late(bite.from, bite.to);
                 self.send_all(late);
             }
@@ -203,8 +212,13 @@ impl Switchboard {
 
     /// Resets all connections on these links once. Returns the effects on each.
     pub fn reset_connections(&mut self, links: &[(usize, usize)]) -> Bites {
+        self.reset_for(None, links)
+    }
+
+    /// The same within the ports of a fault.
+    pub(super) fn reset_for(&mut self, id: Option<u32>, links: &[(usize, usize)]) -> Bites {
         let reset = |link: &(usize, usize)| {
-            let connections = self.break_connections(*link, ResetTarget::Both);
+            let connections = self.break_connections(id, *link, ResetTarget::Both);
             FaultImpact::new(*link, &Marks { connections, ..Marks::default() })
         };
         links.iter().map(reset).collect()
@@ -243,8 +257,9 @@ impl Switchboard {
         self.send_all(sent);
     }
 
-    fn break_connections(&mut self, (from, to): (usize, usize), target: ResetTarget) -> u64 {
-        let (sent, count) = self.connections.reset_all(from, to, target);
+    fn break_connections(&mut self, id: Option<u32>, (from, to): (usize, usize), target: ResetTarget) -> u64 {
+        let ports = id.and_then(|id| self.ports.get(&id)).map_or(&[][..], Vec::as_slice);
+        let (sent, count) = self.connections.reset_on(ports, (from, to), target);
         self.send_all(sent);
         count
     }

@@ -24,7 +24,7 @@ mod bell;
 mod buffer;
 mod connection;
 mod counters;
-mod frames;
+pub(crate) mod frames;
 pub(crate) mod framing;
 mod inlet;
 mod link;

@@ -3,11 +3,16 @@
 //! [`temblor_workloads::link::decide`] decides the fate of a frame, as in all executors. This module adds what only a network
 //! in real time needs: evidence, and the fate of delayed frames after a fault has ended.
 
+use std::collections::BTreeMap;
+
 use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame, decide};
 use temblor_workloads::plan::PartitionMode;
 
 use super::queue::{After, Gate};
 use super::residence::Residence;
+
+/// The ports of a packet's sender and receiver.
+pub(crate) type Ports = [u16; 2];
 
 /// The faults in force on one link, in the order in which they began.
 #[derive(Debug, Default)]
@@ -15,6 +20,8 @@ pub struct Policy {
     active: Vec<ActiveFault>,
     /// The effects of each of `active`.
     marks: Vec<Marks>,
+    /// The ports of those that are limited to some, by their ids.
+    ports: BTreeMap<u32, Vec<u16>>,
 }
 
 /// The effects of a fault on one link.
@@ -40,7 +47,35 @@ impl Policy {
     pub fn remove(&mut self, id: u32) -> Option<Marks> {
         let at = self.position(id)?;
         self.active.remove(at);
+        self.ports.remove(&id);
         Some(self.marks.remove(at))
+    }
+
+    /// Limits a fault in force to these ports.
+    pub(crate) fn limit(&mut self, id: u32, ports: &[u16]) {
+        self.ports.insert(id, ports.to_vec());
+    }
+
+    /// The ports of a packet that some fault is limited to; 0 for any other.
+    pub(crate) fn named(&self, ports: Ports) -> Ports {
+        ports.map(|port| if self.ports.values().flatten().any(|named| *named == port) { port } else { 0 })
+    }
+
+    fn meets(&self, id: u32, ports: Ports) -> bool {
+        self.ports.get(&id).is_none_or(|named| ports.iter().any(|port| named.contains(port)))
+    }
+
+    /// Like [`Policy::decide`], by the faults that a packet between these ports meets.
+    pub(crate) fn decide_between(&mut self, seed: u64, frame: Frame<'_>, ports: Ports) -> Decision {
+        let others = Vec::from_iter((0..self.active.len()).filter(|at| !self.meets(self.active[*at].id, ports)));
+        let aside =
+            Vec::from_iter(others.iter().rev().map(|at| (*at, self.active.remove(*at), self.marks.remove(*at))));
+        let decision = self.decide(seed, frame);
+        for (at, fault, marks) in aside.into_iter().rev() {
+            self.active.insert(at, fault);
+            self.marks.insert(at, marks);
+        }
+        decision
     }
 
     /// The ids of the faults in force.
@@ -102,10 +137,15 @@ impl Policy {
     /// The fate of frames behind this gate after a change of faults. When a delay ends, its frames continue. When a partition
     /// ends, its frames meet the remaining cuts.
     pub fn after(&self, gate: Gate) -> After {
+        self.after_between(gate, [0; 2])
+    }
+
+    /// The same for packets between these ports.
+    pub(crate) fn after_between(&self, gate: Gate, ports: Ports) -> After {
         match gate {
             Gate::Until(id, _) | Gate::Lift(id) if self.is_in_force(id) => After::Stay,
             Gate::Open | Gate::Until(..) => After::Go,
-            Gate::Lift(_) => match self.cut() {
+            Gate::Lift(_) => match self.cut_between(ports) {
                 None => After::Go,
                 Some((id, PartitionMode::Hold)) => After::Held(id),
                 Some((_, PartitionMode::Drop | PartitionMode::Reset)) => After::Lost,
@@ -115,7 +155,17 @@ impl Policy {
 
     /// The first cut, if the link is cut.
     pub fn cut(&self) -> Option<(u32, PartitionMode)> {
-        self.active.iter().find_map(|fault| match fault.effect {
+        self.cut_between([0; 2])
+    }
+
+    /// Whether it is cut for any packet.
+    pub(crate) fn cuts_any_port(&self) -> bool {
+        self.ports.values().flatten().chain(&[0]).any(|port| self.cut_between([*port; 2]).is_some())
+    }
+
+    /// The first cut that a packet between these ports meets.
+    pub(crate) fn cut_between(&self, ports: Ports) -> Option<(u32, PartitionMode)> {
+        self.active.iter().filter(|fault| self.meets(fault.id, ports)).find_map(|fault| match fault.effect {
             FaultEffect::Cut(mode) => Some((fault.id, mode)),
             FaultEffect::HalfOpen => Some((fault.id, PartitionMode::Drop)),
             _ => None,

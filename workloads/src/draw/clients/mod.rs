@@ -1,5 +1,6 @@
 //! What the clients of a plan ask for.
 
+mod holders;
 pub(super) mod objects;
 mod operations;
 mod targeting;

@@ -25,6 +25,23 @@ impl Draft<'_> {
         if self.setting.features.large_values && !self.one_in(3) {
             self.draw_sizes();
         }
+        self.enlarge_scenes();
+    }
+
+    /// Makes the values of some scenes large, as far as the budget allows.
+    fn enlarge_scenes(&mut self) {
+        let times = std::mem::take(&mut self.scenery.large);
+        let is_meant =
+            |of: &&Operation| of.ask.has_value() && times.iter().any(|time| time.contains(&due_us(&of.when)));
+        let numbers: Vec<u64> = self.plan.operations.iter().filter(is_meant).map(|of| of.number).collect();
+        let mut left = budget(self.setting.asks) - self.plan.sizes.values().map(|size| u64::from(*size)).sum::<u64>();
+        for number in numbers {
+            let size = self.log_uniform(KILOBYTES.0, HUGE.1);
+            if size <= left && !self.plan.sizes.contains_key(&number) {
+                left -= size;
+                self.plan.sizes.insert(number, size as u32);
+            }
+        }
     }
 
     /// Moves the first writes to a register that nobody writes again, so that no write covers a loss of data.

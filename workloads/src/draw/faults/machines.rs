@@ -96,8 +96,12 @@ impl Draft<'_> {
         let count = self.any_of(&[0, 0, self.plan.nodes.len() / 2, usize::MAX, usize::MAX, usize::MAX]);
         let others = others.into_iter().take(if is_named { count } else { 0 });
         let others: Vec<String> = others.filter(|other| self.enlists(other)).collect();
+        self.power_failure_of([vec![node], others].concat(), lasts_us)
+    }
+
+    pub(in crate::draw) fn power_failure_of(&mut self, nodes: Vec<String>, lasts_us: u64) -> Kind {
         let wait_us = if self.one_in(3) { lasts_us / 2 } else { 0 };
-        Kind::PowerFailure { nodes: [vec![node], others].concat(), keep_ppm: self.keep_ppm(), wait_us }
+        Kind::PowerFailure { nodes, keep_ppm: self.keep_ppm(), wait_us }
     }
 
     pub(in crate::draw) fn crash_at_io(&mut self, node: String) -> Kind {
@@ -146,7 +150,8 @@ impl Draft<'_> {
     /// Gives the nodes of a real system their disks, if the plan needs them.
     pub(in crate::draw) fn draw_disk(&mut self) {
         let needs = |kind: &Kind| kind.needs_disk() || self.setting.is_real() && kind.is_of_disk();
-        if self.plan.faults.iter().any(|fault| needs(&fault.fault)) {
+        let is_wanted = self.guide.is_some_and(|guide| guide.serves_disks) || self.watches_disks();
+        if is_wanted || self.plan.faults.iter().any(|fault| needs(&fault.fault)) {
             self.plan.surroundings.disk =
                 Some(Disk { sync_us: self.log_uniform(SYNC_US.0, SYNC_US.1), ..Disk::default() });
         }

@@ -2,7 +2,9 @@
 
 use rand::seq::SliceRandom;
 
-use super::swarm::Swarm;
+use super::Slot;
+use super::grammar::Point;
+use super::grammar::Value::{CompleteCopy, Follower, FormerLeader, LaggingCopy, NoLeader};
 use crate::draw::Draft;
 use crate::faults::{ACTION, FaultEntry};
 use crate::plan::{LEADER, Scene};
@@ -22,6 +24,12 @@ pub(super) struct Cast {
 }
 
 impl Cast {
+    /// The nodes at the other end of the links of any of its nodes.
+    pub fn linked_with(&self, node: &str) -> Vec<String> {
+        let focus = std::iter::once(&self.focus).filter(|_| self.linked.iter().any(|other| other == node));
+        self.linked.iter().chain(focus).filter(|other| *other != node).cloned().collect()
+    }
+
     /// Whether all its links lead to other roles.
     pub fn is_between_roles(&self) -> bool {
         !self.linked.is_empty() && self.linked.iter().all(|node| !self.peers.contains(node))
@@ -34,34 +42,23 @@ impl Cast {
 }
 
 impl Draft<'_> {
-    /// Begins a scene with its main fault; `None` if none is possible at this time. The first node stands for the leader.
-    pub(super) fn draw_cast(
-        &mut self,
-        swarm: &Swarm,
-        at_us: u64,
-        requested: Option<&str>,
-    ) -> Option<(&'static FaultEntry, Cast)> {
-        let (first, is_requested) = (self.plan.nodes[0].clone(), requested.is_some());
-        let mut faults = requested.map_or_else(|| swarm.faults.clone(), |name| self.meant_by(name));
-        // A spare is out until it joins, so that has to come first.
-        faults.retain(|fault| self.has(fault.name) && (fault.name != "join" || at_us == 0));
-        let is_early = self.limits_crashes() && self.victims.is_empty() && at_us < self.plan.length_us / 3;
-        if is_early && !faults.iter().all(|fault| fault.ends_lives()) || !self.recovers() && self.kills_left() == 0 {
-            faults.retain(|fault| !fault.ends_lives());
-        }
-        let is_alone = self.plan.nodes.len() > 1
-            && self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).count() < 2;
-        if faults.is_empty() || is_alone {
-            return None;
-        }
-        let fault = self.main_fault(&faults);
-        // With the names of the scene before, the first node is the former leader.
+    /// Begins a scene; `None` if the model lets no node have its main fault. The first node stands for the leader.
+    pub(super) fn draw_cast(&mut self, slot: &Slot<'_>, point: &Point) -> Option<Cast> {
+        let (first, fault, at_us) = (self.plan.nodes[0].clone(), point.fault, slot.time.start);
         let joins = fault.name == "join";
-        let renames = self.may_rename() && !joins && (at_us == 0 || is_requested || !self.one_in(10));
-        let aims = self.setting.leader && self.dies_us(&first) == u64::MAX && (is_requested || !self.one_in(4));
+        let renames = self.may_rename() && !joins && !slot.is_first_start;
         // Little happens once a leader for good is dead.
         let is_spared = fault.ends_lives() && !self.recovers() && at_us < self.plan.length_us / 2;
-        let mut focus = if aims && !is_spared { first.clone() } else { self.survivor() };
+        let is_alive = |node: &&String| self.dies_us(node) == u64::MAX;
+        let followers: Vec<String> = self.plan.nodes[1..].iter().filter(is_alive).cloned().collect();
+        let is_follower = point.is_any(&[Follower, LaggingCopy])
+            || point.is(NoLeader) && !point.is(FormerLeader)
+            || point.is(CompleteCopy) && !self.one_in(3);
+        let mut focus = match self.setting.leader && !followers.is_empty() && !slot.is_first_start {
+            true if is_follower || is_spared || self.dies_us(&first) < u64::MAX => self.any_of(&followers),
+            true => first.clone(),
+            false => self.survivor(),
+        };
         if fault.ends_lives() && self.recovers() && !self.enlists(&focus) {
             focus = self.victims.first()?.0.clone();
         }
@@ -71,7 +68,8 @@ impl Draft<'_> {
         if fault.damages() {
             focus = self.damaged(focus);
         }
-        if self.setting.is_real() || self.elects() && self.may_rename() {
+        self.plan.surroundings.from_first_start |= slot.is_first_start;
+        if self.setting.is_real() && !slot.is_first_start || !self.setting.is_real() && renames {
             let wait_us = if self.setting.is_real() {
                 self.setting.bound_ms.saturating_mul(1_000)
             } else {
@@ -88,7 +86,7 @@ impl Draft<'_> {
             linked.retain(|node| is_peer(&node));
             linked.shuffle(&mut self.chance);
         }
-        Some((fault, Cast { focus, peers, linked, knows_leader: renames }))
+        Some(Cast { focus, peers, linked, knows_leader: renames })
     }
 
     /// The faults that a requested name stands for.

@@ -1,73 +1,105 @@
-//! Scenes: a few overlapping faults around one node, at the pace of the system.
+//! Scenes: a few overlapping faults around one node, at the pace of the system. Each is a point of the grammar (`grammar.rs`).
 //!
 //! ```text
-//! scene = who [prelude] [frame] main [meanwhile] [aftermath] requests
-//! who        the leader, the former leader, or a follower; the main fault may take a majority or all nodes with it
-//! prelude    the link to or from one peer is slow or unreliable, so that requests are repeated; or its disk is slow
-//! frame      its links are cut, mostly in one direction, from before the main fault until after it; old packets arrive late
-//! main       any fault, mostly for so long that the others react; due by the clock, or at an event
-//! meanwhile  the others get a burst of writes, restart, or run an action
-//! aftermath  while it catches up, it or the leader is hit again, its links are unreliable, or it is given the chance to lead
+//! situation ─────▶ moment ─▶ main fault ──────▶ sequel ─▶ calm
+//!   links: slow ──▶ cut ───────────────────▶
+//!                            the others meanwhile
 //! ```
 //!
-//! Each run draws how often each optional part occurs (swarm testing), so rare combinations are dense in some runs. All times are
-//! percentages of the run's pace: the patience of the system's model.
+//! All times are percentages of the run's pace: the patience of the system's model.
 
-mod aftermath;
 mod cast;
+mod ending;
 mod faults;
-mod membership;
+pub(super) mod grammar;
+mod links;
+mod moments;
+mod points;
 mod requests;
 mod roles;
+mod sequels;
+mod situations;
 mod swarm;
 
+use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
 use rand::seq::SliceRandom;
 
+use super::guide::{DrawnScene, Revisit};
 use super::{Draft, OVERDUE_US};
-use crate::faults::{ACTION, FaultEntry, MEMBERSHIP};
-use crate::plan::{Aim, Anchor, Direction, Link, Seen, When};
+use crate::faults::FaultEntry;
+use crate::faults::traits::{CRASHES, ON_MEMBERS};
+use crate::generator::Generator;
+use crate::plan::Aim;
 use cast::Cast;
+use grammar::{Point, Value};
 pub(super) use roles::Spent;
 use swarm::Swarm;
 
 /// The calm time before the faults of a scene, and after them.
 const BEFORE: u64 = 20;
 const AFTER: u64 = 60;
+/// The usual time for a situation to come about.
 const PRELUDE: u64 = 120;
+/// The time that a node has to catch up.
+const CATCH_UP: RangeInclusive<u64> = 40..=200;
+/// A moment, for the pace.
+const BRIEF: RangeInclusive<u64> = 5..=20;
 /// A fault that the others don't react to, one that ends while they do, and one that outlasts their reaction.
 const SHORT: RangeInclusive<u64> = 30..=95;
 const CLOSE: RangeInclusive<u64> = 100..=220;
 const LONG: RangeInclusive<u64> = 300..=400;
 /// One that also outlasts the time-outs of connections and sessions.
 const VERY_LONG: RangeInclusive<u64> = 500..=800;
-/// The longest scene with a long fault and no aftermath, and the longest one with a short fault and no prelude.
-const SCENE_MAX: u64 = BEFORE + PRELUDE + *LONG.end() + AFTER;
+/// The longest scene with a long fault and no sequel, and the longest one with a short fault and no prelude.
+pub(super) const SCENE_MAX: u64 = BEFORE + PRELUDE + *LONG.end() + AFTER;
 const SCENE_MIN: u64 = BEFORE + *SHORT.end() + AFTER;
 /// The most scenes of a plan; with a very short patience they are spread over the run.
 const SCENES_MAX: u64 = 2_000;
 
+/// What the scenes of a plan leave to be done when all are drawn, and what a search wants to know of them.
+#[derive(Debug, Default)]
+pub(super) struct Scenery {
+    pub drawn: Vec<DrawnScene>,
+    /// The times without requests, and those with large values.
+    quiet: Vec<Range<u64>>,
+    pub large: Vec<Range<u64>>,
+    /// The file that each damage is for, by its id.
+    files: BTreeMap<u32, String>,
+    /// When all data is read before the last restart, us.
+    last_reads: Option<Range<u64>>,
+}
+
+/// The place of a scene in its plan.
+#[derive(Clone)]
+struct Slot<'a> {
+    /// Its beginning, and its latest end.
+    time: Range<u64>,
+    /// The name that its main fault has to have an effect for.
+    requested: Option<&'a str>,
+    revisit: Option<&'a Revisit>,
+    is_first_start: bool,
+}
+
 /// A scene in the making.
 struct Sketch<'a> {
     swarm: &'a Swarm,
+    slot: &'a Slot<'a>,
+    point: Point,
     cast: Cast,
-    /// The main fault, and when it is in force.
-    fault: &'static FaultEntry,
+    /// When the main fault is in force, if its moment comes at once.
     time: Range<u64>,
-    /// Whether the user asked for that fault, so that it has to bite.
-    is_requested: bool,
-    /// The scene has to end by then, us.
-    deadline_us: u64,
 }
 
-impl Draft<'_> {
+impl<'a> Draft<'a> {
     /// Whether this is a real system, and each requested fault can have a scene.
     pub(super) fn has_room_for_scenes(&self) -> bool {
         let needed_us = self.percent(SCENE_MAX).saturating_mul(self.plan.requested.len().max(1) as u64);
         let crashes = self.faults.iter().any(|fault| fault.ends_lives());
         let may_crash = self.recovers() && self.setting.faulty_max > 0;
-        self.setting.is_real() && !self.faults.is_empty() && needed_us <= self.plan.length_us && (may_crash || !crashes)
+        let has_time = needed_us <= self.plan.length_us || self.guide.is_some();
+        self.setting.is_real() && !self.faults.is_empty() && has_time && (may_crash || !crashes)
     }
 
     /// Fills the run of a real system with scenes, one for each requested fault among them.
@@ -113,19 +145,21 @@ impl Draft<'_> {
     }
 
     /// The last of the requested faults comes first.
-    fn fill_scenes(&mut self, until_us: u64, mut requested: Vec<String>) {
+    fn fill_scenes(&mut self, end_us: u64, mut requested: Vec<String>) {
         self.sort();
         let (swarm, mut at_us) = (self.draw_swarm(), 0);
+        let until_us = end_us - self.time_for_last_restart(requested.len());
+        let mut revisits = self.guide.iter().flat_map(|guide| &guide.revisits).collect::<Vec<_>>().into_iter();
+        let first_start = self.guide.and_then(|guide| guide.first_start.as_ref());
         while at_us + self.percent(SCENE_MIN) <= until_us {
-            let wanted = requested.pop();
+            let (wanted, is_first_start) = (requested.pop(), at_us == 0 && first_start.is_some());
             let deadline_us = until_us.saturating_sub(self.percent(SCENE_MAX) * requested.len() as u64);
-            let end_us = self.for_target(&swarm, wanted.as_deref(), |draft, wanted| {
-                draft.draw_scene(&swarm, at_us..deadline_us, wanted)
-            });
-            at_us = end_us.max(at_us + self.plan.length_us / SCENES_MAX);
+            let revisit = if is_first_start { first_start } else { revisits.next().and_then(Option::as_ref) };
+            let slot = Slot { time: at_us..deadline_us, requested: wanted.as_deref(), revisit, is_first_start };
+            at_us = self.draw_scene_in_roles(&swarm, &slot).max(at_us + self.plan.length_us / SCENES_MAX);
         }
-        if !self.has_targets() {
-            return self.add_maintenance(&swarm.maintenance);
+        if until_us < end_us {
+            self.add_last_restart(&swarm, at_us.max(until_us)..end_us);
         }
         for role in 0..self.roles.len() {
             self.as_role(role, |draft| {
@@ -140,91 +174,80 @@ impl Draft<'_> {
     /// Scenes of one fault each, which lasts as long as the calm time before it.
     fn fill_intervals_with_scenes(&mut self, interval_us: u64, mut requested: Vec<String>) {
         self.sort();
-        let swarm = Swarm { faults: self.faults.clone(), ..self.draw_swarm() };
+        let (swarm, length_us) = (Swarm { faults: self.faults.clone(), ..self.draw_swarm() }, self.plan.length_us);
         let begins = (0..SCENES_MAX).map(|nth| interval_us.saturating_mul(2 * nth + 1));
-        for begin_us in begins.take_while({
-            let length_us = self.plan.length_us;
-            move |begin_us| *begin_us < length_us
-        }) {
-            let wanted = requested.pop();
-            self.for_target(&swarm, wanted.as_deref(), |draft, wanted| {
-                let Some((fault, cast)) = draft.draw_cast(&swarm, begin_us - interval_us, wanted) else { return };
-                let time = begin_us..begin_us.saturating_add(interval_us).min(draft.plan.length_us);
-                let scene = Sketch { swarm: &swarm, cast, fault, deadline_us: time.end, time, is_requested: true };
-                draft.add_main(&scene, When::AtUs(begin_us), wanted);
+        for begin_us in begins.take_while(|begin_us| *begin_us < length_us) {
+            let (wanted, time) = (requested.pop(), begin_us..begin_us.saturating_add(interval_us).min(length_us));
+            let slot = Slot {
+                time: begin_us - interval_us..time.end,
+                requested: wanted.as_deref(),
+                revisit: None,
+                is_first_start: false,
+            };
+            self.for_target(&swarm, &slot, None, |draft, slot| {
+                let faults = draft.main_faults(&swarm, slot);
+                let Some(fault) = (!faults.is_empty()).then(|| draft.main_fault(&faults)) else { return };
+                let is_named = slot.requested.is_some() || !draft.one_in(4);
+                let (mut values, slot) = (
+                    grammar::AXES.map(|axis| axis[0].0),
+                    &Slot { requested: Some(slot.requested.unwrap_or("")), ..slot.clone() },
+                );
+                values[Value::Leader.axis()] = if is_named { Value::Leader } else { Value::Follower };
+                let point = Point { fault, values };
+                if let Some(cast) = draft.draw_cast(slot, &point) {
+                    draft.add_main(&Sketch { swarm: &swarm, slot, point, cast, time });
+                }
             });
         }
     }
 
-    /// Draws a scene within this time, and returns its end.
-    fn draw_scene(&mut self, swarm: &Swarm, room: Range<u64>, requested: Option<&str>) -> u64 {
-        let (at_us, is_requested) = (room.start, requested.is_some());
-        let Some((fault, cast)) = self.draw_cast(swarm, at_us, requested) else {
-            return at_us + self.percent(SCENE_MIN);
-        };
-        let has_room = at_us + self.percent(SCENE_MAX) <= room.end;
-        // A fault of links would find nothing to disturb within a frame.
-        // One that waits for a call on the disk needs the node to work until then.
-        let awaits_io = fault.class == "io" || is_requested && fault.class == "disk";
-        let stops = (fault.ends_lives() || fault.class == "pause") && !awaits_io;
-        let has_frame =
-            has_room && stops && !cast.linked.is_empty() && self.has("partition") && self.in_four(swarm.frame);
-        let has_prelude = has_room && self.in_four(swarm.prelude);
-        // Just after an acknowledgement, a loss of power shows whether it came too early.
-        let trigger = if fault.name == "power-failure" { swarm.trigger.max(2) } else { swarm.trigger };
-        let has_lag = has_room && self.endangers_writes(fault, &cast);
-        let has_trigger =
-            has_room && !has_frame && !has_lag && !is_requested && fault.name != "join" && self.in_four(trigger);
-        let has_lead = has_frame || has_prelude || has_trigger || has_lag;
-        let begin_us = at_us + self.percent(BEFORE + if has_lead { PRELUDE } else { 0 });
-        let lengths = match self.chance.random_range(0..12) {
-            _ if !has_room || fault.name == ACTION => SHORT,
-            _ if is_requested || fault.class == MEMBERSHIP => LONG,
-            // What counts is the moment, and nobody may be left to react.
-            4.. if fault.name == "power-failure" => SHORT,
-            0 => SHORT,
-            1 => CLOSE,
-            2 if begin_us + self.percent(*VERY_LONG.end() + AFTER) <= room.end => VERY_LONG,
-            _ => LONG,
-        };
-        let time = begin_us..begin_us + self.between(lengths);
-        let scene = Sketch { swarm, cast, fault, time, is_requested, deadline_us: room.end };
-        let lead = at_us + self.percent(BEFORE)..begin_us;
-        if has_prelude {
-            self.add_prelude(&scene.cast, lead.clone());
+    /// Draws a scene for the present role. Returns its end, and the time of its main fault if another role has to have one too.
+    fn draw_scene(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> (u64, Option<Range<u64>>) {
+        let skipped = (slot.time.start + self.percent(SCENE_MIN), None);
+        let Some(point) = self.choose_point(swarm, slot) else { return skipped };
+        // With a seed of its own, a later plan can have the same scene and aim a fault at what it led to.
+        let earlier = slot.revisit.filter(|revisit| revisit.spot.is_some()).and_then(|revisit| revisit.scene.as_ref());
+        let seed = earlier.map_or_else(|| self.chance.random_range(0..1 << 53), |scene| scene.seed);
+        let outer = std::mem::replace(&mut self.chance, Generator::new(seed));
+        self.scenery.drawn.push(DrawnScene::new(&point, seed, self.role_name(), slot.time.start));
+        let drawn = self.draw_cast(slot, &point).map(|cast| {
+            let mut scene = Sketch { swarm, slot, point, cast, time: 0..0 };
+            let end_us = self.play(&mut scene);
+            (scene, end_us)
+        });
+        self.chance = outer;
+        let Some((scene, end_us)) = drawn else { return skipped };
+        let end_us = end_us.max(self.aim_at_spot(&scene, end_us)) + self.percent(AFTER);
+        if slot.is_first_start {
+            self.scenery.quiet.push(0..end_us);
         }
-        let away_us = if has_frame { self.add_frame(&scene) } else { begin_us };
-        let when = if has_trigger { self.trigger(&scene, lead) } else { When::AtUs(begin_us) };
-        let id = self.add_main(&scene, when, requested);
-        // A node that is only cut off has to get requests, or nobody sees what it does alone.
-        if stops && self.in_four(swarm.avoided) {
-            self.avoid(&scene, away_us);
-        }
-        let is_uncertain = (has_trigger || fault.ends_lives()) && !self.leaves_room();
-        self.add_requests(
-            &scene,
-            at_us,
-            (is_uncertain && scene.time.end + self.percent(SCENE_MIN) < self.plan.length_us).then_some(id),
-        );
-        if has_room && !is_requested && fault.name != "power-failure" {
-            self.add_meanwhile(&scene, has_frame);
-        }
-        if has_lag {
-            self.cut_off_copies(&scene);
-        } else if fault.class == MEMBERSHIP {
-            self.disturb_change(&scene);
-        }
-        self.add_aftermath(&scene) + self.percent(AFTER)
+        (end_us, point.is(Value::TwoRoles).then_some(scene.time))
     }
 
-    /// Mostly the usual direction.
-    fn direction(&mut self, usual: Direction) -> Direction {
-        let any = self.any_of(&[Direction::In, Direction::Out, Direction::Both]);
-        if self.one_in(4) { any } else { usual }
+    /// Adds the faults and requests of a scene. Returns the end of its faults.
+    fn play(&mut self, scene: &mut Sketch<'_>) -> u64 {
+        let at_us = scene.slot.time.start + if scene.slot.is_first_start { 0 } else { self.percent(BEFORE) };
+        let at_us = self.depose_first(scene, at_us);
+        let (lead_us, lasts_us) = (self.lead_us(&scene.point), self.lasts_us(&scene.point));
+        let left_us = scene.slot.time.end.saturating_sub(at_us + self.percent(AFTER)).max(self.percent(*SHORT.end()));
+        let begin_us = at_us + lead_us.min(left_us / 2);
+        scene.time = begin_us..begin_us + lasts_us.min(at_us + left_us - begin_us).max(4);
+        let situation_us = self.add_situation(scene, at_us);
+        let away_us = self.disturb_links(scene, at_us);
+        let main = self.add_main(scene);
+        self.add_requests(scene, away_us, main);
+        self.add_meanwhile(scene);
+        self.add_sequel(scene).max(situation_us)
     }
 
-    fn in_four(&mut self, times: u32) -> bool {
-        self.chance.random_range(0..4) < times
+    fn lasts_us(&mut self, point: &Point) -> u64 {
+        let lease_us = self.setting.features.lease_ms.unwrap_or(crate::workloads::LEASE_MS) * 1_000;
+        match point.beside(Value::Short) {
+            Value::NearLease => self.chance.random_range(lease_us / 2..=lease_us * 3 / 2),
+            Value::BeyondLease => self.chance.random_range(lease_us * 2..=lease_us * 4),
+            Value::Short if point.fault.has(CRASHES) => self.within(*BRIEF.start()..=*SHORT.end()),
+            _ => self.between(lengths(point)),
+        }
     }
 
     pub(super) fn percent(&self, percent: u64) -> u64 {
@@ -235,18 +258,20 @@ impl Draft<'_> {
         let range = self.percent(*percent.start())..=self.percent(*percent.end());
         self.chance.random_range(range)
     }
+
+    /// The same, with as many short times as long ones.
+    fn within(&mut self, percent: RangeInclusive<u64>) -> u64 {
+        self.log_uniform(self.percent(*percent.start()), self.percent(*percent.end()))
+    }
 }
 
-/// The next such event within this time, or else its end.
-fn next(event: &str, node: Option<&str>, time: Range<u64>) -> When {
-    let (event, node) = (event.to_owned(), node.map(str::to_owned));
-    let seen = Seen::Next { event, node, from_us: time.start, within_us: time.end - time.start };
-    When::After(Anchor { seen, delay_us: 0 })
-}
-
-/// The links between a node and some peers.
-fn links(node: &str, peers: &[String], direction: Direction) -> Vec<Link> {
-    let out = peers.iter().filter(|_| direction != Direction::In).map(|peer| (node.to_owned(), peer.clone()));
-    out.chain(peers.iter().filter(|_| direction != Direction::Out).map(|peer| (peer.clone(), node.to_owned())))
-        .collect()
+/// How long the main fault of a scene may last. A lease counts as long.
+fn lengths(point: &Point) -> RangeInclusive<u64> {
+    match point.beside(Value::Short) {
+        _ if point.fault.has(ON_MEMBERS) && !point.is(Value::VeryLong) => LONG,
+        Value::Short => SHORT,
+        Value::NearPatience => CLOSE,
+        Value::VeryLong => VERY_LONG,
+        _ => LONG,
+    }
 }

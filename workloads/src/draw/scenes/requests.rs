@@ -2,21 +2,80 @@
 
 use std::ops::Range;
 
-use super::faults::LATE;
-use super::{BEFORE, Sketch};
+use super::grammar::Value::{Burst, ByClock, LargeValues, LongHolders, ManyClients};
+use super::{BEFORE, BRIEF, SCENE_MAX, SCENE_MIN, Sketch};
 use crate::draw::{Draft, due_us};
+use crate::faults::traits::{AT_CALL, CRASHES, HOLDS_UP};
 use crate::plan::{Anchor, Ask, Operation, Seen, When};
 
 /// A burst has at least the first number of writes, and up to the second or a multiple of the steady requests in its time.
 const BURST: (u64, u64) = (8, 160);
 const BURST_TIMES: u64 = 2;
+/// The fewest and the most requests that one node gets at once, and how many of them may be open.
+const AT_ONCE: (u64, u64) = (6, 24);
+const OPEN: u32 = 8;
 
 impl Draft<'_> {
+    /// Adds what the clients of a scene do. Its focus is away from this time on, and the main fault has this id.
+    pub(super) fn add_requests(&mut self, scene: &Sketch<'_>, away_us: u64, main: u32) {
+        let Sketch { point, time, slot, .. } = scene;
+        if slot.is_first_start {
+            return;
+        }
+        // A node that is only cut off has to get requests, or nobody sees what it does alone. One that waits for a call has to work.
+        let needs_work = point.fault.has(AT_CALL) || slot.requested.is_some() && point.fault.class == "disk";
+        if point.fault.has(CRASHES.or(HOLDS_UP)) && !needs_work && point.is(ByClock) && !self.one_in(5) {
+            self.avoid(scene, away_us);
+        }
+        let is_uncertain = (!point.is(ByClock) || point.fault.ends_lives()) && !self.leaves_room();
+        let has_time = time.end + self.percent(SCENE_MIN) < self.plan.length_us;
+        self.frame_with_requests(scene, slot.time.start, (is_uncertain && has_time).then_some(main));
+        match point.beside(Burst) {
+            Burst => self.add_burst(scene, time.clone()),
+            ManyClients => [time.start.saturating_sub(self.within(1..=*BRIEF.start())), time.end + 1]
+                .into_iter()
+                .for_each(|at_us| self.add_many_clients(scene, at_us.max(slot.time.start))),
+            LargeValues => self.scenery.large.push(slot.time.start..time.end),
+            LongHolders => self.add_long_holders(slot.time.start..time.end + self.percent(SCENE_MAX)),
+            _ => {}
+        }
+    }
+
+    /// Many clients ask the focus at once. Where there are watchers, many begin.
+    fn add_many_clients(&mut self, scene: &Sketch<'_>, at_us: u64) {
+        let most = OPEN * self.setting.serving().len().max(1) as u32;
+        self.plan.clients_max = self.plan.clients_max.map(|usual| usual.max(most));
+        for nth in 0..self.log_uniform(AT_ONCE.0, AT_ONCE.1) {
+            let ask = match self.setting.asks {
+                write if nth % 3 == 0 => write,
+                Ask::Put => Ask::Replay,
+                _ => self.read(),
+            };
+            self.request(scene, When::AtUs(at_us + nth), &scene.cast.focus, ask);
+        }
+    }
+
+    /// A few writes at these nodes, the last one at the end of this time.
+    pub(super) fn add_writes(&mut self, scene: &Sketch<'_>, nodes: &[String], time: Range<u64>) {
+        for (part, node) in [50, 80, 98].into_iter().zip(nodes.iter().cycle()) {
+            self.request(scene, When::AtUs(time.start + (time.end - time.start) * part / 100), node, self.setting.asks);
+        }
+    }
+
+    /// Reads at every replica, three times within this time.
+    pub(super) fn ask_all(&mut self, scene: &Sketch<'_>, time: Range<u64>) {
+        for part in [2, 20, 90] {
+            for node in scene.cast.peers.iter().chain([&scene.cast.focus]) {
+                self.request(scene, When::AtUs(time.start + (time.end - time.start) * part / 100), node, self.read());
+            }
+        }
+    }
+
     /// Sends the requests for the focus to its peers, from just before this time until it is back.
-    pub(super) fn avoid(&mut self, Sketch { cast, time, swarm, .. }: &Sketch<'_>, away_us: u64) {
-        let margin_us = self.percent(*LATE.start());
-        let within =
-            self.first_from(away_us - margin_us, swarm.steady)..self.first_from(time.end + margin_us, swarm.steady);
+    fn avoid(&mut self, Sketch { cast, time, swarm, .. }: &Sketch<'_>, away_us: u64) {
+        let margin_us = self.percent(*BRIEF.start());
+        let within = self.first_from(away_us.saturating_sub(margin_us), swarm.steady)
+            ..self.first_from(time.end + margin_us, swarm.steady);
         let is_avoided = |operation: &&mut Operation| operation.node == cast.focus && !cast.peers.is_empty();
         for operation in self.plan.operations[within].iter_mut().filter(is_avoided) {
             operation.node.clone_from(&cast.peers[self.chance.random_range(0..cast.peers.len())]);
@@ -25,7 +84,7 @@ impl Draft<'_> {
 
     /// A write before the faults, more at the peers during them, and a read as soon as the focus is back: by the clock, and at the
     /// end of the fault with this id if that is uncertain.
-    pub(super) fn add_requests(&mut self, scene: &Sketch<'_>, at_us: u64, uncertain: Option<u32>) {
+    fn frame_with_requests(&mut self, scene: &Sketch<'_>, at_us: u64, uncertain: Option<u32>) {
         let (Sketch { cast, time, .. }, write, read) = (scene, self.setting.asks, self.read());
         // Nodes that were restarted have just got ready.
         for node in cast.peers.iter().chain([&cast.focus]) {
@@ -53,7 +112,7 @@ impl Draft<'_> {
         let steady = scene.swarm.steady;
         let usual = (self.first_from(time.end, steady) - self.first_from(time.start, steady)) as u64;
         let count = self.log_uniform(BURST.0.max(usual / 2), BURST.1.max(BURST_TIMES * usual));
-        let alone = scene.cast.peers.is_empty() && scene.fault.class == "io";
+        let alone = scene.cast.peers.is_empty() && scene.point.fault.has(AT_CALL);
         let nodes = if alone { std::slice::from_ref(&scene.cast.focus) } else { &scene.cast.peers };
         for (nth, peer) in (0..count).zip(nodes.iter().cycle()) {
             let at_us = time.start + (u128::from(time.end - time.start) * u128::from(nth) / u128::from(count)) as u64;
@@ -68,7 +127,8 @@ impl Draft<'_> {
 
     /// Without a key, the user wants no requests.
     fn request_for(&mut self, key: Option<u64>, when: When, node: &str, ask: Ask) {
-        let Some(key) = key else { return };
+        let is_in_time = when.earliest_us().is_none_or(|at_us| at_us < self.plan.length_us);
+        let Some(key) = key.filter(|_| is_in_time) else { return };
         let serves = self.setting.asks == Ask::Charge && node == self.plan.nodes[0];
         let node = if serves { self.any_client() } else { node.to_owned() };
         self.add_request(when, node, ask, key);

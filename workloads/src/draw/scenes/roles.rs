@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use rand::seq::SliceRandom;
 
+use super::grammar::{AXES, Point, Value};
 use super::swarm::Swarm;
+use super::{Sketch, Slot};
 use crate::draw::Draft;
 use crate::draw::requested::selection;
 use crate::draw::requested::targets::Target;
@@ -12,8 +14,8 @@ use crate::faults::{FaultEntry, MEMBERSHIP, name_of};
 use crate::plan::Aim;
 use crate::setting::RoleSetting;
 
-/// How many scenes the main role gets for each scene of another role.
-const MAIN_WEIGHT: usize = 3;
+/// The odds of a role with replicas, against 1 for any other. The main role has one more.
+const REPLICATED: u32 = 4;
 
 /// What the scenes so far have used of a role's budget.
 #[derive(Clone, Debug, Default)]
@@ -29,22 +31,52 @@ impl<'a> Draft<'a> {
         !self.targets.is_empty() && (self.setting.has_roles() || self.targets.iter().any(is_special))
     }
 
-    /// Draws a scene for a role that has the requested fault, or any of the swarm. `draw` gets the name without its aim.
+    /// Draws a scene for one role, and perhaps a fault of another role at the same time. Returns its end.
+    pub(super) fn draw_scene_in_roles(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> u64 {
+        let (name, (end_us, time)) =
+            self.for_target(swarm, slot, None, |draft, slot| (draft.role_name(), draft.draw_scene(swarm, slot)));
+        let Some(time) = time else { return end_us };
+        // A scene names the leader of one role.
+        let slot = Slot { time: slot.time.start + 1..slot.time.end, requested: None, revisit: None, ..slot.clone() };
+        self.for_target(swarm, &slot, Some(&name), |draft, slot| {
+            let mut faults =
+                draft.main_faults(&Swarm { faults: draft.auxiliaries(swarm, time.start), ..swarm.clone() }, slot);
+            faults.retain(|fault| fault.class != MEMBERSHIP);
+            let Some(fault) = (!faults.is_empty()).then(|| draft.by_its_odds(&faults)) else { return };
+            let mut values = AXES.map(|axis| axis[0].0);
+            values[Value::Leader.axis()] = if draft.one_in(4) { Value::Follower } else { Value::Leader };
+            let point = Point { fault, values };
+            if let Some(cast) = draft.draw_cast(slot, &point) {
+                draft.add_main(&Sketch { swarm, slot, point, cast, time });
+            }
+        });
+        end_us
+    }
+
+    /// The name of the role for which a scene is being drawn.
+    pub(super) fn role_name(&self) -> String {
+        self.setting.features.roles.first().map(|role| role.name.clone()).unwrap_or_default()
+    }
+
+    /// Draws for a role that has the requested fault, or any of the swarm, but not for the spared one. `draw` gets the requested name
+    /// without its aim.
     pub(super) fn for_target<T>(
         &mut self,
         swarm: &Swarm,
-        requested: Option<&str>,
-        draw: impl FnOnce(&mut Self, Option<&str>) -> T,
+        slot: &Slot<'_>,
+        spared: Option<&str>,
+        draw: impl FnOnce(&mut Self, &Slot<'_>) -> T,
     ) -> T {
         if !self.has_targets() {
-            return draw(self, requested);
+            return draw(self, slot);
         }
-        let main = self.main_target(swarm, requested);
-        let (aims, linked) = self.draw_aims(&main, requested.is_some());
+        let main = self.main_target(swarm, slot, spared);
+        let (aims, linked) = self.draw_aims(&main, slot.requested.is_some());
+        let slot = Slot { requested: slot.requested.map(|name| Aim::split(name).0), ..slot.clone() };
         let faults = self.faults.iter().copied().filter(|fault| aims.contains_key(fault.name)).collect();
         let (faults, first) = (std::mem::replace(&mut self.faults, faults), self.plan.faults.len());
         self.linked = Some(linked);
-        let drawn = self.as_role(main.role, |draft| draw(draft, requested.map(|name| Aim::split(name).0)));
+        let drawn = self.as_role(main.role, |draft| draw(draft, &slot));
         for fault in &mut self.plan.faults[first..] {
             fault.on = aims.get(name_of(&fault.fault)).cloned().flatten().or(fault.on.take());
         }
@@ -54,6 +86,9 @@ impl<'a> Draft<'a> {
 
     /// Draws something as if the role at this position were the whole system.
     pub(super) fn as_role<T>(&mut self, at: usize, draw: impl FnOnce(&mut Self) -> T) -> T {
+        if !self.has_targets() {
+            return draw(self);
+        }
         let (whole, role, first) = (self.setting, &self.roles[at], self.plan.faults.len());
         let of_role = self.actions.iter().filter(|action| role.features.actions.contains(action)).cloned().collect();
         let actions = std::mem::replace(&mut self.actions, of_role);
@@ -79,15 +114,35 @@ impl<'a> Draft<'a> {
     }
 
     /// A target that decides the role of a scene.
-    fn main_target(&mut self, swarm: &Swarm, requested: Option<&str>) -> Target {
-        if let Some(target) = self.targets.iter().find(|target| Some(&*target.name) == requested) {
+    fn main_target(&mut self, swarm: &Swarm, slot: &Slot<'_>, spared: Option<&str>) -> Target {
+        let roles = &self.setting.features.roles;
+        let is_replicated =
+            |target: &Target| roles[target.role].nodes.len() > 1 && !roles[target.role].processes.is_empty();
+        let mut requested = self.targets.iter().filter(|target| Some(&*target.name) == slot.requested);
+        if let Some(target) = requested.clone().find(|target| is_replicated(target)).or_else(|| requested.next()) {
             return target.clone();
         }
-        let fault = self.main_fault(&swarm.faults);
-        let targets = self.targets.iter().filter(|target| target.fault.name == fault.name);
-        let weight = |target: &Target| if target.role == 0 || target.aim.is_some() { MAIN_WEIGHT } else { 1 };
-        let weighted: Vec<Target> = targets.flat_map(|target| vec![target.clone(); weight(target)]).collect();
-        self.any_of(&weighted)
+        let mut targets = self.targets.clone();
+        targets.retain(|target| Some(&*roles[target.role].name) != spared);
+        let earlier = slot.revisit.and_then(|revisit| revisit.scene.as_ref());
+        let spot = slot.revisit.and_then(|revisit| revisit.spot.as_ref());
+        let is_wanted = |target: &Target| match (spot, earlier) {
+            (Some(spot), _) => roles[target.role].nodes.contains(&spot.node),
+            (None, earlier) => earlier.is_some_and(|scene| scene.role == roles[target.role].name),
+        };
+        if targets.iter().any(is_wanted) {
+            targets.retain(is_wanted);
+        }
+        let offered = selection::faults_of(targets.iter());
+        let dense: Vec<_> =
+            offered.iter().copied().filter(|fault| swarm.faults.iter().any(|of| of.name == fault.name)).collect();
+        let fault = self.main_fault(if dense.is_empty() { &offered } else { &dense });
+        let odds = |(at, target): (usize, &Target)| {
+            let odds = if is_replicated(target) || target.aim.is_some() { REPLICATED } else { 1 };
+            (at, if target.fault.name == fault.name { odds + u32::from(target.role == 0) } else { 0 })
+        };
+        let odds: Vec<_> = targets.iter().enumerate().map(odds).collect();
+        targets.swap_remove(self.by_odds(&odds).expect("the fault has a target"))
     }
 
     /// The aim of each fault that the scene may have, and the nodes at the other end of its links.

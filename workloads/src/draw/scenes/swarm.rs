@@ -1,16 +1,18 @@
-//! The features of one run: which faults its scenes have, and how often each of their optional parts occurs.
+//! The features of one run (swarm testing): which faults its scenes have, and which values are dense or absent in it.
 
+use super::Slot;
+use super::grammar::{AXES, Value};
+use crate::chance::mix;
 use crate::draw::Draft;
-use crate::faults::{ACTION, FaultEntry};
+use crate::faults::FaultEntry;
+use crate::faults::traits::{IS_ACTION, ON_MEMBERS};
+use crate::plan::Aim;
 use crate::setting::{Action, Role};
 
-/// How often a part occurs, in four scenes: one that adds to most scenes, one that adds to half of them, and one that takes them
-/// another way.
-const USUAL: [u32; 6] = [0, 3, 4, 4, 4, 4];
-const COMMON: [u32; 6] = [0, 0, 2, 4, 4, 4];
-const OCCASIONAL: [u32; 6] = [0, 0, 0, 1, 2, 4];
+/// The factors for the odds of a value in one run.
+const FACTORS: [u32; 6] = [0, 2, 2, 2, 2, 6];
 
-/// Each number says in how many of four scenes a part occurs.
+#[derive(Clone)]
 pub(super) struct Swarm {
     /// The main faults.
     pub faults: Vec<&'static FaultEntry>,
@@ -18,78 +20,111 @@ pub(super) struct Swarm {
     pub maintenance: Vec<Action>,
     /// The operations of the steady rate, which come first in the plan, in the order of their times.
     pub steady: usize,
-    pub prelude: u32,
-    pub frame: u32,
-    /// Clients avoid the node while it is away, as behind a load balancer. Otherwise old requests wait for it.
-    pub avoided: u32,
-    /// The main fault waits for an event.
-    pub trigger: u32,
-    /// It takes more nodes with it.
-    pub companions: u32,
-    pub burst: u32,
-    /// The others restart while the node is away, and forget what they kept for it in memory.
-    pub restarts: u32,
-    /// An action runs just before the main fault, or during it.
-    pub action: u32,
-    pub aftermath: u32,
+    pub seed: u64,
+}
+
+impl Swarm {
+    /// The factor for the odds of a value. The likeliest one of each axis is never absent.
+    pub fn factor(&self, value: Value) -> u32 {
+        let axis = AXES[value.axis()];
+        let is_usual = axis[0].0 == value || matches!(value, Value::Leader | Value::Long);
+        if is_usual { 2 } else { FACTORS[(mix(self.seed, &[value as u64]) % FACTORS.len() as u64) as usize] }
+    }
 }
 
 impl Draft<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
         let mut faults = self.faults.clone();
-        let kept = self.main_fault(&faults).class;
-        for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
-            if class != kept && self.one_in(2) {
-                faults.retain(|fault| fault.class != class);
+        if self.named().is_empty() {
+            let (kept, is_alone) = (self.main_fault(&faults).class, self.plan.nodes.len() == 1);
+            for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
+                if class != kept && self.one_in(2) {
+                    faults.retain(|fault| fault.class != class);
+                }
             }
-        }
-        // Disks and clocks have runs of their own, so that they don't thin out the faults of the network.
-        let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
-        let has_both = self.setting.is_real() && faults.iter().any(|fault| is_optional(fault));
-        if has_both && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
-            faults.retain(|fault| !is_optional(fault));
+            // Among replicas, disks and clocks have runs of their own, so that they don't thin out the faults of the network.
+            let is_optional = |fault: &FaultEntry| fault.is_of_machines() && fault.class != kept;
+            let has_both = self.setting.is_real() && !is_alone && faults.iter().any(|fault| is_optional(fault));
+            if has_both && !matches!(kept, "disk" | "io" | "clock") && !self.one_in(8) {
+                faults.retain(|fault| !is_optional(fault));
+            }
         }
         // What an operator does to a leader may replace it, and then a scene would miss it.
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
-        let [prelude, frame, avoided] = [(); 3].map(|()| self.any_of(&USUAL));
-        let [trigger, companions, burst, action] = [(); 4].map(|()| self.any_of(&OCCASIONAL));
-        let [restarts, aftermath] = [(); 2].map(|()| self.any_of(&COMMON));
-        let [trigger, aftermath] = [trigger, aftermath].map(|times| if self.leaves_room() { 0 } else { times });
-        let steady = self.plan.operations.len();
-        Swarm {
-            faults,
-            maintenance,
-            steady,
-            prelude,
-            frame,
-            avoided,
-            trigger,
-            companions,
-            burst,
-            restarts,
-            action,
-            aftermath,
-        }
+        Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.chance.random_range(0..u64::MAX) }
     }
 
-    /// Mostly one of the faults that take a node away.
+    /// The faults and classes that the user has named, unless that is `all` or a single one.
+    fn named(&self) -> Vec<String> {
+        let names: Vec<String> = self.wishes.nemesis.iter().map(|name| Aim::split(name.trim()).0.to_owned()).collect();
+        if names.len() < 2 || names.iter().any(|name| name == "all") { Vec::new() } else { names }
+    }
+
+    /// One of these by its odds. Of several names, mostly the one that has the fewest faults so far.
     pub(super) fn main_fault(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
-        let is_real = self.setting.is_real();
-        let weight = |fault: &FaultEntry| match fault.name {
-            "pause" => 32,
-            "partition" => 28,
-            "kill" | "lose-unsynced" | "power-failure" => 10,
-            "leave" | "replace" => 14,
-            "join" => 20,
-            "crash-at-io" | "stall-at-io" => 5,
-            _ if fault.damages() && is_real => 6,
-            _ if fault.is_of_machines() => 2,
-            "shutdown" | ACTION => 4,
-            _ if fault.ends_lives() => 2,
-            _ => 1,
+        let is_here = |fault: &&FaultEntry| faults.iter().any(|of| of.name == fault.name);
+        let mut groups: Vec<Vec<&'static FaultEntry>> = self.named().iter().map(|name| self.meant_by(name)).collect();
+        groups.iter_mut().for_each(|group| group.retain(is_here));
+        groups.retain(|group| !group.is_empty());
+        if groups.is_empty() {
+            return self.by_its_odds(faults);
+        }
+        let first = self.chance.random_range(0..groups.len());
+        groups.rotate_left(first);
+        if !self.one_in(4) {
+            let is_of = |group: &[&FaultEntry], name: &str| group.iter().any(|fault| fault.name == name);
+            let names = || self.plan.faults.iter().map(|fault| crate::faults::name_of(&fault.fault));
+            groups.sort_by_cached_key(|group| names().filter(|name| is_of(group, name)).count());
+        }
+        self.by_its_odds(&groups[0])
+    }
+
+    pub(super) fn by_its_odds(&mut self, faults: &[&'static FaultEntry]) -> &'static FaultEntry {
+        let odds: Vec<_> = faults.iter().map(|fault| (*fault, fault.odds(self.plan.nodes.len()))).collect();
+        self.by_odds(&odds).unwrap_or(faults[0])
+    }
+
+    /// The faults that can be the main one of the next scene.
+    pub(super) fn main_faults(&self, swarm: &Swarm, slot: &Slot<'_>) -> Vec<&'static FaultEntry> {
+        let mut faults = slot.requested.map_or_else(|| swarm.faults.clone(), |name| self.meant_by(name));
+        // A spare is out until it joins, so that has to come first.
+        faults.retain(|fault| self.has(fault.name) && (fault.name != "join" || slot.time.start == 0));
+        faults.retain(|fault| !slot.is_first_start || !fault.has(IS_ACTION.or(ON_MEMBERS)));
+        if slot.is_first_start && !swarm.seed.is_multiple_of(4) && self.faults.iter().any(|fault| fault.ends_lives()) {
+            // Little else can harm a node that nobody uses yet.
+            return self.faults.iter().copied().filter(|fault| fault.ends_lives() && !fault.damages()).collect();
+        }
+        let spares = self.saves_crashes(slot.time.start) && !faults.iter().all(|fault| fault.ends_lives());
+        if spares || !self.recovers() && self.kills_left() == 0 {
+            faults.retain(|fault| !fault.ends_lives());
+        }
+        let alive = self.plan.nodes.iter().filter(|node| self.dies_us(node) == u64::MAX).count();
+        if self.plan.nodes.len() > 1 && alive < 2 { Vec::new() } else { faults }
+    }
+
+    /// The faults for all other places of a scene. Those of machines need a run that has them anyway.
+    pub(super) fn auxiliaries(&self, swarm: &Swarm, at_us: u64) -> Vec<&'static FaultEntry> {
+        let has_peers = self.linked.as_ref().map_or(self.plan.nodes.len() > 1, |linked| !linked.is_empty());
+        let may_crash = self.recovers() && !self.saves_crashes(at_us);
+        let is_possible = |fault: &&FaultEntry| {
+            let is_dense = !fault.is_of_machines() || swarm.faults.iter().any(|of| of.name == fault.name);
+            is_dense
+                && fault.name != "join"
+                && (may_crash || !fault.ends_lives())
+                && (has_peers || !fault.is_of_links())
         };
-        let weighted: Vec<_> = faults.iter().flat_map(|fault| std::iter::repeat_n(*fault, weight(fault))).collect();
-        self.any_of(&weighted)
+        self.faults.iter().copied().filter(is_possible).collect()
+    }
+
+    /// Whether it is too early for the few crashes that the model allows: after one, no scene can aim at the leader.
+    fn saves_crashes(&self, at_us: u64) -> bool {
+        self.limits_crashes() && self.victims.is_empty() && at_us < self.plan.length_us / 3
+    }
+
+    /// Whether the nodes may be on served disks without a fault that needs one.
+    pub(super) fn serves_disks(&self, swarm: &Swarm) -> bool {
+        let is_of_disk = |fault: &&FaultEntry| matches!(fault.class, "disk" | "io");
+        self.guide.is_some_and(|guide| guide.serves_disks) || swarm.faults.iter().any(is_of_disk)
     }
 }

@@ -9,6 +9,8 @@ use crate::host::text::counted;
 
 /// At most one run in so many may test little or nothing.
 const WEAK_ONE_IN: u64 = 10;
+/// After so many failed starts in a row, no more runs are tried.
+const UNSTARTED_MAX: u64 = 3;
 
 /// The runs so far.
 #[derive(Debug, Default)]
@@ -18,6 +20,10 @@ pub(super) struct Series {
     /// Those in which nothing could go wrong, and those that had too few answers or no fault with an effect.
     idle: u64,
     weak: u64,
+    /// Those whose violations are all expected.
+    expected: u64,
+    /// The latest ones in which the system did not start.
+    unstarted: u64,
     /// The further ones in which a named fault had no effect.
     partial: u64,
     /// Those that could not be judged for another reason.
@@ -31,8 +37,9 @@ impl Series {
     /// Takes a run with this result.
     pub fn add(&mut self, exit: Exit, verdict: &Verdict) {
         self.finished += 1;
+        self.unstarted = if verdict.never_started() { self.unstarted + 1 } else { 0 };
         match (exit, verdict.only_misses()) {
-            (Exit::Nothing, _) if !verdict.never_started() => self.idle += 1,
+            (Exit::Nothing, _) if !self.never_starts() => self.idle += 1,
             (Exit::Inconclusive, Some(missed)) => {
                 *if verdict.tested_little() { &mut self.weak } else { &mut self.partial } += 1;
                 missed.into_iter().for_each(|name| *self.missed.entry(name.to_owned()).or_default() += 1);
@@ -43,6 +50,16 @@ impl Series {
                 self.worst = Some(self.worst.map_or(exit, |worst| worst.worst(exit)));
             }
         }
+    }
+
+    /// Takes a run whose violations are all expected.
+    pub fn add_expected(&mut self) {
+        (self.finished, self.expected, self.unstarted) = (self.finished + 1, self.expected + 1, 0);
+    }
+
+    /// Whether the system does not start: in no run so far, or in several in a row.
+    pub fn never_starts(&self) -> bool {
+        self.unstarted == self.finished || self.unstarted >= UNSTARTED_MAX
     }
 
     /// Their exit code.
@@ -60,6 +77,7 @@ impl Series {
         let mut text =
             format!("{} of {}, {} with a violation", self.finished, counted(runs, "run", "runs"), self.violations);
         let others = [
+            (self.expected, "with an expected failure"),
             (self.idle + self.weak, "that tested little or nothing"),
             (self.partial, "in which a named fault had no effect"),
             (self.unjudged, "that could not be judged"),

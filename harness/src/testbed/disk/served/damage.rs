@@ -22,13 +22,18 @@ pub(super) struct Exposed<'a> {
 
 impl<'a> Exposed<'a> {
     /// The files for this fault.
-    pub fn to(kind: &Kind, volume: &'a mut Volume, protected: &BTreeSet<String>, seed: u64) -> Self {
+    pub fn to(
+        (kind, pattern): (&Kind, Option<&str>),
+        volume: &'a mut Volume,
+        protected: &BTreeSet<String>,
+        seed: u64,
+    ) -> Self {
         let is_wipe = matches!(kind, Kind::Wipe { .. });
         let all = volume.walk().into_iter().map(|(path, ino)| (path.display().to_string(), ino));
         let is_exposed = |(path, ino): &(String, Ino)| {
             let has_data =
                 volume.get(*ino).is_ok_and(|inode| inode.is_file() && (is_wipe || inode.file.live.end_of_data() > 0));
-            has_data && !protected.contains(path)
+            has_data && !protected.contains(path) && pattern.is_none_or(|pattern| super::is_meant(pattern, path))
         };
         let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
         if !is_wipe && !files.is_empty() {

@@ -55,7 +55,7 @@ fn try_one() -> io::Result<()> {
     if !output.status.success() {
         return Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("error: ")));
     }
-    let lost = disk.damage(0, &Kind::PowerFailure { nodes: Vec::new(), keep_ppm: 0, wait_us: 0 });
+    let lost = disk.damage(0, &Kind::PowerFailure { nodes: Vec::new(), keep_ppm: 0, wait_us: 0 }, None);
     match lost.iter().any(|lost| lost["file"] == "kept") {
         true => Err(io::Error::other("a call of `sync` did not reach it")),
         false => Ok(()),

@@ -74,7 +74,7 @@ impl Io {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
 
-    fn paths(&self, volume: &Volume) -> Vec<String> {
+    pub fn paths(&self, volume: &Volume) -> Vec<String> {
         match &self.subject {
             Subject::Inode(ino) => vec![volume.path(*ino)],
             Subject::Names(names) => names.iter().map(|(directory, name)| volume.path_of((*directory, name))).collect(),
@@ -233,6 +233,11 @@ fn without_numbers(path: &str) -> String {
     words
         .map(|word| if is_number(word) { word.trim_start_matches(|c: char| c.is_ascii_hexdigit()) } else { word })
         .collect()
+}
+
+/// Whether a pattern stands for a path.
+pub(crate) fn is_meant(pattern: &str, path: &str) -> bool {
+    glob(pattern).is_match(path)
 }
 
 fn matches(pattern: Option<&Regex>, paths: &[String]) -> bool {

@@ -13,6 +13,7 @@ mod fuse;
 mod injection;
 mod server;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use fuser::{Config, Session, SessionACL};
 use serde_json::Value;
 use temblor_workloads::chance::mix;
-use temblor_workloads::plan::{Kind, Profile};
+use temblor_workloads::plan::{Call, Kind, Profile};
 use temblor_workloads::reboot::Write;
 
 use super::faults::{Syncs, inflict};
@@ -37,6 +38,7 @@ use damage::Exposed;
 pub(crate) use examination::{REMEDY, examine};
 use fuse::Mount;
 use injection::Injection;
+pub(crate) use injection::is_meant;
 pub(crate) use server::Notice;
 use server::Server;
 
@@ -114,6 +116,18 @@ impl ServedDisk {
         std::mem::take(&mut self.server.lock().notices)
     }
 
+    /// How often each file has got each call since the last time.
+    pub fn calls(&self) -> BTreeMap<(Call, String), u64> {
+        std::mem::take(&mut self.server.lock().calls)
+    }
+
+    /// Erases all files of a node that is down.
+    pub fn erase(&self) {
+        let state = &mut *self.server.lock();
+        state.volume.clear();
+        state.volume.sync_all();
+    }
+
     /// Begins a fault that acts on calls.
     pub fn begin(&self, fault: u32, kind: &Kind) {
         self.server.lock().begin(fault, Injection::of(kind));
@@ -152,15 +166,15 @@ impl ServedDisk {
         self.server.lock().end_life();
     }
 
-    /// Does to the files of a node that is down what a fault does. Returns the evidence.
-    pub fn damage(&self, fault: u32, kind: &Kind) -> Vec<Value> {
+    /// Does to the files of a node that is down what a fault does, to a file with this pattern if there is one. Returns the evidence.
+    pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
         let (state, seed) = (&mut *self.server.lock(), mix(self.settings.seed, &[fault.into()]));
         if let Some(keep_ppm) = kind.keep_ppm() {
             return state.volume.lose_power(Survival::new(seed, keep_ppm));
         }
         // One fault at a time: it takes nothing but what it damages.
         state.volume.sync_all();
-        let mut exposed = Exposed::to(kind, &mut state.volume, &state.protected, seed);
+        let mut exposed = Exposed::to((kind, file), &mut state.volume, &state.protected, seed);
         let evidence = inflict(kind, &mut exposed, Syncs { durable: &mut [].into(), is_reported: &|_| false });
         state.volume.sync_all();
         evidence

@@ -18,6 +18,8 @@ use crate::testbed::disk::model::Volume;
 /// The memory that the host has to keep, and by how much a disk may grow until that is checked again, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
 const GROWTH: u64 = 16_000_000;
+/// The most different calls that wait to be taken.
+const CALLS_MAX: usize = 1_000;
 
 /// The effect of a call. If it or its answer is dropped, the call fails with EIO.
 pub(super) type Job = Box<dyn FnOnce(&mut Volume) -> Answer + Send>;
@@ -46,6 +48,8 @@ pub(super) struct State {
     /// The number of the current mount.
     pub life: u64,
     pub notices: Vec<Notice>,
+    /// How often each file has got each call, until somebody takes that.
+    pub calls: BTreeMap<(Call, String), u64>,
     pub peak_memory: u64,
     settings: DiskSettings,
     mode: Mode,
@@ -102,6 +106,7 @@ impl Server {
             protected: BTreeSet::new(),
             life: 0,
             notices: Vec::new(),
+            calls: BTreeMap::new(),
             peak_memory: 0,
             settings,
             mode: Mode::Released,
@@ -224,6 +229,11 @@ impl State {
         }
         if let (Stage::New, Some(io)) = (call.stage, &call.io) {
             call.stage = Stage::Counted;
+            let seen = io
+                .call
+                .filter(|_| self.calls.len() < CALLS_MAX)
+                .and_then(|its| Some((its, io.paths(&self.volume).pop()?)));
+            seen.into_iter().for_each(|seen| *self.calls.entry(seen).or_default() += 1);
             let mut faults = self.faults.iter_mut();
             match faults.find_map(|(fault, of)| Some((*fault, of.catches(io, &self.volume)?))) {
                 Some((fault, true)) => call.fault = Some(fault),

@@ -1,0 +1,107 @@
+//! How many runs a search needs for the flaws of small stores, with feedback and without it:
+//! `cargo bench -p temblor --bench stores [-- SEARCHES NAME RUNS]`.
+//!
+//! Each flaw is a variant of a description in `tests/stores`. A search makes one run at a time, so that each learns from all before it,
+//! and ends at its first failure or after RUNS runs. Many searches go side by side. NAME is a part of the names of some flaws.
+
+#![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
+
+mod figures;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Mutex;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+/// So many searches go side by side for each processor.
+const AT_ONCE: usize = 12;
+
+fn main() -> Result<()> {
+    figures::heading("cargo bench -p temblor --bench stores");
+    let words: Vec<String> = std::env::args().skip(1).filter(|word| word != "--bench").collect();
+    let number = |at: usize, usual: u64| words.get(at).map_or(Ok(usual), |word| word.parse::<u64>());
+    let (searches, most) =
+        (number(0, 20).context("SEARCHES is not a number")?, number(2, 60).context("RUNS is not a number")?);
+    let mut flaws = flaws()?;
+    flaws.retain(|(_, name)| words.get(1).is_none_or(|part| name.contains(part)));
+    ensure!(!flaws.is_empty(), "no flaw has this name");
+    let each = (0..flaws.len())
+        .flat_map(|flaw| (1..=searches).flat_map(move |seed| [false, true].map(|feedback| (flaw, feedback, seed))));
+    let (waiting, done) = (Mutex::new(each), Mutex::new(Vec::new()));
+    let work = || -> Result<()> {
+        let next = || waiting.lock().expect("no search panics").next();
+        while let Some((flaw, feedback, seed)) = next() {
+            let runs = search(&flaws[flaw], feedback, seed, most)?;
+            done.lock().expect("no search panics").push((flaw, feedback, runs));
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let threads =
+            Vec::from_iter((0..AT_ONCE * std::thread::available_parallelism()?.get()).map(|_| scope.spawn(work)));
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no search panics"))
+    })?;
+    let done = done.into_inner().expect("no search panics");
+    println!(
+        "| flaw | found without feedback | runs for each find | found with it | runs for each find | ratio |\n|{}",
+        " --- |".repeat(6)
+    );
+    for (at, (_, name)) in flaws.iter().enumerate() {
+        let [(blind, without), (led, with)] = [false, true].map(|wanted| {
+            let own = Vec::from_iter(
+                done.iter().filter(|(flaw, feedback, _)| (*flaw, *feedback) == (at, wanted)).map(|(.., runs)| *runs),
+            );
+            let finds = own.iter().flatten().count();
+            (finds, own.iter().map(|runs| runs.unwrap_or(most)).sum::<u64>() as f64 / finds as f64)
+        });
+        println!(
+            "| {name} | {blind} of {searches} | {without:.1} | {led} of {searches} | {with:.1} | {:.2} |",
+            with / without
+        );
+    }
+    Ok(())
+}
+
+/// Each description with each of its variants that is known to break something.
+fn flaws() -> Result<Vec<(PathBuf, String)>> {
+    let files =
+        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores"))?.flatten().map(|entry| entry.path());
+    let mut flaws = Vec::new();
+    for path in files.filter(|path| path.extension().is_some_and(|ending| ending == "toml")) {
+        let description: toml::Table = fs::read_to_string(&path)?.parse()?;
+        let variants = description.get("variant").and_then(toml::Value::as_table).into_iter().flatten();
+        flaws.extend(
+            variants.filter(|(_, keys)| keys.get("breaks").is_some()).map(|(name, _)| (path.clone(), name.clone())),
+        );
+    }
+    flaws.sort();
+    Ok(flaws)
+}
+
+/// The runs until the first failure; `None` if there was none.
+fn search((path, variant): &(PathBuf, String), feedback: bool, seed: u64, most: u64) -> Result<Option<u64>> {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let description: toml::Table = fs::read_to_string(path)?.parse()?;
+    let of = |key: &str| description["variant"][variant].get(key).or(description.get(key));
+    let faults = of("nemesis")
+        .and_then(toml::Value::as_array)
+        .map(|names| Vec::from_iter(names.iter().filter_map(toml::Value::as_str)).join(","));
+    let text = format!(
+        "runs = {most}\njobs = 1\ncanary = false\nsearch = {{ feedback = {feedback}, fail-fast = true }}\n\
+         scenario = [{{ algorithms = [{:?}], faults = [{:?}] }}]\n",
+        format!("{} over {variant}", path.display()),
+        faults.unwrap_or("all".to_owned())
+    );
+    fs::write(folder.path().join("search.toml"), text)?;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_temblor"));
+    let output = command
+        .args(["campaign", "search.toml", "--json", "--seed", &seed.to_string()])
+        .current_dir(folder.path())
+        .output()?;
+    let summary: Value =
+        serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+    Ok(summary["failures"][0]["runs"][0].as_u64().map(|k| k + 1))
+}

@@ -1,0 +1,79 @@
+//! The status line of a search.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use crate::campaign::record::RunLine;
+use crate::host::terminal::{can_show_status, progress, status};
+use crate::host::text::counted;
+
+/// The interval between two lines, if they go to a file.
+const TELLING: Duration = Duration::from_secs(60);
+
+/// The counts of all sessions.
+#[derive(Debug)]
+pub(crate) struct Status {
+    runs: u64,
+    faults: u64,
+    new_behaviours: u64,
+    expected: u64,
+    /// The properties and shapes of the other failures.
+    failures: BTreeSet<(String, String)>,
+    told: Instant,
+}
+
+impl Status {
+    pub(crate) fn new() -> Self {
+        Self { runs: 0, faults: 0, new_behaviours: 0, expected: 0, failures: BTreeSet::new(), told: Instant::now() }
+    }
+
+    pub(crate) fn add(&mut self, run: &RunLine) {
+        self.runs += 1;
+        self.faults += run.bites.values().sum::<u64>();
+        self.new_behaviours += run.reached.as_ref().and_then(|reached| reached.new_behaviours).unwrap_or(0);
+        self.expected += u64::from(run.is_expected());
+        self.failures.extend(run.failure.as_ref().map(|failure| (failure.property.clone(), failure.shape.clone())));
+    }
+
+    /// Shows the line on a terminal; elsewhere only if it is time.
+    pub(crate) fn show(&mut self, left: Option<Duration>) {
+        if can_show_status() {
+            status(&self.line(left));
+        } else if self.told.elapsed() >= TELLING {
+            self.told = Instant::now();
+            progress(&self.line(left));
+        }
+    }
+
+    /// Takes it off the terminal.
+    pub(crate) fn hide() {
+        if can_show_status() {
+            status("");
+        }
+    }
+
+    fn line(&self, left: Option<Duration>) -> String {
+        let counts = [
+            counted(self.runs, "run", "runs"),
+            counted(self.faults, "fault", "faults"),
+            counted(self.new_behaviours, "new behaviour", "new behaviours"),
+            counted(self.failures.len(), "failure", "failures"),
+        ];
+        let expected = if self.expected > 0 { format!(", {} expected", self.expected) } else { String::new() };
+        format!(
+            "{}{}{expected}",
+            left.map_or(String::new(), |left| format!("{} left: ", clock(left))),
+            counts.join(", ")
+        )
+    }
+}
+
+/// `4:05`, or `1:02:03`.
+pub(super) fn clock(time: Duration) -> String {
+    let (minutes, seconds) = (time.as_secs() / 60, time.as_secs() % 60);
+    if minutes < 60 {
+        format!("{minutes}:{seconds:02}")
+    } else {
+        format!("{}:{:02}:{seconds:02}", minutes / 60, minutes % 60)
+    }
+}

@@ -1,0 +1,94 @@
+//! What a user says about a search: the table `[search]` of a campaign, and the failures that are expected.
+
+use serde::Deserialize;
+use temblor_workloads::plan::Profile;
+use toml::Spanned;
+
+use super::diagnostic::Mistake;
+use super::durations::deserialize_some;
+
+/// The table `[search]`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub(crate) struct SearchTable {
+    /// Whether earlier runs steer the later ones.
+    pub feedback: bool,
+    /// Whether the first failure that is not expected ends it.
+    pub fail_fast: bool,
+    /// The rest is as on the command line of `run`.
+    #[serde(deserialize_with = "deserialize_some")]
+    pub settle: Option<u64>,
+    pub disk: Option<Profile>,
+    pub machines: bool,
+    pub require: Option<Vec<String>>,
+    pub key_count: Option<std::num::NonZeroU32>,
+    pub min_txn_length: Option<std::num::NonZeroU8>,
+    pub max_txn_length: Option<std::num::NonZeroU8>,
+    pub max_writes_per_key: Option<std::num::NonZeroU32>,
+}
+
+/// The search of one combination: the table, and what its scenario leaves open.
+#[derive(Clone, Debug)]
+pub(crate) struct Search {
+    pub table: SearchTable,
+    pub varies_rate: bool,
+    pub varies_length: bool,
+    pub varies_latency: bool,
+}
+
+/// A failure that the user knows. It has all that is named here.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ExpectedFailure {
+    /// Its name in reports.
+    pub name: Option<String>,
+    pub property: Option<String>,
+    pub shape: Option<String>,
+    /// A text in the sentence of its witness.
+    pub witness: Option<String>,
+    /// A text in a line that some node logs before the witness is complete.
+    pub log: Option<String>,
+}
+
+impl Default for SearchTable {
+    fn default() -> Self {
+        Self {
+            feedback: true,
+            fail_fast: false,
+            settle: None,
+            disk: None,
+            machines: false,
+            require: None,
+            key_count: None,
+            min_txn_length: None,
+            max_txn_length: None,
+            max_writes_per_key: None,
+        }
+    }
+}
+
+impl ExpectedFailure {
+    /// Its name, or else what it is known by.
+    pub(crate) fn label(&self) -> String {
+        let texts = [&self.witness, &self.log].into_iter().flatten().map(|text| format!("{text:?}"));
+        let parts: Vec<String> = [&self.property, &self.shape].into_iter().flatten().cloned().chain(texts).collect();
+        self.name.clone().unwrap_or_else(|| parts.join(" "))
+    }
+
+    /// Checks that each says enough, so that it can't hide every other failure.
+    pub(crate) fn check(all: &[Spanned<Self>]) -> Result<(), Mistake> {
+        for entry in all {
+            let Self { name, property, shape, witness, log } = entry.get_ref();
+            let is_blank = |text: &String| text.trim_matches([' ', '*']).is_empty() || text.contains('\n');
+            if [name, property, shape, witness, log].into_iter().flatten().any(is_blank) {
+                return Err(Mistake::at(entry, "each text of an expected failure is one line, and not empty"));
+            }
+            if shape.is_none() && witness.is_none() && log.is_none() {
+                let why =
+                    "an expected failure needs `shape`, `witness` or `log`; a property alone would hide new bugs too";
+                return Err(Mistake::at(entry, why));
+            }
+        }
+        Ok(())
+    }
+}

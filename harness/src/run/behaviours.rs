@@ -1,0 +1,183 @@
+//! Behaviours: what the nodes did, in a form that is the same from run to run. A search looks for new ones, and aims faults at them.
+//!
+//! A real system shows the templates of its log lines, and its calls on the disk with the patterns of their files. Any other node
+//! shows the last three kinds of message, start or crash that it met.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use temblor_workloads::draw::{Spot, Stage};
+use temblor_workloads::plan::{Behaviour, Call};
+
+use super::conductor::Conductor;
+use super::node;
+use crate::host::pattern::{contains, template};
+
+/// The most behaviours of a run. A log of random words has no end of them.
+const BEHAVIOURS_MAX: usize = 3_000;
+/// The fewest letters of a template that says something.
+const LETTERS_MIN: usize = 4;
+/// The most kinds of message, and the longest name of one, in bytes.
+const KINDS_MAX: usize = 200;
+const KIND_MAX: usize = 40;
+
+/// The key of [`Observed`] in the facts of a run. Only a search needs it, so `run.json` has none.
+pub(crate) const OBSERVED: &str = "observed";
+
+/// What a run has shown to a search.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Observed {
+    pub sightings: Vec<Sighting>,
+    /// The ids of the faults that had an effect.
+    pub effective: Vec<u32>,
+    /// How long the first start took, in us, if no fault disturbed it.
+    pub start_us: Option<u64>,
+    /// Whether faults kept the first start from being completed.
+    pub is_unstarted: bool,
+}
+
+/// The first time that a run showed a behaviour.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Sighting {
+    pub spot: Spot,
+    /// The beginning of its scene in the plan, in us; `None` outside all scenes.
+    pub scene_us: Option<u64>,
+}
+
+/// Those of a real system so far.
+pub(super) type Sightings = BTreeMap<(Stage, String), Sighting>;
+
+impl Conductor<'_> {
+    /// Takes a line of a node's logs.
+    pub(crate) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
+        self.set_time(now_ns);
+        let template = template(line);
+        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text)));
+        if template.chars().filter(|c| c.is_alphabetic()).count() >= LETTERS_MIN {
+            self.saw(node, Behaviour::Logs(&template).to_string(), 1);
+        }
+    }
+
+    /// Takes so many calls on a file. `matches` says whether a pattern stands for it.
+    pub(crate) fn called(
+        &mut self,
+        now_ns: u64,
+        node: usize,
+        (call, path): (Call, &str),
+        times: u64,
+        matches: impl Fn(&str) -> bool,
+    ) {
+        self.set_time(now_ns);
+        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && matches(file)));
+        let behaviour = Behaviour::Calls(call, &template(path)).to_string();
+        if Behaviour::parse(&behaviour).is_some() {
+            self.saw(node, behaviour, times);
+        }
+    }
+
+    fn saw(&mut self, node: usize, behaviour: String, times: u64) {
+        let state = &self.nodes[node];
+        let stage = match (state.stage, state.incarnation) {
+            (node::Stage::Ready, _) => Stage::Service,
+            (_, 1) if self.is_member(node) => Stage::FirstStart,
+            _ => Stage::Recovery,
+        };
+        let (key, scene) = ((stage, behaviour), self.present_scene());
+        if let Some(known) = self.sightings.get_mut(&key) {
+            known.spot.times += times;
+        } else if self.sightings.len() < BEHAVIOURS_MAX {
+            let mut spot = Spot::default();
+            // Two names that have changed places stand for each other.
+            (spot.behaviour, spot.stage, spot.node) =
+                (key.1.clone(), stage, self.name(self.meant(self.name(node))).to_owned());
+            (spot.after_us, spot.times) = (scene.map_or(0, |(_, after_us)| after_us), times);
+            spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
+            self.sightings.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+        }
+    }
+
+    /// What a real system has shown, for [`OBSERVED`].
+    pub(crate) fn observed(&self) -> serde_json::Value {
+        let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0;
+        json!(Observed {
+            sightings: self.sightings.values().cloned().collect(),
+            effective: self.recorder.effective.iter().flatten().copied().collect(),
+            start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
+            is_unstarted: self.is_in_first_start(),
+        })
+    }
+}
+
+/// The behaviours of nodes that exchange messages.
+#[derive(Debug, Default)]
+pub(crate) struct Sequences {
+    kinds: Vec<String>,
+    /// The last three kinds of each node, by their positions from 1.
+    recent: Vec<u32>,
+    /// When each sequence came first, in ns, and how often.
+    seen: BTreeMap<u32, (u64, u64)>,
+}
+
+impl Sequences {
+    /// Takes what a node has met.
+    pub fn met(&mut self, now_ns: u64, node: usize, kind: &str) {
+        let at = self.kinds.iter().position(|known| known == kind).or_else(|| {
+            let has_room = self.kinds.len() < KINDS_MAX && kind.len() <= KIND_MAX;
+            has_room.then(|| (self.kinds.len(), self.kinds.push(kind.to_owned())).0)
+        });
+        let Some(at) = at else { return };
+        self.recent.resize(self.recent.len().max(node + 1), 0);
+        self.recent[node] = (self.recent[node] << 8 | (at as u32 + 1)) & 0xff_ffff;
+        if self.seen.len() < BEHAVIOURS_MAX || self.seen.contains_key(&self.recent[node]) {
+            self.seen.entry(self.recent[node]).or_insert((now_ns, 0)).1 += 1;
+        }
+    }
+
+    /// Takes a message. Its kind is the beginning of its key or, if that is a hash, its type.
+    pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
+        if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
+            return self.met(
+                now_ns,
+                node,
+                key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit()),
+            );
+        }
+        let after =
+            memchr::memmem::find(body, b"\"type\"").and_then(|at| body[at + 6..].split(|byte| *byte == b'"').nth(1));
+        self.met(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
+    }
+
+    /// All of them, for a main phase that began at this time.
+    pub fn observed(&self, main_phase_ns: u64) -> Observed {
+        let sighting = |(sequence, (at_ns, times)): (&u32, &(u64, u64))| {
+            let kinds =
+                sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
+            let mut spot = Spot::default();
+            spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
+            (spot.after_us, spot.times) = (at_ns.saturating_sub(main_phase_ns) / 1_000, *times);
+            Sighting { spot, scene_us: None }
+        };
+        Observed { sightings: self.seen.iter().map(sighting).collect(), ..Observed::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Sequences;
+
+    #[test]
+    fn a_behaviour_is_the_last_three_kinds_that_one_node_met() {
+        let mut sequences = Sequences::default();
+        sequences.met(0, 0, "start");
+        sequences.met(0, 1, "start");
+        sequences.received(1_000, 0, "vote/17", b"");
+        sequences.received(2_000, 0, "00ff00ff00ff00ff", br#"{"n":1,"type": "append","x":2}"#);
+        sequences.met(3_000, 0, "crash");
+        let seen =
+            sequences.observed(0).sightings.into_iter().map(|of| (of.spot.behaviour, of.spot.after_us, of.spot.times));
+        let expected =
+            [("start", 0, 2), ("start, vote", 1, 1), ("start, vote, append", 2, 1), ("vote, append, crash", 3, 1)];
+        assert_eq!(Vec::from_iter(seen), expected.map(|(text, us, times)| (text.to_owned(), us, times)));
+    }
+}

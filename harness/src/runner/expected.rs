@@ -1,0 +1,98 @@
+//! Tells the failures that a user expects from all others, witness by witness: a run may have both.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::Path;
+
+use temblor_checkers::verdict::{Verdict, Witness};
+
+use crate::config::search::ExpectedFailure;
+use crate::host::files::{open_regular, read_within};
+use crate::host::pattern::contains;
+use crate::store::logs::{TIMES, TIMES_MS, names};
+use crate::store::ranking::{Violation, broken, violations};
+
+/// A node that has crashed or never came back breaks these too.
+const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
+/// The longest piece of a log's line that is searched at once, in bytes.
+const LINE_MAX: u64 = 1 << 16;
+
+/// The violations of a run, sorted.
+#[derive(Debug, Default)]
+pub(crate) struct Sorted<'v> {
+    /// For the label of each expected failure, 1 if the run has it.
+    pub met: BTreeMap<String, u64>,
+    /// The other violations, the one that explains most first.
+    pub others: Vec<Violation<'v>>,
+}
+
+impl Sorted<'_> {
+    /// Whether the run has violations, and all are expected.
+    pub fn are_all_expected(&self) -> bool {
+        self.others.is_empty() && self.met.values().any(|count| *count > 0)
+    }
+}
+
+/// Sorts the violations of the run in this folder.
+pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run: &Path) -> Sorted<'v> {
+    let mut sorted = Sorted { met: expected.iter().map(|of| (of.label(), 0)).collect(), others: violations(verdict) };
+    // Nothing can be known of a violation without a witness.
+    if sorted.others.is_empty() || broken(verdict).iter().any(|property| property.witnesses.is_empty()) {
+        return sorted;
+    }
+    let mut down_ns = u64::MAX;
+    for failure in expected {
+        let logged_ns = failure.log.as_ref().map_or(Some(0), |text| first_logged_ns(&run.join("nodes"), text));
+        let is_it = |(property, witness): &Violation<'_>| {
+            failure.property.as_ref().is_none_or(|name| *name == property.property)
+                && failure.shape.as_ref().is_none_or(|shape| *shape == witness.shape)
+                && failure.witness.as_ref().is_none_or(|text| contains(&witness.sentence, text))
+                && logged_ns.is_some_and(|logged_ns| logged_ns <= end_ns(witness))
+        };
+        for (property, witness) in violations(verdict).into_iter().filter(is_it) {
+            sorted.met.insert(failure.label(), 1);
+            if ["survives", "recovers"].contains(&&*property.property) {
+                down_ns = down_ns.min(witness.steps.iter().map(|step| step.time).min().unwrap_or(u64::MAX));
+            }
+        }
+        sorted.others.retain(|violation| !is_it(violation));
+    }
+    let follows =
+        |(property, witness): &Violation<'_>| OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns;
+    sorted.others.retain(|violation| !follows(violation));
+    sorted
+}
+
+fn end_ns(witness: &Witness) -> u64 {
+    witness.steps.iter().map(|step| step.time).max().unwrap_or(u64::MAX)
+}
+
+/// The earliest time of the run at which a log in this folder may have got a line with this text, in ns.
+fn first_logged_ns(folder: &Path, text: &str) -> Option<u64> {
+    let times = read_within(folder, TIMES).unwrap_or_default();
+    let of_log = |name: String| {
+        let offset = first_line(&folder.join(&name), text)?;
+        let entries = times.lines().filter_map(|line| {
+            let mut words = line.splitn(3, ' ');
+            Some((words.next()?.parse::<u64>().ok()?, words.next()?.parse::<u64>().ok()?, words.next()?))
+        });
+        // The lengths are recorded at intervals, and those may be late.
+        let grown_ms = entries.clone().find(|(_, length, its)| *its == name && *length > offset).map(|(ms, ..)| ms);
+        let grown_ms = grown_ms.or_else(|| entries.map(|(ms, ..)| ms).max()).unwrap_or(0);
+        Some(grown_ms.saturating_sub(4 * TIMES_MS).saturating_mul(1_000_000))
+    };
+    names(folder).into_iter().filter_map(of_log).min()
+}
+
+/// The position of the first line with this text.
+fn first_line(log: &Path, text: &str) -> Option<u64> {
+    let (mut reader, mut line, mut offset) = (BufReader::new(open_regular(log).ok()?), Vec::new(), 0);
+    while reader.by_ref().take(LINE_MAX).read_until(b'\n', &mut line).ok()? > 0 {
+        if contains(&String::from_utf8_lossy(&line), text) {
+            return Some(offset);
+        }
+        offset += line.len() as u64;
+        line.clear();
+    }
+    None
+}

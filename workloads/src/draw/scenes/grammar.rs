@@ -1,0 +1,244 @@
+//! The grammar: a scene is a point in a space with independent axes. One axis is its main fault.
+//!
+//! Any two values may meet, unless [`EXCLUSIONS`] says why not. Faults are only known by their traits here.
+
+use serde::{Deserialize, Serialize};
+
+use crate::faults::FaultEntry;
+use crate::faults::traits::{
+    AT_CALL, AT_FILE, CRASHES, DAMAGES, FORGETS, HOLDS_UP, IS_ACTION, LASTS, ON_ALL, ON_LINKS, ON_MEMBERS, ON_POWER,
+    Traits,
+};
+use Side::{Is, With, Without};
+use Value::*;
+
+/// A value of some axis.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Value {
+    InService,
+    Quiet,
+    CopyLags,
+    CatchingUp,
+    Recovering,
+    Joining,
+    ActionRuns,
+    NoLeader,
+    FirstStart,
+
+    ByClock,
+    AtWrite,
+    AtEvent,
+    AtLogLine,
+    AtCall,
+
+    Follower,
+    Leader,
+    FormerLeader,
+    LaggingCopy,
+    CompleteCopy,
+    Majority,
+    AllNodes,
+
+    WholeNode,
+    OneFile,
+    TwoRoles,
+
+    Short,
+    NearPatience,
+    Long,
+    VeryLong,
+    NearLease,
+    BeyondLease,
+
+    WholeLinks,
+    SlowBefore,
+    CutAround,
+    SlowThenCut,
+
+    OthersGoOn,
+    OthersRestart,
+    OthersAct,
+
+    NoSequel,
+    SameNodeAgain,
+    AnotherNode,
+    DuringRecovery,
+    GetsToLead,
+    AllAreAsked,
+
+    SteadyClients,
+    Burst,
+    ManyClients,
+    LargeValues,
+    LongHolders,
+
+    UsualRate,
+    LowRate,
+    SaturatingRate,
+}
+
+/// The values of each axis with their odds, in the order in which they are drawn. The first value needs nothing of a system.
+pub(crate) const AXES: [&[(Value, u32)]; 10] = [
+    // The rate of the whole run.
+    &[(UsualRate, 1), (LowRate, 1), (SaturatingRate, 1)],
+    // The situation in which the main fault comes.
+    &[
+        (InService, 14),
+        (Quiet, 3),
+        (CopyLags, 5),
+        (CatchingUp, 2),
+        (Recovering, 2),
+        (Joining, 8),
+        (ActionRuns, 2),
+        (NoLeader, 1),
+        (FirstStart, 0),
+    ],
+    // Its moment.
+    &[(ByClock, 10), (AtWrite, 3), (AtEvent, 2), (AtLogLine, 1), (AtCall, 1)],
+    // Its target.
+    &[
+        (Follower, 3),
+        (Leader, 12),
+        (FormerLeader, 1),
+        (LaggingCopy, 10),
+        (CompleteCopy, 16),
+        (Majority, 2),
+        (AllNodes, 1),
+    ],
+    // Its reach.
+    &[(WholeNode, 5), (OneFile, 10), (TwoRoles, 2)],
+    // Its length.
+    &[(Short, 2), (NearPatience, 1), (Long, 8), (VeryLong, 1), (NearLease, 3), (BeyondLease, 3)],
+    // The links of its node: repeated requests before it, and old packets after it.
+    &[(WholeLinks, 3), (SlowBefore, 1), (CutAround, 1), (SlowThenCut, 6)],
+    // The others meanwhile.
+    &[(OthersGoOn, 5), (OthersRestart, 3), (OthersAct, 1)],
+    // What follows.
+    &[(NoSequel, 7), (SameNodeAgain, 1), (AnotherNode, 1), (DuringRecovery, 2), (GetsToLead, 2), (AllAreAsked, 3)],
+    // The clients.
+    &[(SteadyClients, 5), (Burst, 3), (ManyClients, 1), (LargeValues, 1), (LongHolders, 2)],
+];
+
+/// Factors for the odds of a value, if the main fault has one of these traits.
+const AFFINITIES: &[(Traits, Value, u32)] = &[
+    // Just after an acknowledgement, a loss of data shows whether it came too early.
+    (FORGETS, AtWrite, 4),
+    (FORGETS.or(DAMAGES).or(ON_MEMBERS), CopyLags, 2),
+    (DAMAGES, GetsToLead, 4),
+    // Among replicas, the loss of one is repaired.
+    (ON_POWER, AllNodes, 12),
+    // What counts in a crash is the moment.
+    (CRASHES, Short, 4),
+    (HOLDS_UP, ByClock, 3),
+];
+
+/// One side of an exclusion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Side {
+    /// One of these values.
+    Is(&'static [Value]),
+    /// A main fault with any of these traits, or with none of them.
+    With(Traits),
+    Without(Traits),
+}
+
+const LASTING: &[Value] = &[NearPatience, Long, VeryLong, NearLease, BeyondLease];
+const CUT: &[Value] = &[CutAround, SlowThenCut];
+
+/// The pairs that no scene has, each with its reason.
+pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
+    (With(AT_CALL), Is(&[ByClock, AtWrite, AtEvent, AtLogLine]), "the fault itself waits for a call"),
+    (Without(AT_FILE), Is(&[OneFile]), "the fault knows no files"),
+    (Without(LASTS), Is(LASTING), "the fault takes as long as it needs"),
+    (With(ON_MEMBERS), Is(&[Short, NearPatience]), "a change of the members takes longer than that"),
+    (With(ON_MEMBERS), Is(&[Joining]), "one change of the members is under way at a time"),
+    (With(DAMAGES.or(ON_MEMBERS)), Is(&[Majority, AllNodes]), "a majority has to keep its data"),
+    (
+        With(ON_ALL),
+        Is(&[Follower, Leader, FormerLeader, LaggingCopy, CompleteCopy, Majority]),
+        "the fault hits all nodes",
+    ),
+    (Without(CRASHES.or(HOLDS_UP)), Is(CUT), "old packets only matter to a node that has stood still"),
+    (With(ON_ALL), Is(CUT), "no node is left to send them"),
+    (With(ON_LINKS), Is(&[DuringRecovery]), "the node never stops, so it is another fault at the same node"),
+    (Is(&[AtWrite, AtEvent, AtLogLine, AtCall]), Is(CUT), "a node that is cut off would wait for its moment in vain"),
+    (With(AT_CALL), Is(CUT), "a node that is cut off would make no calls"),
+    (With(ON_ALL), Is(&[OthersRestart, OthersAct]), "there are no others"),
+    (Is(&[NearLease, BeyondLease]), Is(&[LargeValues]), "locks have no values"),
+    (Is(CUT), Is(&[OthersRestart]), "a restart closes the connections whose packets are kept"),
+    (Is(&[AllNodes]), Is(&[OthersRestart, OthersAct]), "there are no others"),
+    (
+        Is(&[InService, Quiet, Recovering, Joining, ActionRuns, NoLeader, FirstStart]),
+        Is(&[LaggingCopy, CompleteCopy]),
+        "all copies are alike",
+    ),
+    (Is(&[NoLeader, FirstStart]), Is(&[Leader, AtWrite]), "nobody leads or acknowledges"),
+    (Is(&[Quiet]), Is(&[AtWrite, Burst, ManyClients]), "there are no requests"),
+    (With(IS_ACTION.or(ON_MEMBERS)), Is(&[FirstStart]), "an operator waits for the first start"),
+    (
+        Is(&[FirstStart]),
+        Is(&[FormerLeader, GetsToLead, AllAreAsked, OthersAct, Burst, ManyClients, LargeValues, LongHolders]),
+        "there is no service yet",
+    ),
+    (
+        Is(&[FirstStart]),
+        Is(&[SlowBefore, CutAround, SlowThenCut, TwoRoles, OneFile, NearLease, BeyondLease]),
+        "nothing comes before it: no links, files or locks, and roles start one after the other",
+    ),
+];
+
+/// The main fault of a scene, and a value of each axis.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Point {
+    pub fault: &'static FaultEntry,
+    pub values: [Value; AXES.len()],
+}
+
+impl Point {
+    pub fn is(&self, value: Value) -> bool {
+        self.values.contains(&value)
+    }
+
+    pub fn is_any(&self, values: &[Value]) -> bool {
+        values.iter().any(|value| self.is(*value))
+    }
+
+    /// Its value on the axis of this one.
+    pub fn beside(&self, value: Value) -> Value {
+        self.values[value.axis()]
+    }
+}
+
+impl Value {
+    /// The position of its axis.
+    pub fn axis(self) -> usize {
+        AXES.iter().position(|axis| axis.iter().any(|(value, _)| *value == self)).expect("each value has an axis")
+    }
+
+    /// Its odds beside this main fault.
+    pub fn odds(self, usual: u32, fault: &FaultEntry) -> u32 {
+        let factors = AFFINITIES.iter().filter(|(traits, value, _)| *value == self && fault.has(*traits));
+        factors.fold(usual, |odds, (_, _, factor)| odds * factor)
+    }
+
+    /// Whether a scene with this main fault and these values can have it too.
+    pub fn fits(self, fault: Option<&FaultEntry>, others: &[Value]) -> bool {
+        let is_there = |side: &Side| match side {
+            Is(values) => values.iter().any(|value| others.contains(value)),
+            With(traits) => fault.is_some_and(|fault| fault.has(*traits)),
+            Without(traits) => fault.is_some_and(|fault| !fault.has(*traits)),
+        };
+        let is_it = |side: &Side| matches!(side, Is(values) if values.contains(&self));
+        !EXCLUSIONS.iter().any(|(one, other, _)| is_it(one) && is_there(other) || is_it(other) && is_there(one))
+    }
+}
+
+/// The names of all pairs of a scene's main fault and its values: `pause+leader`.
+pub(crate) fn pairs(fault: &str, values: &[Value]) -> Vec<String> {
+    let name = |value: &Value| serde_json::json!(value).as_str().expect("a value is a word").to_owned();
+    let names: Vec<String> = std::iter::once(fault.to_owned()).chain(values.iter().map(name)).collect();
+    let after =
+        |(at, one): (usize, &String)| Vec::from_iter(names[at + 1..].iter().map(|other| format!("{one}+{other}")));
+    names.iter().enumerate().flat_map(after).collect()
+}

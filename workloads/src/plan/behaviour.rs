@@ -1,0 +1,51 @@
+//! Behaviours: what a real system shows of itself without any instrumentation. A fault can wait for one as for an event.
+
+use std::fmt;
+
+use super::Call;
+
+/// The event of a node's start, before any of its programs runs.
+pub const STARTS: &str = "process:start";
+
+/// A line in a log, or a call on a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Behaviour<'a> {
+    /// `log:saved snapshot *`: a line that has this text, in which `*` stands for anything.
+    Logs(&'a str),
+    /// `disk:rename snap/*.tmp`: such a call on a file with this pattern.
+    Calls(Call, &'a str),
+}
+
+const CALLS: [(Call, &str); 5] = [
+    (Call::Write, "write"),
+    (Call::Sync, "sync"),
+    (Call::Rename, "rename"),
+    (Call::Unlink, "unlink"),
+    (Call::Create, "create"),
+];
+
+impl<'a> Behaviour<'a> {
+    /// The behaviour that the name of an event stands for, if any. No description can give an event such a name.
+    pub fn parse(event: &'a str) -> Option<Self> {
+        if let Some(text) = event.strip_prefix("log:") {
+            return (!text.is_empty()).then_some(Self::Logs(text));
+        }
+        let rest = event.strip_prefix("disk:")?;
+        let (name, file) = rest.split_once(' ').unwrap_or((rest, "*"));
+        let (call, _) = CALLS.iter().find(|(_, its)| *its == name)?;
+        super::disk::check_pattern(Some(file)).ok().map(|()| Self::Calls(*call, file))
+    }
+}
+
+impl fmt::Display for Behaviour<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Logs(text) => write!(f, "log:{text}"),
+            Self::Calls(call, file) => {
+                let (_, name) = CALLS.iter().find(|(its, _)| its == call).expect("every call has a name");
+                write!(f, "disk:{name} {file}")
+            }
+        }
+    }
+}
