@@ -15,6 +15,7 @@ What a function raises decides what the history says, so it has to be exact:
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 import select
@@ -26,7 +27,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Generic, TypeVar
 
 TIMEOUT = 2.0  # seconds that a call may take; the harness gives up on a request after 5
@@ -35,6 +36,7 @@ UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH, CONFLICT = 0, 10, 11
 writing = threading.Lock()
 restarted = threading.Event()
 C = TypeVar("C", bound="Connection")
+S = TypeVar("S", bound="Shareable")
 T = TypeVar("T")
 
 
@@ -62,6 +64,10 @@ class Compacted(Exception):
     def __init__(self, oldest: int) -> None:
         super().__init__(f"revisions before {oldest} are compacted")
         self.oldest = oldest
+
+
+class FellBehind(Exception):
+    """A watch on a shared connection ends because its watcher does not take its events."""
 
 
 class Connection:
@@ -188,13 +194,161 @@ class Pool(Generic[C]):
         return self.connect()
 
 
+class Shareable(Connection):
+    """A connection whose protocol tells which request a reply belongs to. With this, it also fits into `Shared`."""
+
+    IS_IN_ORDER = False  # whether a reply that is missing holds up all later ones
+    switchboard: Switchboard | None = None  # while it is shared, all requests go through this
+
+    def replies(self) -> Iterator[tuple[int, Any]]:
+        """Reads all replies, each with the number of its request."""
+        raise NotImplementedError
+
+    def share(self) -> None:
+        """If a client library hands out the replies, replace this and `is_broken`."""
+        Switchboard(self)
+
+    def is_broken(self) -> bool:
+        return bool(self.switchboard and self.switchboard.failure)
+
+
+class Switchboard:
+    """Numbers the requests on one connection from 1, and has a thread that hands each reply to its request.
+
+    No number is used twice, so a late reply is dropped. Nothing here is a refusal. A request is given as a function from its
+    number to its bytes, and so is its `farewell`, which tells the daemon that no more replies are wanted."""
+
+    def __init__(self, connection: Shareable) -> None:
+        self.connection = connection
+        self.timeout = connection.socket.gettimeout()
+        self.sending, self.changing = threading.RLock(), threading.Lock()
+        self.requests = 0
+        self.inboxes: dict[int, SimpleQueue[Any]] = {}
+        self.failure: str | None = None
+        # Python has one time-out for both directions, but only sending needs one.
+        connection.socket.settimeout(None)
+        limit = struct.pack("ll", *divmod(int((self.timeout or TIMEOUT) * 10**6), 10**6))
+        connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, limit)
+        connection.switchboard = self  # before the thread, which may need it
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def ask(self, request: Callable[[int], bytes], farewell: Callable[[int], bytes] | None = None) -> Any:
+        """Sends a request, and returns its first reply."""
+        with self._open(request, farewell) as inbox:
+            try:
+                return self._take(inbox, self.timeout)
+            except Empty:
+                if self.connection.IS_IN_ORDER:
+                    self.fail("another request got no reply in time")
+                raise TimeoutError(f"no reply within {self.timeout:g} s") from None
+
+    def follow(self, request: Callable[[int], bytes], farewell: Callable[[int], bytes]) -> Iterator[Any]:
+        """Sends a request, and yields all of its replies, without a time-out."""
+        with self._open(request, farewell) as inbox:
+            if current.stream:
+                current.stream.share(inbox)
+            while True:
+                yield self._take(inbox, None)
+
+    def send(self, data: bytes) -> None:
+        with self.sending:
+            try:
+                self.connection.send(data)
+            except OSError as error:  # a part may have been sent, so nothing can follow
+                self.fail(repr(error))
+                raise
+
+    def fail(self, why: str) -> None:
+        """Cuts the connection, and ends all open requests."""
+        with self.changing:
+            if self.failure is None:
+                self.failure = f"the shared connection broke: {why}"
+                with suppress(OSError):  # it has ended already
+                    self.connection.socket.shutdown(socket.SHUT_RDWR)
+                for inbox in self.inboxes.values():
+                    inbox.put(OSError(self.failure))
+                self.inboxes.clear()
+
+    @contextmanager
+    def _open(self, request: Callable[[int], bytes], farewell: Callable[[int], bytes] | None) -> Iterator[SimpleQueue[Any]]:
+        inbox: SimpleQueue[Any] = SimpleQueue()
+        with self.sending:  # so requests leave in the order of their numbers
+            number = self.requests + 1
+            data = request(number)
+            with self.changing:
+                if self.failure:
+                    raise OSError(self.failure)
+                self.requests, self.inboxes[number] = number, inbox
+            self.send(data)
+        try:
+            yield inbox
+        finally:
+            with self.changing:
+                self.inboxes.pop(number, None)
+            if farewell:
+                with suppress(OSError):  # the end of the connection says the same
+                    self.send(farewell(number))
+
+    @staticmethod
+    def _take(inbox: SimpleQueue[Any], timeout: float | None) -> Any:
+        found = inbox.get(timeout=timeout)
+        if isinstance(found, OSError):
+            raise found
+        return found
+
+    def _read(self) -> None:
+        try:
+            for number, found in self.connection.replies():
+                with self.changing:
+                    if inbox := self.inboxes.get(number):
+                        inbox.put(found)
+            raise OSError("the replies ended")
+        except Exception as error:  # noqa: BLE001 - the open requests get it
+            self.fail(repr(error))
+        with self.sending:
+            self.connection.__exit__()
+
+
+class Shared(Generic[S]):
+    """In place of a `Pool`: one connection that all requests use at once.
+
+    Nothing is retried. If it breaks, the outcome of all its open requests is unknown, and the next request opens another."""
+
+    def __init__(self, connect: Callable[[], S]) -> None:
+        self.connect = connect
+        self.connecting = threading.Lock()
+        self.opened: S | None = None
+
+    @contextmanager
+    def connection(self) -> Iterator[S]:
+        """Lends a copy of the client, so what that notes about its last reply stays with one request."""
+        if not self.connecting.acquire(timeout=TIMEOUT):
+            raise Refused("the shared connection is still being opened")
+        stream, current.stream = current.stream, None  # a watch must not take the connection with it when it ends
+        try:
+            if not self.opened or self.opened.is_broken():
+                opened = self.connect()
+                opened.share()
+                self.opened = opened
+            lent = copy.copy(self.opened)
+        finally:
+            current.stream = stream
+            self.connecting.release()
+        yield lent
+
+
 class Stream:
-    """One watcher's open watch. A thread reads it a little ahead, so a watcher that asks rarely is slow for the system too."""
+    """One watcher's open watch. A thread reads it a little ahead, so a watcher that asks rarely is slow for the system too.
+
+    A shared connection can't wait for one watcher. There, the watch of such a watcher ends, and its later ones are `is_slow`."""
 
     AHEAD, REPLY_MAX = 16 << 10, 256 << 10  # bytes of events; a single batch may have more
     WAIT, WAIT_FOR_MORE = 0.1, 0.005  # seconds
+    PATIENCE = 1.5  # seconds for which events pile up on a shared connection; a watcher that lags pauses for up to 3
 
-    def __init__(self, watch: Callable[[int], Iterator[list[Any]]], first: int) -> None:
+    def __init__(self, watch: Callable[[int], Iterator[list[Any]]], first: int, is_slow: bool = False) -> None:
+        self.is_slow = is_slow
+        self.inbox: SimpleQueue[Any] | None = None  # on a shared connection
         self.changed = threading.Condition()
         self.events: list[Any] = []
         self.size = 0
@@ -211,10 +365,19 @@ class Stream:
             if self.is_closed:
                 self.close()
 
+    def share(self, inbox: SimpleQueue[Any]) -> None:
+        """The same for its part of a shared connection."""
+        with self.changed:
+            self.inbox = inbox
+            if self.is_closed:
+                self.close()
+
     def close(self) -> None:
         with self.changed:
             self.is_closed = True
             self.changed.notify_all()
+            if self.inbox:
+                self.inbox.put(OSError("the watch was closed"))
             for opened in self.sockets:
                 with suppress(OSError):  # it has ended already
                     opened.shutdown(socket.SHUT_RDWR)
@@ -233,6 +396,8 @@ class Stream:
                     break
             if events or not self.end:
                 return {"changes": {"events": events}}
+            # Only now, because a watcher that has moved on or ended does not take its events either.
+            self.is_slow |= isinstance(self.end, FellBehind)
             self.close()
         if isinstance(self.end, Compacted):
             return {"changes": {"compacted": self.end.oldest}}
@@ -246,7 +411,10 @@ class Stream:
                     self.events += events
                     self.size += len(json.dumps(events)) if events else 0
                     self.changed.notify_all()
-                    self.changed.wait_for(lambda: self.size < self.AHEAD or self.is_closed)
+                    patience = self.PATIENCE if self.inbox else None
+                    if not self.changed.wait_for(lambda: self.size < self.AHEAD or self.is_closed, patience):
+                        self.inbox = None  # frees what has piled up
+                        raise FellBehind("the watcher is too slow for a shared connection")
                     if self.is_closed:
                         break
             raise OSError("the watch ended")
@@ -276,6 +444,11 @@ class Workers:
             task, values = inbox.get()
             task(*values)
             self.idle.append(inbox)
+
+
+def is_slow_watcher() -> bool:
+    """In `watch`: whether this watcher has fallen behind on a shared connection, and so needs one of its own."""
+    return bool(current.stream and current.stream.is_slow)
 
 
 def http(address, port, method, path, body=None, timeout=TIMEOUT):
@@ -412,7 +585,7 @@ def serve(ready, requests, log=None, watch=None):
             if stream and body.get("open"):
                 stream.close()
             if not stream or stream.is_closed:
-                stream = streams[body["watcher"]] = Stream(watch, body["from"])
+                stream = streams[body["watcher"]] = Stream(watch, body["from"], bool(stream and stream.is_slow))
             workers.run(answer, request, {"watch": stream.changes})
         else:
             workers.run(answer, request, requests)

@@ -1,4 +1,5 @@
 """Clients for HTTP and for the protocols of Redis, PostgreSQL, ZooKeeper and NATS. Each is a connection, and fits a `Pool`.
+The last two also fit `Shared`.
 
 Others speak the same protocols: Valkey, CockroachDB, ClickHouse Keeper. What a client raises says whether the request can
 have had an effect, as `adapter.py` wants it. Only the errors that are listed here are refusals.
@@ -12,7 +13,15 @@ from base64 import b64decode
 from collections.abc import Iterator
 from typing import ClassVar
 
-from adapter import CONFLICT, TIMEOUT, UNAVAILABLE, Connection, Refused
+from adapter import (
+    CONFLICT,
+    TIMEOUT,
+    UNAVAILABLE,
+    Connection,
+    Refused,
+    Shareable,
+    Switchboard,
+)
 
 
 class Http(Connection):
@@ -37,6 +46,10 @@ class Http(Connection):
         content = "" if body is None and method in ("GET", "HEAD", "DELETE") else json.dumps(body)
         head = f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\nContent-Type: application/json\r\n"
         self.send(f"{head}Content-Length: {len(content)}\r\n\r\n{content}".encode())
+        return self._status()
+
+    def _status(self) -> int:
+        """Reads a response up to its body."""
         status = 100
         while status < 200:  # interim responses
             version, code = self.line().split()[:2]
@@ -202,7 +215,7 @@ class Conflict(Refused):
     """A request does not fit ZooKeeper's tree as it is."""
 
 
-class ZooKeeper(Connection):
+class ZooKeeper(Shareable):
     """A session. It ends `lasts_ms` after its connection, and then its ephemeral nodes are deleted.
 
     With the `identity` of an earlier session, it continues that one, on any server."""
@@ -210,6 +223,7 @@ class ZooKeeper(Connection):
     CREATE, DELETE, GET, SET, SYNC, CHECK, MULTI = 1, 2, 4, 5, 9, 13, 14
     EPHEMERAL, SEQUENTIAL = 1, 2
     NO_NODE = -101
+    IS_IN_ORDER = True
     CONFLICTS: ClassVar["dict[int, str]"] = {
         NO_NODE: "no such node",
         -103: "the node has another version",
@@ -238,9 +252,17 @@ class ZooKeeper(Connection):
 
     def call(self, kind, record):
         """Makes one request. After any error but a conflict nobody knows whether it had an effect."""
-        answer = self.exchange(struct.pack(">ii", 1, kind) + record)
+        if self.switchboard:
+            answer = self.switchboard.ask(lambda xid: struct.pack(">iii", len(record) + 8, xid, kind) + record)
+        else:
+            answer = self.exchange(struct.pack(">ii", 1, kind) + record)
         self._check(struct.unpack(">i", answer[12:16])[0])
         return answer[16:]
+
+    def replies(self) -> "Iterator[tuple[int, bytes]]":
+        while True:
+            answer = self.read(*self.unpack(">i"))
+            yield struct.unpack(">i", answer[:4])[0], answer
 
     def _check(self, code: int) -> None:
         if code in self.CONFLICTS:
@@ -288,7 +310,7 @@ class ZooKeeper(Connection):
             return answer[13:13 + struct.unpack(">i", answer[9:13])[0]].decode()
 
 
-class Nats(Connection):
+class Nats(Shareable):
     """A connection with an inbox for answers. Its messages are JSON."""
 
     NO_MESSAGE = 10037  # a missing stream has the same status, 404, but another `err_code`
@@ -309,6 +331,9 @@ class Nats(Connection):
     def _exchange(self, subject: str, message: object) -> tuple[list[str], bytes]:
         """The answer's header lines, which begin with its status, and its content."""
         content = message if isinstance(message, bytes) else json.dumps(message).encode()
+        if self.switchboard:
+            self.reply_to, headers, answer = self._ask(self.switchboard, subject, content)
+            return headers, answer
         self.requests += 1
         inbox = f"{self.inbox}.{self.requests}"
         self.send(f"PUB {subject} {inbox} {len(content)}\r\n".encode() + content + b"\r\n")
@@ -325,6 +350,36 @@ class Nats(Connection):
                 self.reply_to = words[2] if len(words) > 4 else None
                 answer, headers_size = self.read(int(words[-1]) + 2)[:-2], int(words[-2])
                 return answer[:headers_size].decode(errors="replace").split("\r\n"), answer[headers_size:]
+            elif kind == "-ERR":
+                raise OSError(" ".join(words))
+
+    def _ask(self, switchboard: Switchboard, subject: str, content: bytes) -> "tuple[str | None, list[str], bytes]":
+        def publish(inbox: str) -> bytes:
+            return f"PUB {subject} {inbox} {len(content)}\r\n".encode() + content + b"\r\n"
+
+        if not subject.startswith("$JS.API.CONSUMER.MSG.NEXT."):
+            return switchboard.ask(lambda number: publish(f"{self.inbox}.{number}"))
+
+        # A fetched message keeps its own subject, so only a subscription of its own tells who asked for it.
+        def pull(number: int) -> bytes:
+            inbox = f"{self.inbox}.pull.{number}"
+            return f"SUB {inbox} pull.{number}\r\n".encode() + publish(inbox)
+
+        return switchboard.ask(pull, lambda number: f"UNSUB pull.{number}\r\n".encode())
+
+    def replies(self) -> "Iterator[tuple[int, tuple[str | None, list[str], bytes]]]":
+        while True:
+            kind, *words = self.line().decode().split()
+            if kind == "PING" and self.switchboard:
+                self.switchboard.send(b"PONG\r\n")
+            elif kind in ("MSG", "HMSG"):
+                answer = self.read(int(words.pop()) + 2)[:-2]
+                headers_size = int(words.pop()) if kind == "HMSG" else 0
+                subject, subscription, *reply_to = words
+                prefix, _, number = (subject if subscription == "0" else subscription).rpartition(".")
+                if prefix in (self.inbox, "pull"):
+                    headers = answer[:headers_size].decode(errors="replace").split("\r\n")
+                    yield int(number), (next(iter(reply_to), None), headers, answer[headers_size:])
             elif kind == "-ERR":
                 raise OSError(" ".join(words))
 

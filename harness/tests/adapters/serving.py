@@ -3,15 +3,19 @@
 import json
 import socket
 import socketserver
+import struct
 import sys
 import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
 from subprocess import PIPE, run
+from typing import Any
 from unittest.mock import Mock, patch
 
 import adapter
-from adapter import Compacted, Connection, Pool, Stream
-from clients import Http, Nats
+from adapter import Compacted, Connection, Pool, Shareable, Shared, Stream
+from clients import Http, Nats, ZooKeeper
 from stage import HOST, Case, ask, bundled, until
 
 
@@ -66,6 +70,116 @@ class Pools(Case):
         answers = b"MSG box.1 0 1\r\n1\r\nMSG box.1 0 1\r\n7\r\nMSG box.2 0 1\r\n2\r\n"
         with patch("uuid.uuid4", return_value=Mock(hex="box")), Nats(HOST, self.scripted(answers)) as client:
             self.assertEqual([client.request("a", 0), client.request("a", 0)], [1, 2])
+
+
+class Numbered(Shareable):
+    """Each line is the number of a request and a word."""
+
+    def replies(self) -> Iterator[tuple[int, bytes]]:
+        while True:
+            number, word = self.line().split()
+            yield int(number), word
+
+
+class Sharing(Case):
+    """The test plays the daemon."""
+
+    def setUp(self) -> None:
+        self.threads = ThreadPoolExecutor()
+        self.listener = socket.create_server((HOST, 0))
+        self.addCleanup(self.listener.close)
+        self.listener.settimeout(60)
+        self.port = self.listener.getsockname()[1]
+        self.shared: Shared[Any] = Shared(lambda: Numbered(HOST, self.port, 60))
+
+    def accept(self) -> Any:
+        with self.listener.accept()[0] as accepted:
+            accepted.settimeout(60)
+            daemon = accepted.makefile("rwb", 0)
+        self.addCleanup(daemon.close)
+        return daemon
+
+    def say(self) -> bytes:
+        with self.shared.connection() as connection:
+            return connection.switchboard.ask(lambda number: b"%d\n" % number)
+
+    def asked(self, daemon: Any, number: int) -> Any:
+        request = self.threads.submit(self.say)
+        self.assertEqual(daemon.readline(), b"%d\n" % number)
+        return request
+
+    def connect(self) -> tuple[Any, Any]:
+        with self.shared.connection() as connection:
+            return self.accept(), connection.switchboard
+
+    def test_each_request_gets_its_own_reply_and_no_late_one(self) -> None:
+        daemon, switchboard = self.connect()
+        with patch.object(switchboard, "timeout", 0), self.unknown("no reply"):
+            self.asked(daemon, 1).result()
+        second, third = self.asked(daemon, 2), self.asked(daemon, 3)
+        daemon.write(b"1 late\n3 c\n3 again\n2 b\n")
+        self.assertEqual([second.result(), third.result()], [b"b", b"c"])
+
+    def test_a_break_leaves_all_open_requests_unknown_and_the_next_one_connects(self) -> None:
+        daemon, switchboard = self.connect()
+        requests = [self.asked(daemon, 1), self.asked(daemon, 2)]
+        daemon.close()
+        for request in requests:
+            with self.unknown("broke"):
+                request.result()
+        with self.unknown("broke"):  # a later step of a request that has had an effect
+            switchboard.ask(lambda _: b"")
+        self.asked(self.connect()[0], 1)
+
+    def test_a_time_out_breaks_a_connection_that_replies_in_order(self) -> None:
+        with patch.object(Numbered, "IS_IN_ORDER", True):
+            daemon, switchboard = self.connect()
+            switchboard.timeout = 0
+            with self.unknown("no reply"):
+                self.say()
+        self.assertEqual(daemon.read(), b"1\n")
+
+    def test_a_request_without_a_connection_is_refused(self) -> None:
+        self.listener.close()
+        with self.refused():
+            self.say()
+
+    def watch(self, _: int) -> Iterator[list[Any]]:
+        with self.shared.connection() as connection:
+            for word in connection.switchboard.follow(lambda number: b"%d\n" % number, lambda number: b"end %d\n" % number):
+                yield [word.decode()]
+
+    def test_a_watch_that_is_closed_or_falls_behind_ends_alone(self) -> None:
+        closed, daemon = Stream(self.watch, 1), self.accept()
+        self.assertEqual(daemon.readline(), b"1\n")
+        slow = Stream(self.watch, 1)
+        self.assertEqual(daemon.readline(), b"2\n")
+        closed.close()
+        self.assertEqual(daemon.readline(), b"end 1\n")
+
+        request, large = self.asked(daemon, 3), "x" * Stream.AHEAD
+        daemon.write(f"2 {large}\n2 dropped\n3 c\n".encode())
+        self.assertEqual([request.result(), daemon.readline()], [b"c", b"end 2\n"])
+        until(lambda: slow.end)
+        self.assertEqual([slow.changes()["changes"], slow.is_slow], [{"events": [large]}, False])
+        self.assertRaises(adapter.FellBehind, slow.changes)
+        self.assertTrue(slow.is_slow)
+
+    def test_zookeeper_has_many_open_requests_in_one_session(self) -> None:
+        def call(record: bytes) -> bytes:
+            with shared.connection() as session:
+                return session.call(ZooKeeper.GET, record)
+
+        shared = Shared(lambda: ZooKeeper(HOST, port=self.port))
+        requests = self.threads.map(call, [b"a", b"b"])
+        daemon = self.accept()
+        daemon.write(struct.pack(">iii", 8, 0, 4000))
+        received = b""
+        while len(received) < 48 + 2 * 13:
+            received += daemon.read(100)
+        for _, xid, _, record in struct.iter_unpack(">iiic", received[48:]):
+            daemon.write(struct.pack(">ii12xc", 17, xid, record))
+        self.assertEqual(list(requests), [b"a", b"b"])
 
 
 class Responses(Case):
