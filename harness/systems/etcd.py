@@ -11,7 +11,19 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from adapter import CONFLICT, MISMATCH, Compacted, Pool, Refused, expect, serve
+from adapter import (
+    CONFLICT,
+    MISMATCH,
+    Compacted,
+    Pool,
+    Refused,
+    Shareable,
+    Shared,
+    Switchboard,
+    expect,
+    is_slow_watcher,
+    serve,
+)
 from clients import Http
 from transactions import requests, uncommitted
 
@@ -33,12 +45,53 @@ def call(path, **body):
 def stream(path: str, timeout: float | None, **body: object) -> Iterator[Json]:
     """The replies of a call that may take long, on a connection of its own."""
     with Http(ADDRESS, PORT, timeout) as connection:
-        status = connection.begin("POST", "/v3/" + path, body)
-        for line in connection.lines():
-            found = json.loads(line)
-            if status != 200 or "error" in found:
-                raise RuntimeError(line.decode())
-            yield found.get("result", found)
+        yield from results(connection, connection.begin("POST", "/v3/" + path, body))
+
+
+def results(connection: Http, status: int) -> Iterator[Json]:
+    for line in connection.lines():
+        found = json.loads(line)
+        if status != 200 or "error" in found:
+            raise RuntimeError(line.decode())
+        yield found.get("result", found)
+
+
+class Duplex(Http, Shareable):
+    """A call that takes further requests while it replies. Each request is a `chunk` of its body."""
+
+    switchboard: Switchboard
+
+    def __init__(self, path: str) -> None:
+        super().__init__(ADDRESS, PORT)
+        # Without `Connection: close`, Go's HTTP server waits for the end of the body before it sends a reply.
+        head = f"POST /v3/{path} HTTP/1.1\r\nHost: {self.host}\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n"
+        with self.nothing_sent():
+            self.send(head.encode())
+
+
+def chunk(**request: object) -> bytes:
+    line = json.dumps(request).encode() + b"\n"
+    return b"%x\r\n%s\r\n" % (len(line), line)
+
+
+class Watches(Duplex):
+    def replies(self) -> Iterator[tuple[int, Json]]:
+        for found in results(self, self._status()):
+            if int(found.get("watch_id", 0)) < 1:  # as when etcd does not create a watch
+                raise RuntimeError(f"a reply that names no watch: {found}")
+            yield int(found["watch_id"]), found
+
+
+class KeepAlives(Duplex):
+    IS_IN_ORDER = True
+
+    def replies(self) -> Iterator[tuple[int, Json]]:
+        return enumerate(results(self, self._status()), 1)
+
+
+# Like etcd's own client, a node has one stream for all its watches, and one for all its leases.
+watches = Shared(lambda: Watches("watch"))
+keep_alives = Shared(lambda: KeepAlives("lease/keepalive"))
 
 
 def change(key, condition, then, otherwise=()):
@@ -199,10 +252,12 @@ def release(key, token):
 def renew(key: int, token: int, lease_ms: int) -> None:
     held = holder(key, token)
     look = {"request_range": {"key": held[0]}}
-    kept = call("lease/keepalive", ID=while_held(held, look)["response_range"]["kvs"][0]["lease"])
+    lease = while_held(held, look)["response_range"]["kvs"][0]["lease"]
+    with keep_alives.connection() as shared:
+        kept = shared.switchboard.ask(lambda _: chunk(ID=lease))
     # A leader renews a lease without asking a majority, so the lock may be gone all the same.
     while_held(held, look)
-    if int(kept.get("result", {}).get("TTL", 0)) * 1000 < lease_ms:
+    if kept.get("ID") != lease or int(kept.get("TTL", 0)) * 1000 < lease_ms:
         raise RuntimeError(f"the lease was not renewed for {lease_ms} ms: {kept}")
 
 
@@ -231,9 +286,19 @@ def listing() -> Json:
     return {"listing": {"revision": at, "entries": [entry(kv) for kv in found]}}
 
 
+def watch_replies(**create: object) -> Iterator[Json]:
+    """etcd can't hold back one watch of a stream, so a slow watcher has its own."""
+    if is_slow_watcher():
+        yield from stream("watch", None, create_request=create)
+        return
+    with watches.connection() as shared:
+        yield from shared.switchboard.follow(lambda number: chunk(create_request={**create, "watch_id": number}),
+                                             lambda number: chunk(cancel_request={"watch_id": number}))
+
+
 def watch(first: int, folder: str = "watched") -> Iterator[list[Any]]:
     """The changes from this revision on. For etcd, revision 0 means the next one."""
-    for found in stream("watch", None, create_request={**below(folder), "start_revision": first, "fragment": True}):
+    for found in watch_replies(**below(folder), start_revision=first, fragment=True):
         yield [[int(event["kv"]["mod_revision"]), *entry(event["kv"])] for event in found.get("events", [])]
         if "compact_revision" in found:
             raise Compacted(int(found["compact_revision"]))
