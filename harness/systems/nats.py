@@ -5,7 +5,7 @@ import os
 import sys
 import time
 
-from adapter import Pool, Refused, partly_done, serve
+from adapter import Refused, Shared, partly_done, serve
 from clients import Nats
 
 ADDRESS, STREAM = sys.argv[1], "S"
@@ -14,7 +14,7 @@ ACK_WAIT_NS = 2 * 10**9  # after this time, a message that nobody has acknowledg
 POLL_MAX = 32  # messages of a key in one answer
 POLL_TIME = 0.5  # seconds after which a poll returns the messages that it has, if any
 REPLICAS_MAX = 5  # JetStream's limit
-pool = Pool(lambda: Nats(ADDRESS))
+pool = Shared(lambda: Nats(ADDRESS))
 
 
 def publish(subject, content):

@@ -5,11 +5,13 @@ import json
 import sys
 from contextlib import suppress
 
-from adapter import MISMATCH, Pool, Refused, expect, serve
+from adapter import MISMATCH, Pool, Refused, Shared, expect, serve
 from clients import Conflict, ZooKeeper
 
 ADDRESS, READS = sys.argv[1], (sys.argv[2:] or ["fresh"])[0]
-pool = Pool(lambda: ZooKeeper(ADDRESS))  # these sessions never own a lock: each request would renew it
+# In one session, a read waits behind every write that can't reach a majority. That would hide the stale reads of the variants.
+Sessions = Shared if READS == "fresh" else Pool
+pool = Sessions(lambda: ZooKeeper(ADDRESS))  # these sessions never own a lock: each request would renew it
 
 
 def get(session, key, reads=READS, kind="register"):

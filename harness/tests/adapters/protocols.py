@@ -172,6 +172,17 @@ class RealNats(Case):
         self.assertEqual(until(lambda: self.nats["dequeue"]()["value"]), 7)
         until(lambda: self.client.get("S", last_by_subj="queue") is None)
 
+    def test_many_requests_share_one_connection(self) -> None:
+        connect = Mock(wraps=self.nats["Nats"])
+        self.nats.update(IS_QUEUE=True, ACK_WAIT_NS=10**12, Nats=connect)
+        self.nats["create_stream"](1)
+        with ThreadPoolExecutor(8) as threads:
+            offsets = list(threads.map(lambda value: self.nats["publish"]("queue", value), range(40)))
+            self.assertEqual([self.client.get("S", seq=offset)[1] for offset in offsets], list(range(40)))
+            self.assertCountEqual(threads.map(lambda _: self.nats["dequeue"]()["value"], offsets), range(40))
+        until(lambda: self.client.get("S", last_by_subj="queue") is None)
+        connect.assert_called_once()
+
     def test_an_error_is_no_acknowledgement(self):
         self.client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["a"], "max_msg_size": 1})
         with self.unknown("exceeds"):
@@ -208,6 +219,21 @@ class RealEtcd(Case, Transactions):
         with self.assertRaises(adapter.Compacted) as caught:
             list(self.etcd["watch"](put))
         self.assertEqual(caught.exception.oldest, put + 1)
+
+    def test_watchers_share_one_stream_unless_they_are_slow(self) -> None:
+        def put(value: int) -> list[int]:
+            return [self.etcd["revision"](self.etcd["call"]("kv/put", **self.etcd["pair"]("watched/4", value))), 4, value]
+
+        first = put(1)
+        streams = [adapter.Stream(self.etcd["watch"], first[0], is_slow) for is_slow in [False, False, True]]
+        for stream in streams:
+            self.addCleanup(stream.close)
+            self.assertEqual(until(lambda stream=stream: stream.changes()["changes"]["events"]), [first])
+        self.assertEqual([len(stream.sockets) for stream in streams], [0, 0, 1])
+        streams[0].close()
+        second = put(2)
+        self.assertEqual(until(lambda: streams[1].changes()["changes"]["events"]), [second])
+        self.assertEqual(self.etcd["watches"].opened.switchboard.requests, 2)
 
     def test_a_listing_has_all_pages(self):
         self.etcd["PAGE"] = 2
