@@ -6,8 +6,9 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pika  # type: ignore[import-not-found]
 from adapter import Connection, Refused, act, wait_for
-from rabbitmq import QUEUE, Channel
+from rabbitmq import QUEUE
 
 
 def takes_clients(host: str) -> bool:
@@ -23,8 +24,8 @@ def declare(kind: str, hosts: str) -> str:
     names = hosts.split(",")
     wait_for("all nodes to take clients", lambda: all(map(takes_clients, names)))
     size = {"x-quorum-initial-group-size": len(names)} if kind == "quorum" else {}
-    with Channel(sys.argv[1]) as own:
-        own.channel.queue_declare(QUEUE, durable=True, arguments={"x-queue-type": kind, **size})
+    with pika.BlockingConnection(pika.ConnectionParameters(sys.argv[1])) as connection:
+        connection.channel().queue_declare(QUEUE, durable=True, arguments={"x-queue-type": kind, **size})
     return f"there is a {kind} queue on {hosts}"
 
 

@@ -118,8 +118,8 @@ class Patroni(Case):
 class RabbitMQ(Case):
     def setUp(self) -> None:
         self.rabbitmq = adapter_of("rabbitmq", pika=Mock(exceptions=Mock(AMQPError=LibraryError, UnroutableError=Answered)))
-        own = MagicMock()
-        self.channel, self.rabbitmq.pool = own.channel, Pool(lambda: own)
+        self.channel = MagicMock()
+        self.rabbitmq.pool = Pool(lambda: self.channel)
 
     def test_only_a_returned_message_is_refused(self) -> None:
         self.channel.basic_publish.side_effect = [Answered(), LibraryError()]
