@@ -1,5 +1,6 @@
 //! The faults by name and class, and whether a model allows them.
 
+mod effects;
 mod table;
 pub(crate) mod traits;
 

@@ -8,7 +8,6 @@ mod aim;
 mod ask;
 mod behaviour;
 mod disk;
-mod effects;
 mod kind;
 mod numbers;
 mod scene;
@@ -19,7 +18,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{class_of, name_of};
 use crate::topology::Topology;
 use ask::OperationText;
 
@@ -302,19 +300,6 @@ impl Fault {
         }
         let lasts = !fault.is_instant() || self.for_us.is_some() && fault.leaves_down();
         (lasts || !fault.leaves_down()).then(|| Self { id, for_us: lasts.then_some(for_us), fault, ..self.clone() })
-    }
-
-    /// Whether it is one of the faults that a requested name stands for, such as `disk` or `kill:db`.
-    pub fn is_meant_by(&self, requested: &str) -> bool {
-        let ((name, aim), kind) = (Aim::split(requested), &self.fault);
-        let is_action = matches!(kind, Kind::Action { name: action, .. } if action == name);
-        let is_aimed = |aim: Aim| {
-            let has = |part: &Option<String>, its: &Option<String>| part.is_none() || part == its;
-            self.on
-                .as_ref()
-                .is_some_and(|on| on.role == aim.role && has(&aim.process, &on.process) && has(&aim.peer, &on.peer))
-        };
-        (name == name_of(kind) || name == class_of(kind) || is_action) && aim.is_none_or(is_aimed)
     }
 }
 

@@ -26,7 +26,7 @@ use super::shard::Shard;
 use super::triage::{Earlier, triage};
 use crate::campaign::status::RunMark;
 use crate::config::options::Executor;
-use crate::executor::processes::Interrupts;
+use crate::executor::processes::{Interrupts, Stopper};
 use crate::host::info::available_memory;
 use crate::host::load::Load;
 use crate::host::terminal::{is_followed, progress};
@@ -97,6 +97,8 @@ pub struct Crew<'a> {
     searcher: Option<&'a Searcher>,
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
+    /// What ends the runs of a search that is over.
+    stop: (Interrupts, Stopper),
     board: Mutex<Board>,
 }
 
@@ -173,7 +175,8 @@ impl<'a> Crew<'a> {
             to_retry: 0,
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
-        Self { ground, pace: Pace::new(width), begun, time, earlier, searcher: None, over, board }
+        let stop = Interrupts::stoppable();
+        Self { ground, pace: Pace::new(width), begun, time, earlier, searcher: None, over, stop, board }
     }
 
     /// The same, with a bound on the files that it keeps.
@@ -218,6 +221,9 @@ impl<'a> Crew<'a> {
         self.board().status.show(self.left());
         while !workers.iter().all(ScopedJoinHandle::is_finished) {
             thread::sleep(PATIENCE);
+            if self.is_over() {
+                self.stop.1.stop();
+            }
             if looked.elapsed() >= LOOK {
                 looked = Instant::now();
                 self.pace.adapt(load.look(), available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN));

@@ -290,12 +290,7 @@ impl Summary {
                 format!("hardly tested: {named}; longer runs, or fewer at once (--jobs), test more"),
             );
         }
-        for cell in &self.matrix {
-            let futile = cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
-            futile.for_each(|(name, _)| {
-                say(Exit::Inconclusive, format!("`{name}` never had an effect on {}", cell.system))
-            });
-        }
+        self.futile_faults().for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));
         }
@@ -304,6 +299,14 @@ impl Summary {
         }
         self.reasons = reasons;
         exit
+    }
+
+    /// A reason for each named fault that had no effect in a whole search.
+    fn futile_faults(&self) -> impl Iterator<Item = String> {
+        self.matrix.iter().flat_map(|cell| {
+            let futile = cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
+            futile.map(|(name, _)| format!("`{name}` never had an effect on {}", cell.system))
+        })
     }
 }
 

@@ -138,6 +138,6 @@ impl Crew<'_> {
             options: &options(cell),
         };
         let folder = open_as(&order, || RunFolder::at(path))?;
-        block_on(execute(&order, folder, &self.ground.interrupts))
+        block_on(execute(&order, folder, if self.searcher.is_some() { &self.stop.0 } else { &self.ground.interrupts }))
     }
 }

@@ -55,17 +55,19 @@ impl Searcher {
         let Some(real) = cell.system.real() else { return self.choose_for_nodes(cell, search, seed) };
         let (mut chance, mut wishes) = (Generator::new(mix(seed, &[PURPOSE])), cell.wishes_of(round)?);
         let mut state = self.state();
-        if search.varies_length {
-            let length_us = wishes.length_us / 100 * LENGTHS[chance.random_range(0..LENGTHS.len())];
-            let left_us = u64::try_from(left.saturating_sub(state.overhead).as_micros()).unwrap_or(u64::MAX);
-            wishes.length_us = length_us.min(left_us).max(shortest_us(real.description.model.patience, cell));
-        }
+        let left_us = u64::try_from(left.saturating_sub(state.overhead).as_micros()).unwrap_or(u64::MAX);
         let (memory, can_serve) = (state.memory(cell), can_serve_disks() && cell.faults != ["none"]);
         let mut guide = if search.table.feedback {
             memory.guide(&mut chance, can_serve)
         } else {
             memory.blind_guide(&mut chance, can_serve)
         };
+        if search.varies_length {
+            // A run has only one first start, so those that are about it are the shortest.
+            let percent = if guide.first_start.is_some() { 0 } else { LENGTHS[chance.random_range(0..LENGTHS.len())] };
+            let length_us = (wishes.length_us / 100 * percent).min(left_us);
+            wishes.length_us = length_us.max(shortest_us(real.description.model.patience, cell));
+        }
         (guide.rate, wishes.rate) = match chance.random_range(0..12) {
             _ if !search.varies_rate => (Rate::Usual, wishes.rate),
             drawn if drawn < LOW => (Rate::Low, (wishes.rate / LOW_PART).max(LOW_MIN).min(wishes.rate)),

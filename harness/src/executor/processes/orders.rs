@@ -96,15 +96,18 @@ impl<'a> Machine<'a> {
                 self.waits = Waits::of(lives.map(|life| life.pid));
                 self.crowded_ns = crowded_ns();
             }
-            Order::Weigh => {
-                self.read_all_logs(Extent::Lines);
-                self.quote_errors();
-                let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
-                // A small crowd is normal, so half of the time counts.
-                let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
-                self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
-            }
+            Order::Weigh => self.weigh(),
         }
+    }
+
+    /// Tells the conductor how late the harness and the nodes were.
+    fn weigh(&mut self) {
+        self.read_all_logs(Extent::Lines);
+        self.quote_errors();
+        let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
+        // A small crowd is normal, so half of the time counts.
+        let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
+        self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
     }
 
     fn ports_of(&self, fault: u32) -> &'a [u16] {

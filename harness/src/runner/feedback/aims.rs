@@ -12,7 +12,7 @@ const REVISITS: usize = 40;
 const AIMED: u32 = 5;
 const VARIED: u32 = 2;
 /// One run in so many has faults during the first start: while it has calls that no fault was aimed at, and later.
-const FIRST_STARTS: (u32, u32) = (3, 8);
+const FIRST_STARTS: (u32, u32) = (2, 8);
 /// One run in so many has served disks whatever its faults are, so that the calls are seen.
 const SERVED: u32 = 4;
 

@@ -123,7 +123,7 @@ impl Memory {
         }
         let is_rare = choice.recipe.is_some() && variants::is_rare(known.runs, self.runs);
         (known.recipe, known.plan) =
-            is_rare.then(|| (choice.recipe.clone(), Some(Arc::clone(&choice.plan)))).unwrap_or_default();
+            if is_rare { (choice.recipe.clone(), Some(Arc::clone(&choice.plan))) } else { (None, None) };
     }
 
     /// The key of one behaviour, by these weights; `None` if none has any.

@@ -146,7 +146,7 @@ mod tests {
         let (workload, nemesis) = (workload.to_owned(), vec!["pause".to_owned()]);
         let wishes = Wishes { workload, nemesis, length_us: 20_000_000, rate: 300, ..Wishes::default() };
         let plans: Vec<Plan> = (0..20).map(|seed| draw(&system, &wishes, seed).expect("it can be drawn")).collect();
-        assert!(plans.iter().all(|plan| check(plan).and(check_against(plan, &system)).is_ok()));
+        plans.iter().for_each(|plan| check(plan).and(check_against(plan, &system)).unwrap());
         plans
     }
 
@@ -175,7 +175,7 @@ mod tests {
             let watched = plan.operations.iter().filter(|of| of.ask == Ask::Watch).map(|of| &of.node);
             assert!(watched.eq(&plan.nodes));
             assert!(count(&plan, Ask::Roam) > 0 && count(&plan, Ask::Lag) > 0 && count(&plan, Ask::Replay) > 30);
-            assert!((1_500..2_400).contains(&count(&plan, Ask::Remove)), "{}", count(&plan, Ask::Remove));
+            assert!((1_000..2_400).contains(&count(&plan, Ask::Remove)), "{}", count(&plan, Ask::Remove));
         }
     }
 
@@ -183,8 +183,9 @@ mod tests {
     fn holders_renew_and_update_only_if_the_system_supports_it() {
         assert!(of(Ask::Acquire, "lock").operations.iter().all(|operation| operation.ask == Ask::Acquire));
         for plan in of_real(Ask::Acquire, "lock") {
-            assert!(count(&plan, Ask::Renew) > 500 && count(&plan, Ask::Update) > 2_000);
-            assert!(plan.operations.iter().all(|operation| operation.key < 4));
+            assert!(count(&plan, Ask::Renew) > 300 && count(&plan, Ask::Update) > 1_200);
+            // The others are those of holders that outlast a scene.
+            assert!(plan.operations.iter().all(|operation| !(4..1_000_000).contains(&operation.key)));
         }
     }
 

@@ -1,13 +1,14 @@
 //! The end of a plan with scenes: a last restart, a node that leaves for good, and what the scenes have left to be done.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::swarm::Swarm;
 use super::{CLOSE, LONG, SCENE_MAX};
 use crate::draw::Draft;
 use crate::faults::traits::{AT_CALL, DAMAGES, LASTS, ON_ALL};
-use crate::plan::{Aim, Behaviour, Kind, Scene, When};
+use crate::plan::{Aim, Behaviour, Fault, Kind, Scene, When};
 
 /// The time for the last reads and the last restart.
 const LAST_RESTART: u64 = 100;
@@ -73,6 +74,33 @@ impl Draft<'_> {
         }
     }
 
+    /// Two places of a scene may have stopped one node at the same time. The shorter fault gives way.
+    pub(super) fn separate_pauses(&mut self) {
+        let is_pause = |fault: &&mut Fault| matches!(fault.fault, Kind::Pause { .. } | Kind::Stutter { .. });
+        let mut pauses = Vec::from_iter(self.plan.faults.iter_mut().filter(is_pause));
+        pauses.sort_by_key(|fault| Reverse(fault.for_us));
+        let (mut taken, mut gone) = (BTreeMap::<String, Vec<Range<u64>>>::new(), BTreeSet::new());
+        for fault in pauses {
+            let (&When::AtUs(at_us), Some(for_us), Some(node)) = (&fault.when, fault.for_us, fault.fault.target())
+            else {
+                continue;
+            };
+            let (mut time, others) = (at_us..at_us + for_us, taken.entry(node.to_owned()).or_default());
+            for other in others.iter() {
+                if other.start < time.end && time.start < other.end {
+                    time = if time.start < other.start { time.start..other.start } else { other.end..time.end };
+                }
+            }
+            if time.is_empty() {
+                gone.insert(fault.id);
+            } else {
+                (fault.when, fault.for_us) = (When::AtUs(time.start), Some(time.end - time.start));
+                others.push(time);
+            }
+        }
+        self.plan.faults.retain(|fault| !gone.contains(&fault.id));
+    }
+
     /// Takes the requests out of the quiet times. What begins something, such as a watcher, only waits for the first start.
     pub(in crate::draw) fn empty_quiet_times(&mut self) {
         let quiet = std::mem::take(&mut self.scenery.quiet);
@@ -88,6 +116,11 @@ impl Draft<'_> {
 
     /// Adds the reads before the last restart, now that the keys are known, and gives damage its files.
     pub(in crate::draw) fn finish_scenes(&mut self) {
+        if !self.plan.bodies.is_empty() {
+            // Some requests have been taken out.
+            let numbers: BTreeSet<u64> = self.plan.operations.iter().map(|operation| operation.number).collect();
+            self.plan.bodies.retain(|number, _| numbers.contains(number));
+        }
         for fault in &mut self.plan.faults {
             if let Some(file) = self.scenery.files.remove(&fault.id) {
                 fault.on.get_or_insert_with(|| Aim::at("")).file = Some(file);

@@ -151,7 +151,7 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     (With(AT_CALL), Is(&[ByClock, AtWrite, AtEvent, AtLogLine]), "the fault itself waits for a call"),
     (Without(AT_FILE), Is(&[OneFile]), "the fault knows no files"),
     (Without(LASTS), Is(LASTING), "the fault takes as long as it needs"),
-    (With(ON_MEMBERS), Is(&[Short, NearPatience]), "a change of the members takes longer than that"),
+    (With(ON_MEMBERS), Is(&[NearPatience]), "a change of the members takes longer than that"),
     (With(ON_MEMBERS), Is(&[Joining]), "one change of the members is under way at a time"),
     (With(DAMAGES.or(ON_MEMBERS)), Is(&[Majority, AllNodes]), "a majority has to keep its data"),
     (

@@ -169,6 +169,7 @@ impl<'a> Draft<'a> {
             });
         }
         self.maybe_leave_for_good();
+        self.separate_pauses();
     }
 
     /// Scenes of one fault each, which lasts as long as the calm time before it.

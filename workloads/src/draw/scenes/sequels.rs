@@ -21,13 +21,15 @@ impl Draft<'_> {
         if point.is(NoSequel) || self.dies_us(&cast.focus) < u64::MAX || time.end >= self.plan.length_us {
             return time.start;
         }
-        if !point.is(AllAreAsked) && !cast.linked.is_empty() && self.one_in(2) {
+        let is_disturbed = !point.is(AllAreAsked) && !cast.linked.is_empty() && self.one_in(2);
+        if is_disturbed {
             self.disturb_catching_up(scene, time.clone());
         }
         if point.is(Burst) {
             self.add_burst(scene, time.clone());
         }
-        match point.beside(NoSequel) {
+        let least_us = if is_disturbed { time.end } else { time.start };
+        let end_us = match point.beside(NoSequel) {
             SameNodeAgain => self.hit_again(scene, &cast.focus, time),
             AnotherNode => {
                 // The leader is the one that serves the focus.
@@ -40,7 +42,8 @@ impl Draft<'_> {
                 self.ask_all(scene, time.clone());
                 time.end
             }
-        }
+        };
+        end_us.max(least_us)
     }
 
     /// Packets arrive late, twice or not at all.

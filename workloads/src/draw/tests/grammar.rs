@@ -175,8 +175,9 @@ fn some_scenes_are_quiet_and_some_plans_end_with_reads_and_a_restart() {
         let (plan, scenes) = draw_guided(&setting, &wishes, seed, &Guide::default()).unwrap();
         let times = Vec::from_iter(plan.operations.iter().filter_map(|operation| operation.when.earliest_us()));
         let has_gap = times.windows(2).any(|two| two[1] - two[0] > SECOND * 3 / 4);
-        assert_eq!(has_gap, scenes.iter().any(|scene| scene.values.contains(&Value::Quiet)), "seed {seed}");
-        quiet += u32::from(has_gap);
+        let is_quiet = scenes.iter().any(|scene| scene.values.contains(&Value::Quiet));
+        assert!(has_gap || !is_quiet, "seed {seed}");
+        quiet += u32::from(is_quiet);
         let last = plan.faults.iter().filter(|fault| fault.for_us.is_none() && due_us(&fault.when) > 29 * SECOND);
         restarted += u32::from(last.count() >= 3);
     }

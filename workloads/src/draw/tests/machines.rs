@@ -38,7 +38,8 @@ fn a_named_fault_is_in_every_plan_of_any_length_and_model() {
         let nemesis = [name, ["all", "kill", "pause", "disk", name][seed as usize / 11 % 5]];
         let plan = drawn(&setting, &nemesis, (1 + seed % 31) * 1_000_000, seed);
         assert!(plan.faults.iter().any(|fault| requests::is(name, &fault.fault)), "{name}, seed {seed}");
-        assert_eq!(plan.surroundings.disk.is_some(), plan.faults.iter().any(|fault| fault.fault.is_of_disk()));
+        let watches = |fault: &Fault| fault.when.event().is_some_and(|event| event.starts_with("disk:"));
+        assert_eq!(plan.surroundings.disk.is_some(), plan.faults.iter().any(|of| of.fault.is_of_disk() || watches(of)));
         let damaged = plan.faults.iter().filter(|fault| fault.fault.damages());
         assert!(damaged.count() == 0 || plan.faulty.is_empty(), "seed {seed}");
     }

@@ -124,10 +124,13 @@ fn some_replacements_leave_only_a_lagging_minority_with_the_empty_node() {
     let drawn = faults(&one_role(3), "replace,partition");
     let has_scene = drawn.iter().filter(|fault| fault.fault.target() == Some("node1")).any(|change| {
         let at_us = change.when.earliest_us();
-        let ends = |fault: &&Fault| fault.when.earliest_us().zip(fault.for_us).map(|(at, lasts)| at + lasts) == at_us;
-        let before = drawn.iter().filter(ends).map(cut).any(|cut| cut.contains("node1 node2"));
-        let after = drawn.iter().filter(|fault| fault.when == change.when).map(cut);
-        before && after.into_iter().any(|cut| cut.contains("node1 node3") && !cut.contains("node1 node2"))
+        let ends =
+            |fault: &&Fault| fault.when.earliest_us().zip(fault.for_us).map(|(at, lasts)| at + lasts + 1) == at_us;
+        [["node1 node2", "node1 node3"], ["node1 node3", "node1 node2"]].iter().any(|[lagging, copy]| {
+            let before = drawn.iter().filter(ends).map(cut).any(|cut| cut.contains(*lagging));
+            let mut after = drawn.iter().filter(|fault| fault.when == change.when).map(cut);
+            before && after.any(|cut| cut.contains(*copy) && !cut.contains(*lagging))
+        })
     });
     assert!(has_scene);
 }

@@ -1,7 +1,23 @@
 //! What a kind of fault does to nodes: whom it hits, and what becomes of their processes and files.
 
-use super::{Crash, Kind};
-use crate::faults::traits::{CRASHES, DAMAGES, LASTS, NEEDS_DISK, ON_CLOCK, ON_MEMBERS, ON_VERSION};
+use super::traits::{CRASHES, DAMAGES, LASTS, NEEDS_DISK, ON_CLOCK, ON_MEMBERS, ON_VERSION};
+use super::{class_of, name_of};
+use crate::plan::{Aim, Crash, Fault, Kind};
+
+impl Fault {
+    /// Whether it is one of the faults that a requested name stands for, such as `disk` or `kill:db`.
+    pub fn is_meant_by(&self, requested: &str) -> bool {
+        let ((name, aim), kind) = (Aim::split(requested), &self.fault);
+        let is_action = matches!(kind, Kind::Action { name: action, .. } if action == name);
+        let is_aimed = |aim: Aim| {
+            let has = |part: &Option<String>, its: &Option<String>| part.is_none() || part == its;
+            self.on
+                .as_ref()
+                .is_some_and(|on| on.role == aim.role && has(&aim.process, &on.process) && has(&aim.peer, &on.peer))
+        };
+        (name == name_of(kind) || name == class_of(kind) || is_action) && aim.is_none_or(is_aimed)
+    }
+}
 
 impl Kind {
     /// Whether it ends by itself, so that there is nothing to lift. This includes a kill if nodes never restart.
