@@ -3,7 +3,7 @@
 //! What it learns is kept beside the campaign's folder, so the next search with the same name goes on from there.
 
 mod plans;
-pub(super) mod report;
+pub(crate) mod report;
 pub(super) mod status;
 
 use std::collections::BTreeMap;
@@ -57,10 +57,10 @@ struct State {
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Learned {
+pub(crate) struct Learned {
     format: u32,
     #[serde(default)]
-    systems: BTreeMap<String, Memory>,
+    pub systems: BTreeMap<String, Memory>,
 }
 
 /// Gives a combination what the later keys of its file say.
@@ -171,7 +171,8 @@ impl State {
     }
 }
 
-fn read(path: &Path) -> Result<Learned> {
+/// What earlier searches have left in this file.
+pub(crate) fn read(path: &Path) -> Result<Learned> {
     let wrong = |why: String| usage(format!("{}: {why}; without this file, the search begins anew", path.display()));
     let text = match read_text(path, FILE_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -179,9 +180,13 @@ fn read(path: &Path) -> Result<Learned> {
         }
         read => read.map_err(|error| wrong(error.to_string()))?,
     };
-    match serde_json::from_str::<Learned>(&text).map_err(|error| wrong(error.to_string()))? {
-        learned if learned.format == FORMAT => Ok(learned),
-        learned => Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format))),
+    let learned: Learned = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    if learned.format != FORMAT {
+        return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format)));
+    }
+    match learned.systems.iter().find(|(_, memory)| !memory.is_plausible()) {
+        Some((name, _)) => Err(wrong(format!("a time or a count of {name:?} is impossible"))),
+        None => Ok(learned),
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use temblor_workloads::draw::{DrawnScene, Spot, Stage};
 use temblor_workloads::generator::Generator;
-use temblor_workloads::plan::{Behaviour, Plan};
+use temblor_workloads::plan::{Behaviour, Plan, TIME_MAX_US};
 
 use crate::run::behaviours::{Observed, Sighting};
 pub(crate) use trace::observed_in;
@@ -82,6 +82,22 @@ impl Choice {
 }
 
 impl Memory {
+    /// Whether its times and counts are ones that a search can have written.
+    pub fn is_plausible(&self) -> bool {
+        let is_count = |count: u32| count < u32::MAX / 2;
+        let is_known = |Known { runs, spot, .. }: &Known| {
+            (1..=self.runs).contains(runs) && is_count(spot.tries) && spot.after_us <= TIME_MAX_US
+        };
+        self.runs < u64::MAX / 2
+            && self.start_us.is_none_or(|us| us <= TIME_MAX_US)
+            && self
+                .pairs
+                .values()
+                .chain(self.files.values().flat_map(|(aimed, hit)| [aimed, hit]))
+                .all(|of| is_count(*of))
+            && self.behaviours.values().all(is_known)
+    }
+
     /// Takes what the run of a plan has shown. Returns how many behaviours were new.
     pub fn learn(&mut self, choice: &Choice, observed: Observed) -> u64 {
         self.runs += 1;

@@ -8,6 +8,8 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::json;
 use temblor_workloads::demonstrations::DEMONSTRATIONS;
+use temblor_workloads::draw::{Wishes, draw_guided};
+use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::validity::check_against;
 
@@ -15,6 +17,7 @@ use super::mutator::{Dice, bytes, text, zip, zstd};
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::CampaignFolder;
 use crate::campaign::outline::Outline;
+use crate::campaign::search::{self, report::Exploration};
 use crate::campaign::summary::Summary;
 use crate::campaign::{journal, junit, regressions, report, services};
 use crate::config::options::{Executor, JudgeArgs, SystemArgs};
@@ -111,6 +114,8 @@ pub const READERS: &[FileReader] = &[
         places: &["invocation.json", "campaign.toml"],
     },
     FileReader { file: "campaign/runs.jsonl", change: text, read: summarised, places: &["runs.jsonl, line "] },
+    FileReader { file: "night.learned.json", change: text, read: learned, places: &["night.learned.json"] },
+    FileReader { file: "campaign/search.json", change: text, read: explored, places: &[] },
     FileReader { file: "before/campaign.json", change: text, read: summarised, places: &[] },
     FileReader { file: "regressions/one.json", change: text, read: kept, places: &["one.json", "there is no "] },
     FileReader {
@@ -162,6 +167,8 @@ pub fn samples(root: &Path) -> Result<()> {
     crate::store::export::zip(&run, fs::File::create(root.join("run.zip"))?)?;
     fs::write(root.join("night.toml"), CAMPAIGN)?;
     campaign(root)?;
+    fs::write(root.join("night.learned.json"), LEARNED)?;
+    fs::write(root.join("campaign/search.json"), EXPLORED)?;
     // The page of a campaign shows those before it, too.
     fs::create_dir(root.join("before"))?;
     fs::write(root.join("before/campaign.json"), serde_json::to_string_pretty(&summary(root)?)?)?;
@@ -184,6 +191,14 @@ pub fn samples(root: &Path) -> Result<()> {
 const CAMPAIGN: &str = "name = \"trial\"\nruns = 2\nseed = 7\n\n[[scenario]]\nalgorithms = [\"fifo\", \"raft\"]\n\
     faults = [\"none\", \"kill,pause\"]\nnodes = [3]\nexecutors = [\"sim\"]\ntime-limit = \"1s\"\nlatency = \"2ms\"\n\
     concurrency = \"2n\"\ntopology = \"line\"\n\n[[scenario]]\nalgorithms = [\"eager\"]\nprograms = [{ bin = \"true\", args = [\"x\"] }]\n";
+
+const LEARNED: &str = r#"{"format":1,"systems":{"store":{"runs":8,"search":["night",2],"start_us":163000,"pairs":{"kill+leader":3},
+"files":{"*.aof":[2,1]},"behaviours":{"recovery: disk:rename *.aof":{"runs":2,"last_run":7,
+"spot":{"behaviour":"disk:rename *.aof","stage":"recovery","node":"n1","after_us":960101,"after_start_us":85193,"times":2,"tries":1},
+"scene":{"fault":"kill","values":["quiet","leader","short"],"seed":5,"role":""}},
+"first start: log:ready":{"runs":8,"last_run":8,"spot":{"behaviour":"log:ready","stage":"first-start","node":"n2","times":1}}}}}}"#;
+const EXPLORED: &str = r#"{"runs":8,"took_ms":74000,"behaviours":10,"new":[[15000,1,9],[54000,5,1]],"pairs":287,"aimed_at":6,
+"not_seen_again":["log:ready"],"files_not_hit":["*.aof"],"workloads_not_run":["lock"]}"#;
 
 /// Runs the demonstration of a planted bug.
 fn ran(root: &Path) -> Result<std::path::PathBuf> {
@@ -311,6 +326,24 @@ fn listed(root: &Path) -> Result<()> {
 fn logged(root: &Path) -> Result<()> {
     let lines = last_lines(&root.join("run/nodes/n1.stderr"), 10);
     ensure!(lines.len() <= 10 && lines.iter().all(|line| line.len() < 1_000), "it is as long as before");
+    Ok(())
+}
+
+/// What a search has learned is read to draw its next plans.
+fn learned(root: &Path) -> Result<()> {
+    let algorithm = root.join("store.toml").display().to_string();
+    let system = System::find(&SystemArgs { algorithm, over: None, fanout: None, http: false }, None)?;
+    let setting = system.setting(system.node_names(3));
+    let wishes = Wishes { workload: system.workloads()[0].to_owned(), rate: 1, ..Wishes::default() };
+    let wishes = Wishes { length_us: system.length_us(), nemesis: vec!["all".to_owned()], ..wishes };
+    for (memory, seed) in search::read(&root.join("night.learned.json"))?.systems.values().cycle().zip(0..4) {
+        draw_guided(&setting, &wishes, seed, &memory.guide(&mut Generator::new(seed), true))?;
+    }
+    Ok(())
+}
+
+fn explored(root: &Path) -> Result<()> {
+    drop(Exploration::of(&root.join("campaign")).map(|explored| (explored.text(), explored.section())));
     Ok(())
 }
 

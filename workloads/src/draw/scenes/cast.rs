@@ -4,7 +4,7 @@ use rand::seq::SliceRandom;
 
 use super::Slot;
 use super::grammar::Point;
-use super::grammar::Value::{CompleteCopy, Follower, FormerLeader, LaggingCopy, NoLeader};
+use super::grammar::Value::{CompleteCopy, Follower, FormerLeader, LaggingCopy, Majority, NoLeader};
 use crate::draw::Draft;
 use crate::faults::{ACTION, FaultEntry};
 use crate::plan::{LEADER, Scene};
@@ -53,6 +53,7 @@ impl Draft<'_> {
         let followers: Vec<String> = self.plan.nodes[1..].iter().filter(is_alive).cloned().collect();
         let is_follower = point.is_any(&[Follower, LaggingCopy])
             || point.is(NoLeader) && !point.is(FormerLeader)
+            || point.is(Majority) && slot.requested.is_none() && self.one_in(2)
             || point.is(CompleteCopy) && !self.one_in(3);
         let mut focus = match self.setting.leader && !followers.is_empty() && !slot.is_first_start {
             true if is_follower || is_spared || self.dies_us(&first) < u64::MAX => self.any_of(&followers),

@@ -99,7 +99,8 @@ impl Draft<'_> {
             "partition" => self.main_partition(scene),
             name if fault.has(ON_LINKS) => {
                 let sure = is_sure.then(|| Sure { overtaken_us: self.percent(50) });
-                let links = self.main_links(cast, is_sure, Direction::Both);
+                let links =
+                    self.partial_links(scene).unwrap_or_else(|| self.main_links(cast, is_sure, Direction::Both));
                 self.disturbance(name, links, lasts_us, sure)
             }
             _ => self.fault_of_node(fault, &cast.focus, lasts_us, is_sure),
@@ -157,7 +158,11 @@ impl Draft<'_> {
     /// The rest of a majority, or all others, if the main fault is for so many.
     fn companions(&self, Sketch { cast, point, .. }: &Sketch<'_>) -> Vec<String> {
         let majority = if point.is(Majority) { self.plan.nodes.len() / 2 } else { 0 };
-        cast.peers.iter().take(if point.is(AllNodes) { usize::MAX } else { majority }).cloned().collect()
+        // A majority around a follower leaves the leader out.
+        let mut peers = cast.peers.clone();
+        peers.sort_by_key(|peer| *peer == self.plan.nodes[0]);
+        peers.truncate(if point.is(AllNodes) { usize::MAX } else { majority });
+        peers
     }
 
     /// They follow the focus at once or one by one, and are back no later than it is.

@@ -43,6 +43,8 @@ pub(crate) enum Value {
     WholeNode,
     OneFile,
     TwoRoles,
+    OneLink,
+    OneWay,
 
     Short,
     NearPatience,
@@ -107,7 +109,7 @@ pub(crate) const AXES: [&[(Value, u32)]; 10] = [
         (AllNodes, 1),
     ],
     // Its reach.
-    &[(WholeNode, 5), (OneFile, 10), (TwoRoles, 2)],
+    &[(WholeNode, 5), (OneFile, 10), (TwoRoles, 2), (OneLink, 2), (OneWay, 2)],
     // Its length.
     &[(Short, 2), (NearPatience, 1), (Long, 8), (VeryLong, 1), (NearLease, 3), (BeyondLease, 3)],
     // The links of its node: repeated requests before it, and old packets after it.
@@ -125,9 +127,11 @@ const AFFINITIES: &[(Traits, Value, u32)] = &[
     // Just after an acknowledgement, a loss of data shows whether it came too early.
     (FORGETS, AtWrite, 4),
     (FORGETS.or(DAMAGES).or(ON_MEMBERS), CopyLags, 2),
+    (FORGETS, GetsToLead, 2),
     (DAMAGES, GetsToLead, 4),
     // Among replicas, the loss of one is repaired.
     (ON_POWER, AllNodes, 12),
+    (ON_POWER, Majority, 4),
     // What counts in a crash is the moment.
     (CRASHES, Short, 4),
     (HOLDS_UP, ByClock, 3),
@@ -150,6 +154,7 @@ const CUT: &[Value] = &[CutAround, SlowThenCut];
 pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
     (With(AT_CALL), Is(&[ByClock, AtWrite, AtEvent, AtLogLine]), "the fault itself waits for a call"),
     (Without(AT_FILE), Is(&[OneFile]), "the fault knows no files"),
+    (Without(ON_LINKS), Is(&[OneLink, OneWay]), "the fault knows no links"),
     (Without(LASTS), Is(LASTING), "the fault takes as long as it needs"),
     (With(ON_MEMBERS), Is(&[NearPatience]), "a change of the members takes longer than that"),
     (With(ON_MEMBERS), Is(&[Joining]), "one change of the members is under way at a time"),

@@ -3,7 +3,7 @@
 use std::ops::{Range, RangeInclusive};
 
 use super::cast::Cast;
-use super::grammar::Value::{CutAround, SlowBefore, SlowThenCut};
+use super::grammar::Value::{CutAround, OneLink, OneWay, SlowBefore, SlowThenCut};
 use super::{AFTER, BRIEF, SHORT, Sketch};
 use crate::draw::Draft;
 use crate::faults::traits::{CRASHES, SLOWS};
@@ -58,8 +58,24 @@ impl Draft<'_> {
         begin_us
     }
 
-    pub(super) fn main_partition(&mut self, Sketch { cast, slot, .. }: &Sketch<'_>) -> Kind {
+    /// The links of the main fault if it leaves some of the focus whole: the nodes then disagree about who is there.
+    pub(super) fn partial_links(&mut self, Sketch { cast, point, .. }: &Sketch<'_>) -> Option<Vec<Link>> {
+        let direction = self.any_of(&[Direction::In, Direction::Out]);
+        if point.is(OneWay) {
+            return Some(links(&cast.focus, &cast.linked, direction));
+        }
+        // Followers have little to say to each other.
+        let peer = cast.linked.iter().find(|peer| **peer == self.plan.nodes[0]).or(cast.linked.first());
+        let peer = peer.filter(|_| point.is(OneLink))?;
+        Some(links(&cast.focus, std::slice::from_ref(peer), if self.one_in(3) { Direction::Both } else { direction }))
+    }
+
+    pub(super) fn main_partition(&mut self, scene: &Sketch<'_>) -> Kind {
+        let Sketch { cast, slot, .. } = scene;
         let is_requested = slot.requested.is_some();
+        if let Some(links) = self.partial_links(scene) {
+            return cut("", self.mode(), links);
+        }
         if !is_requested && cast.is_within_role() && self.one_in(4) {
             return self.partition();
         }

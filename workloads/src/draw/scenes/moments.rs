@@ -111,8 +111,10 @@ impl Draft<'_> {
             return 0;
         };
         let (when, kind, lasts_us) = self.at_spot(spot, kind, lasts_us, wait.clone());
-        self.add_for(when, lasts_us, kind);
-        (due_us + lasts_us.min(wait.end - wait.start)).min(scene.slot.time.end)
+        // A line may also mark a state that lasts for a while.
+        let delay_us = if is_call || !self.one_in(3) { 0 } else { self.within(*BRIEF.start()..=*SHORT.end()) };
+        self.add_for(delayed(when, delay_us), lasts_us, kind);
+        (due_us + delay_us + lasts_us.min(wait.end - wait.start)).min(scene.slot.time.end)
     }
 
     /// The same fault at this spot. A crash at a call can be exact, since the disk holds the call.

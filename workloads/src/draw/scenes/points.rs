@@ -45,7 +45,12 @@ impl Draft<'_> {
         let situation = fixed.first().copied().unwrap_or(InService);
         let length = if slot.requested.is_some() { Long } else { Short };
         let plain = [situation, length, WholeLinks, NoSequel].into_iter().filter(|value| value.fits(Some(fault), &[]));
-        Some(self.complete(swarm, slot, fault, plain.collect()))
+        let mut point = self.complete(swarm, slot, fault, plain.collect());
+        if point.is(FormerLeader) {
+            // There is no time to depose it first.
+            point.values[Leader.axis()] = Leader;
+        }
+        Some(point)
     }
 
     /// The point of an earlier scene, with some values drawn again if it is to be varied.
@@ -144,6 +149,7 @@ impl Draft<'_> {
             Majority | AllNodes => nodes > 1,
             OneFile => self.guide.is_some_and(|guide| !guide.files.is_empty()),
             TwoRoles => self.targets.iter().any(|target| target.role != self.targets[0].role),
+            OneLink | OneWay => is_free && has_links,
             OthersRestart => nodes > 1 && has(CRASHES),
             ManyClients => is_real,
             LargeValues => features.large_values && self.setting.asks.has_value(),

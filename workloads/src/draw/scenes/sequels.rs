@@ -7,9 +7,9 @@ use super::grammar::Value::{AllAreAsked, AnotherNode, Burst, DuringRecovery, Get
 use super::links::{cut, links};
 use super::moments::{delayed, next};
 use super::situations::AWAY;
-use super::{CATCH_UP, CLOSE, LONG, SHORT, Sketch};
+use super::{BRIEF, CATCH_UP, CLOSE, LONG, SHORT, Sketch};
 use crate::draw::Draft;
-use crate::faults::traits::{ANY, AT_CALL, CRASHES, ON_ALL, ON_MEMBERS};
+use crate::faults::traits::{ANY, AT_CALL, CRASHES, FORGETS, ON_ALL, ON_MEMBERS};
 use crate::plan::{Direction, Kind, LEADER, READY, STARTS, WRITE, When};
 use crate::setting::Role;
 
@@ -37,6 +37,11 @@ impl Draft<'_> {
                 leader.or(cast.peers.first()).map_or(time.start, |node| self.hit_again(scene, node, time))
             }
             DuringRecovery => self.hit_recovery(scene, time),
+            // The leader would repair what the focus has lost.
+            GetsToLead if point.fault.has(FORGETS) && self.one_in(2) => {
+                let early_us = self.between(BRIEF).min(scene.time.end - scene.time.start);
+                self.let_lead(scene, time.start - early_us).max(time.start)
+            }
             GetsToLead => self.let_lead(scene, time.end),
             _ => {
                 self.ask_all(scene, time.clone());

@@ -4,8 +4,8 @@ use super::Slot;
 use super::grammar::{AXES, Value};
 use crate::chance::mix;
 use crate::draw::Draft;
-use crate::faults::FaultEntry;
 use crate::faults::traits::{IS_ACTION, ON_MEMBERS};
+use crate::faults::{FaultEntry, find};
 use crate::plan::Aim;
 use crate::setting::{Action, Role};
 
@@ -36,7 +36,7 @@ impl Draft<'_> {
     pub(super) fn draw_swarm(&mut self) -> Swarm {
         let mut faults = self.faults.clone();
         if self.named().is_empty() {
-            let (kept, is_alone) = (self.main_fault(&faults).class, self.plan.nodes.len() == 1);
+            let (kept, is_alone) = (self.main_class(&faults), self.plan.nodes.len() == 1);
             for class in ["disk", "kill", "pause", "partition", "connection", "link", "admin"] {
                 if class != kept && self.one_in(2) {
                     faults.retain(|fault| fault.class != class);
@@ -53,6 +53,18 @@ impl Draft<'_> {
         let mut maintenance = self.actions.clone();
         maintenance.retain(|action| action.on != Role::Leader && self.one_in(2));
         Swarm { faults, maintenance, steady: self.plan.operations.len(), seed: self.chance.random_range(0..u64::MAX) }
+    }
+
+    /// The class that a run is sure to have. Of a few, a search takes the one that has had the fewest scenes.
+    fn main_class(&mut self, faults: &[&'static FaultEntry]) -> &'static str {
+        let first = self.main_fault(faults).class;
+        let Some(tried) = self.guide.map(|guide| &guide.tried).filter(|tried| !tried.is_empty()) else { return first };
+        let scenes = |class: &&str| {
+            let is_of = |pair: &str| pair.split('+').next().and_then(find).is_some_and(|fault| fault.class == *class);
+            tried.iter().filter(|(pair, _)| is_of(pair)).map(|(_, count)| u64::from(*count)).sum::<u64>()
+        };
+        let others = [(); 2].map(|()| self.main_fault(faults).class);
+        others.into_iter().chain([first]).min_by_key(scenes).unwrap_or(first)
     }
 
     /// The faults and classes that the user has named, unless that is `all` or a single one.
