@@ -118,9 +118,9 @@ impl Tally<Proof> {
     pub(crate) fn into_causes(self, counts: impl Fn(Option<Node>) -> bool) -> Vec<(Option<Node>, Proof)> {
         self.into_chosen(counts, |firsts, rest| {
             let (mut causes, mut shapes) = (Vec::new(), Vec::new());
-            for listed in [&mut *firsts, rest] {
-                listed.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
-            }
+            let have_room = firsts.len() <= KEPT;
+            firsts.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()) || have_room);
+            rest.retain(|(_, (_, proof))| is_new(&mut causes, proof.cause()));
             let (mut leading, mut others): (Listed<Proof>, _) =
                 std::mem::take(firsts).into_iter().partition(|(_, (_, proof))| is_new(&mut shapes, proof.shape));
             leading.append(&mut others);

@@ -235,7 +235,7 @@ fn violations<'v>(property: &'v PropertyVerdict, told: &mut Vec<&'v Witness>) ->
         told.push(witness);
     }
     // A level keeps only one witness for each kind of anomaly.
-    let shown = if is_level { (known.len() + new.len().min(3)) as u64 } else { 3 };
+    let shown = if is_level { known.len() + new.len().min(3) } else { (known.len() + new.len()).min(3) } as u64;
     if property.violations > shown {
         line(&mut text, &format!("... and {} more", property.violations - shown));
     }

@@ -31,6 +31,7 @@ pub fn trials() -> Vec<Trial> {
         trial("a search reports what it explored, and the next one goes on from there", explored),
         trial("an interrupted search has its summary at once, and can be resumed", interrupted),
         trial("a new failure beside an expected one of the same property is reported", expected),
+        trial("a frequent cause hides no other of its property", two_causes),
         trial("some holders keep their locks for the whole run", long_holders),
         trial("a run of a dead system leaves out the rest of its plan", cut_short),
         trial("a run goes on until a requested fault has had its effect", overtime),
@@ -97,7 +98,7 @@ fn quiet() {
     let failure = &read(&temblor, "campaign.json")["failures"][0];
     assert_eq!(failure["property"], "linearizable");
     assert_says(&ended, failure["folder"].as_str().unwrap());
-    temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(1);
+    temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(0);
 }
 
 fn explored() {
@@ -143,6 +144,36 @@ fn interrupted() {
     temblor.run("run --resume results/latest").expect_no_violation();
     let summary = read(&temblor, "campaign.json");
     assert!(summary["finished"].as_u64() >= before && summary["here"]["sessions"][1].is_object(), "{summary}");
+}
+
+fn two_causes() {
+    let run = json!({ "format": 1, "system": "a store", "nodes": ["n1"], "crashes": "recover", "faulty_max": 1,
+        "ok": "delivered", "promises": { "watch-complete": "always" } });
+    let mut ops =
+        vec![(json!("nemesis"), "info", "run", run), (json!("n1"), "info", "start", json!({ "incarnation": 1 }))];
+    let mut request = |f, mut value: Value, field: &str, result: Value| {
+        ops.push((json!(1), "invoke", f, value.clone()));
+        value[field] = result;
+        ops.push((json!(1), "ok", f, value));
+    };
+    (1..=5).for_each(|n| request("put", json!({ "node": "n1", "key": 0, "value": n }), "revision", json!(n)));
+    for watcher in 1..=12 {
+        let events = (1..=5).filter(|n| *n != if watcher < 12 { 1 } else { 4 }).map(|n| [n, 0, n]);
+        let watch = json!({ "node": "n1", "watcher": watcher, "from": 1, "open": true });
+        request("watch", watch, "changes", json!({ "events": Vec::from_iter(events) }));
+    }
+    let lines = ops.iter().enumerate().map(|(index, (process, kind, f, value))| {
+        format!(
+            "{}\n",
+            json!({ "index": index, "time": index, "process": process, "type": kind, "f": f, "value": value })
+        )
+    });
+    let temblor = Temblor::new();
+    temblor.write("history.jsonl", String::from_iter(lines));
+    let ended = temblor.run("check history.jsonl").expect(1);
+    for text in ["watcher 1 on n1 skipped revision 1", "watcher 12 on n1 skipped revision 4", "and 10 more"] {
+        assert_says(&ended, text);
+    }
 }
 
 fn expected() {
