@@ -117,12 +117,14 @@ impl Conductor<'_> {
         let works = is_ready && (self.recovery.last_write > wait.since || plan.operations.is_empty());
         let is_gone = is_calm && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
-            let has_had_its_time = wait.was_ready || self.scenes.was_forced || self.is_in_first_start();
+            let scene = &plan.scenes[self.scenes.begun];
+            // A plan by hand may wait for less than the system may take, or be about one that never serves.
+            let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.scenes.begun > 0;
+            let has_had_its_time = is_fair && (wait.was_ready || self.scenes.was_forced) || self.is_in_first_start();
             if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
                 return self.cut_short("the system did not serve, though no fault was in force");
             }
             self.scenes.was_forced = !works;
-            let scene = &plan.scenes[self.scenes.begun];
             if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
                 let role = self.layout.role_of(node);
                 self.scenes.swapped.extend(self.leader_of(role).map(|leader| (role, (node, leader))));
