@@ -21,8 +21,9 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
         4 combinations skipped: outside a model (see campaign.json)
 
         reached:
+          fifo under pause: 0 restarts; 1 planned fault skipped
           fifo over durable-eager under kill: 13 restarts
-          fifo over durable-eager under disk: 4 restarts
+          fifo over durable-eager under disk: 8 restarts
 
         OK: 25 of 25 runs: 1 found, 24 held. Seed 1.
     "#]]

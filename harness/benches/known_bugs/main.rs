@@ -123,7 +123,7 @@ fn search(bug: &Bug, seed: u64, budget: Duration, affected: &Path, fixed: &Path)
         match status {
             Some(status) if matches!(status.code(), Some(0 | 1 | 3)) => break,
             Some(_) => bail!("{command:?} failed: {}", fs::read_to_string(out.join("stderr"))?),
-            None if found.is_some() => kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT)?,
+            None if found.is_some() => kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGTERM)?,
             None => std::thread::sleep(Duration::from_millis(500)),
         }
     }

@@ -12,8 +12,8 @@ const CALM: u32 = 6;
 /// Below the first share of busy processors a search adds a run, and above the second it takes one away, in percent.
 const IDLE: u64 = 65;
 const FULL: u64 = 85;
-/// For so many looks after a late run it adds none.
-const DOUBT: u32 = 60;
+/// For so many looks after a late run it adds none. Nor does it take another one away: runs side by side are late together.
+const DOUBT: u32 = 30;
 
 /// The number of simultaneous runs that the machine can handle.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Pace {
     pub(crate) fn adapt(&self, busy: u64, has_memory: bool) {
         let mut state = self.state();
         state.doubt = state.doubt.saturating_sub(1);
-        if busy < IDLE && has_memory && state.doubt == 0 && state.now >= self.usual {
+        if busy < IDLE && has_memory && state.doubt == 0 {
             state.now = (state.now + 1).min(self.most);
             state.highest = state.highest.max(state.now);
         } else if (busy > FULL || !has_memory) && state.now > self.usual {
@@ -75,7 +75,9 @@ impl Pace {
     /// Records the end of a run, and whether the harness was late.
     pub fn heed(&self, late: bool) {
         let mut state = self.state();
-        if late {
+        if late && (1..DOUBT).contains(&state.doubt) {
+            state.on_time = 0;
+        } else if late {
             state.now = (state.now - 1).max(1);
             (state.lowest, state.doubt) = (state.lowest.min(state.now), DOUBT);
             state.on_time = 0;
@@ -118,6 +120,7 @@ mod tests {
         assert_eq!(pace.now(), 6);
         pace.heed(true);
         pace.adapt(20, true);
+        pace.heed(true);
         assert_eq!(pace.now(), 5);
         (0..9).for_each(|_| pace.adapt(99, true));
         assert_eq!((pace.now(), pace.range()), (4, (4, 6)));

@@ -416,7 +416,7 @@ fn a_system_on_reliable_links_meets_late_frames_only() {
 #[test]
 fn drawn_plans_never_change() {
     let text: String = plans_of_all(&["all"]).take(99).map(|(_, plan)| plan.to_json()).collect();
-    expect!["5a757da6f38ef3ff"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
+    expect!["08ed216f9e6db3f4"].assert_eq(&format!("{:016x}", of_bytes(text.as_bytes())));
 }
 
 #[test]

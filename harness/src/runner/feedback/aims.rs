@@ -11,8 +11,10 @@ const REVISITS: usize = 40;
 /// Of 12 scenes, so many get an aimed fault, and so many are varied.
 const AIMED: u32 = 5;
 const VARIED: u32 = 2;
-/// One run in so many has faults during the first start: while it has calls that no fault was aimed at, and later.
-const FIRST_STARTS: (u32, u32) = (2, 8);
+/// One run in so many has faults during the first start: at first, while it has behaviours that no fault was aimed at, and always.
+const FIRST_STARTS: (u32, u32, u32) = (2, 6, 12);
+/// How many such faults come at first. A small store has few steps in its first start, a large one too many to try them all at once.
+const FIRST_TRIES: u32 = 4;
 /// One run in so many has served disks whatever its faults are, so that the calls are seen.
 const SERVED: u32 = 4;
 
@@ -22,7 +24,7 @@ impl Memory {
         let mut guide = Guide::default();
         // A start that fails by itself would look like a failure of a fault.
         guide.start_us = self.start_us.filter(|_| self.runs > self.search.1);
-        let has_first_start = guide.start_us.is_some() && chance.random_range(0..FIRST_STARTS.1) == 0;
+        let has_first_start = guide.start_us.is_some() && chance.random_range(0..FIRST_STARTS.2) == 0;
         guide.first_start = has_first_start.then(Revisit::default);
         guide.serves_disks = can_serve_disks && chance.random_range(0..SERVED) == 0;
         guide
@@ -39,7 +41,9 @@ impl Memory {
         let is_possible = |known: &Known| can_serve_disks || file_of(&known.spot.behaviour).is_none();
         let is_first = |known: &Known| known.spot.stage == Stage::FirstStart;
         let is_untried = |known: &Known| is_first(known) && is_possible(known) && known.spot.tries < 2;
-        let is_due = self.behaviours.values().any(is_untried) && chance.random_range(0..FIRST_STARTS.0) == 0;
+        let tries = self.behaviours.values().filter(|known| is_first(known)).map(|known| u64::from(known.spot.tries));
+        let odds = if tries.sum::<u64>() < FIRST_TRIES.into() { FIRST_STARTS.0 } else { FIRST_STARTS.1 };
+        let is_due = self.behaviours.values().any(is_untried) && chance.random_range(0..odds) == 0;
         if guide.start_us.is_some() && is_due {
             guide.first_start = self.aim(chance, |known| is_first(known) && is_possible(known));
         }

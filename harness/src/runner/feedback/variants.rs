@@ -14,8 +14,11 @@ use crate::config::options::Executor;
 use crate::runner::generator::draw_for;
 use crate::systems::System;
 
-/// The runs before the first variant. Until then everything is rare.
+/// Until so many runs, everything is rare.
 const WARM_UP: u64 = 20;
+/// The runs before the first variant, and one run in how many is one. Plans of seeds find most mistakes sooner than variants do.
+const BLIND: u64 = 200;
+const VARIED: u32 = 3;
 /// A behaviour is rare if at most one run in so many has it.
 const RARE: u64 = 8;
 /// The most variants of variants.
@@ -64,7 +67,7 @@ impl Planner<'_> {
         let mut chance = Generator::new(mix(seed, &[PURPOSE]));
         let is_usable = |known: &Known| known.recipe.as_ref().is_some_and(|recipe| recipe.steps.len() < STEPS_MAX);
         let weight = |known: &Known| if is_usable(known) { (known.runs as f64).powi(-2) } else { 0.0 };
-        let varies = memory.runs >= WARM_UP && chance.random_range(0..2) == 0;
+        let varies = memory.runs >= BLIND && chance.random_range(0..VARIED) == 0;
         let Some(known) =
             varies.then(|| memory.pick(&mut chance, weight)).flatten().map(|key| &memory.behaviours[&key])
         else {

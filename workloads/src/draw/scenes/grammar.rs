@@ -165,6 +165,7 @@ pub(crate) const EXCLUSIONS: &[(Side, Side, &str)] = &[
         "the fault hits all nodes",
     ),
     (Without(CRASHES.or(HOLDS_UP)), Is(CUT), "old packets only matter to a node that has stood still"),
+    (Is(&[OneLink, OneWay]), Is(&[CutAround, SlowThenCut, DuringRecovery]), "a fault of links stops no node"),
     (With(ON_ALL), Is(CUT), "no node is left to send them"),
     (With(ON_LINKS), Is(&[DuringRecovery]), "the node never stops, so it is another fault at the same node"),
     (Is(&[AtWrite, AtEvent, AtLogLine, AtCall]), Is(CUT), "a node that is cut off would wait for its moment in vain"),

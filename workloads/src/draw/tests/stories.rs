@@ -14,10 +14,12 @@ fn a_real_system_loses_its_leader_for_longer_than_it_takes_to_replace_it_and_has
         for seed in 0..300 {
             let plan = draw(real, &Wishes { length_us: 20 * patience_us, ..wishes(nemesis) }, seed).unwrap();
             check_against(&plan, real).unwrap();
-            let ends = plan.scenes.iter().skip(1).map(|scene| scene.at_us).chain([plan.length_us]);
-            let ends: Vec<u64> = ends.collect();
+            let ends = plan.scenes.iter().skip(1).map(|scene| scene.at_us);
+            // The heal ends the faults of the last scene.
+            let ends: Vec<u64> = ends.chain([u64::MAX]).collect();
             for fault in &plan.faults {
                 let begin = due_us(&fault.when);
+                assert!(begin < plan.length_us, "{:?}", plan.faults);
                 assert!(begin + fault.for_us.unwrap_or(0) < ends[plan.scenes_until(begin) - 1], "{:?}", plan.faults);
             }
             for wanted in nemesis.iter().filter(|name| **name != "all") {
