@@ -78,7 +78,8 @@ is_new = not os.path.exists(FOLDER)
 os.makedirs(FOLDER, exist_ok=True)
 sync(FOLDER + "/..")
 if is_new or FLAW != "needs-whole-creation":
-    open(FOLDER + "/format", "w").write("1")
+    with open(FOLDER + "/format", "w") as file:
+        file.write("1")
     open(LOG, "a").close()
 if FLAW == "parks-its-log" and os.path.exists(PARKED):
     os.remove(PARKED)

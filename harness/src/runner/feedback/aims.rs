@@ -1,5 +1,7 @@
 //! The guide for the next plan of a real system: where its faults aim, and which scenes it varies.
 
+use std::collections::BTreeSet;
+
 use temblor_workloads::draw::{DrawnScene, Guide, Revisit, Stage};
 use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Behaviour;
@@ -36,6 +38,10 @@ impl Memory {
         guide.serves_disks |= can_serve_disks && self.runs == 0;
         guide.tried.clone_from(&self.pairs);
         let mut files = Vec::from_iter(self.files.iter().filter(|_| can_serve_disks));
+        // A name that only one run has had may be random.
+        let again = self.behaviours.values().filter(|known| known.runs > 1);
+        let again = BTreeSet::from_iter(again.filter_map(|known| file_of(&known.spot.behaviour)));
+        files.retain(|(file, _)| again.is_empty() || again.contains(file.as_str()));
         files.sort_by_key(|(_, (aimed, _))| *aimed);
         guide.files = files.into_iter().map(|(file, _)| file.clone()).collect();
         let is_possible = |known: &Known| can_serve_disks || file_of(&known.spot.behaviour).is_none();

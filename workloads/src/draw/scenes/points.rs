@@ -6,7 +6,9 @@ use super::swarm::Swarm;
 use super::{AFTER, BEFORE, CATCH_UP, LONG, PRELUDE, Slot, lengths};
 use crate::draw::Draft;
 use crate::draw::guide::Rate;
-use crate::faults::traits::{AT_CALL, CRASHES, FORGETS, ISOLATES, ON_LINKS, ON_MEMBERS, SLOWS, Traits};
+use crate::faults::traits::{
+    AT_CALL, CRASHES, DAMAGES, FORGETS, ISOLATES, ON_ALL, ON_LINKS, ON_MEMBERS, SLOWS, Traits,
+};
 use crate::faults::{FaultEntry, find};
 use crate::plan::Ask;
 
@@ -57,6 +59,11 @@ impl Draft<'_> {
     fn revisited_point(&mut self, swarm: &Swarm, slot: &Slot<'_>) -> Option<Point> {
         let revisit = slot.revisit?;
         let earlier = revisit.scene.as_ref().filter(|_| !slot.is_first_start)?;
+        // Without a fault to aim, it would only be repeated.
+        let is_aimable = |fault: &&FaultEntry| fault.has(CRASHES.or(ISOLATES)) && !fault.has(ON_ALL.or(DAMAGES));
+        if revisit.spot.is_some() && !self.auxiliaries(swarm, slot.time.start).iter().any(is_aimable) {
+            return None;
+        }
         let all = Swarm { faults: self.faults.clone(), ..swarm.clone() };
         let faults = self.main_faults(&all, slot);
         let mut fault = find(&earlier.fault).filter(|fault| faults.iter().any(|of| of.name == fault.name))?;
