@@ -10,7 +10,6 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::shrink;
@@ -32,10 +31,8 @@ use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::terminal::progress;
 use crate::host::text::counted;
-use crate::runner::execution::{RunSpec, block_on, execute, open_as};
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
-use crate::store::folder::RunFolder;
 use crate::store::history::History;
 use crate::store::ranking::violations;
 use crate::systems::Subject;
@@ -259,21 +256,5 @@ fn run_again(cell: &Cell, plan: &Plan, executor: Executor, path: &Path) -> Resul
     if path.exists() {
         std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
     }
-    let order = RunSpec {
-        system: &cell.system,
-        launch: &cell.launch,
-        program: &crate::host::info::program(&cell.launch.program)?,
-        foreign: cell.foreign.as_ref(),
-        plan,
-        executor,
-        init_timeout_us: cell.init_timeout_us,
-        results: path,
-        options: &Options::default(),
-    };
-    let folder = open_as(&order, || RunFolder::at(path.to_owned()))?;
-    let execution = block_on(async {
-        let interrupts = Interrupts::default();
-        execute(&order, folder, &interrupts).await
-    })?;
-    Ok(execution.verdict)
+    Ok(cell.execute((plan, executor), &super::search::options(cell), path, &Interrupts::default())?.verdict)
 }

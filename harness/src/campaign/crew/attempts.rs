@@ -16,12 +16,11 @@ use crate::campaign::status::RunMark;
 use crate::config::options::{Executor, Keep};
 use crate::executor::virtual_time::RunIo;
 use crate::run::behaviours::{Observed, Sequences};
-use crate::runner::execution::{Execution, RunSpec, block_on, execute, open_as};
+use crate::runner::execution::Execution;
 use crate::runner::expected::sort;
 use crate::runner::feedback::observed_in;
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
-use crate::store::folder::RunFolder;
 use crate::store::history::History;
 use crate::systems::Subject;
 
@@ -126,18 +125,7 @@ impl Crew<'_> {
     /// Makes a run with all its files.
     fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
         let path = self.ground.folder.below(&CampaignFolder::run(k));
-        let order = RunSpec {
-            system: &cell.system,
-            launch: &cell.launch,
-            program: &crate::host::info::program(&cell.launch.program)?,
-            foreign: cell.foreign.as_ref(),
-            plan,
-            executor: cell.executor,
-            init_timeout_us: cell.init_timeout_us,
-            results: self.ground.folder.path(),
-            options: &options(cell),
-        };
-        let folder = open_as(&order, || RunFolder::at(path))?;
-        block_on(execute(&order, folder, if self.searcher.is_some() { &self.stop.0 } else { &self.ground.interrupts }))
+        let interrupts = if self.searcher.is_some() { &self.stop.0 } else { &self.ground.interrupts };
+        cell.execute((plan, cell.executor), &options(cell), &path, interrupts)
     }
 }

@@ -10,9 +10,9 @@ use super::{Known, Memory, file_of, key};
 
 /// So many scenes of a plan may take something from earlier ones.
 const REVISITS: usize = 40;
-/// Of 12 scenes, so many get an aimed fault, and so many are varied.
-const AIMED: u32 = 5;
-const VARIED: u32 = 2;
+/// Of 12 scenes, so many get an aimed fault, and so many are varied. The others are new, or a few scenes would take over the search.
+const AIMED: u32 = 3;
+const VARIED: u32 = 1;
 /// One run in so many has faults during the first start: at first, while it has behaviours that no fault was aimed at, and always.
 const FIRST_STARTS: (u32, u32, u32) = (2, 6, 12);
 /// How many such faults come at first. A small store has few steps in its first start, a large one too many to try them all at once.

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::grammar::Value::{Burst, ByClock, LargeValues, LongHolders, ManyClients};
-use super::{BEFORE, BRIEF, SCENE_MAX, SCENE_MIN, Sketch};
+use super::{AFTER, BEFORE, BRIEF, SCENE_MAX, SCENE_MIN, Sketch};
 use crate::draw::{Draft, due_us};
-use crate::faults::traits::{AT_CALL, CRASHES, HOLDS_UP};
+use crate::faults::traits::{AT_CALL, CRASHES, HOLDS_UP, ON_LINKS};
 use crate::plan::{Anchor, Ask, Operation, Seen, When};
 
 /// A burst has at least the first number of writes, and up to the second or a multiple of the steady requests in its time.
@@ -14,6 +14,8 @@ const BURST_TIMES: u64 = 2;
 /// The fewest and the most requests that one node gets at once, and how many of them may be open.
 const AT_ONCE: (u64, u64) = (6, 24);
 const OPEN: u32 = 8;
+/// The time between a write in doubt and the reads that look for it, in percent of the pace.
+const STEP: u64 = 5;
 
 impl Draft<'_> {
     /// Adds what the clients of a scene do. Its focus is away from this time on, and the main fault has this id.
@@ -30,6 +32,9 @@ impl Draft<'_> {
         let is_uncertain = (!point.is(ByClock) || point.fault.ends_lives()) && !self.leaves_room();
         let has_time = time.end + self.percent(SCENE_MIN) < self.plan.length_us;
         self.frame_with_requests(scene, slot.time.start, (is_uncertain && has_time).then_some(main));
+        if point.fault.has(ON_LINKS) && self.setting.is_real() && !scene.cast.peers.is_empty() {
+            self.add_writes_in_doubt(scene);
+        }
         match point.beside(Burst) {
             Burst => self.add_burst(scene, time.clone()),
             ManyClients => [time.start.saturating_sub(self.within(1..=*BRIEF.start())), time.end + 1]
@@ -41,10 +46,33 @@ impl Draft<'_> {
         }
     }
 
-    /// Many clients ask the focus at once. Where there are watchers, many begin.
-    fn add_many_clients(&mut self, scene: &Sketch<'_>, at_us: u64) {
+    /// Until the nodes notice a fault of links, a write may take effect without a reply. So the nodes at its ends get one each, the
+    /// leader last, and the others look for it before it is overwritten. Later reads show whether a retry has applied it again.
+    fn add_writes_in_doubt(&mut self, scene: &Sketch<'_>) {
+        let Sketch { cast, time, .. } = scene;
+        let leader = self.plan.nodes[0].clone();
+        let mut nodes = Vec::from_iter([&cast.focus].into_iter().chain(cast.peers.iter().take(2)));
+        nodes.sort_by_key(|node| **node == leader);
+        self.allow_open_requests();
+        for (nth, node) in (0..).zip(&nodes) {
+            let at_us = time.start + self.percent(STEP + nth * 2 * STEP);
+            self.request(scene, When::AtUs(at_us), node, self.setting.asks);
+            let witness = nodes[nodes.len() - 1 - usize::from(Some(node) == nodes.last())];
+            self.request(scene, When::AtUs(at_us + self.percent(STEP)), witness, self.read());
+        }
+        for at_us in [time.end - (time.end - time.start) / 3, time.end + self.percent(AFTER - STEP)] {
+            nodes.iter().for_each(|node| self.request(scene, When::AtUs(at_us), node, self.read()));
+        }
+    }
+
+    fn allow_open_requests(&mut self) {
         let most = OPEN * self.setting.serving().len().max(1) as u32;
         self.plan.clients_max = self.plan.clients_max.map(|usual| usual.max(most));
+    }
+
+    /// Many clients ask the focus at once. Where there are watchers, many begin.
+    fn add_many_clients(&mut self, scene: &Sketch<'_>, at_us: u64) {
+        self.allow_open_requests();
         for nth in 0..self.log_uniform(AT_ONCE.0, AT_ONCE.1) {
             let ask = match self.setting.asks {
                 write if nth % 3 == 0 => write,
