@@ -16,8 +16,9 @@ use std::sync::Mutex;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-/// So many searches go side by side for each processor.
+/// So many searches of a single node go side by side for each processor. Replicas also talk to each other.
 const AT_ONCE: usize = 12;
+const REPLICATED_AT_ONCE: usize = 3;
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench stores");
@@ -39,9 +40,11 @@ fn main() -> Result<()> {
         }
         Ok(())
     };
+    let is_replicated = flaws.iter().any(|(path, _)| path.ends_with("replicated.toml"));
+    let at_once = if is_replicated { REPLICATED_AT_ONCE } else { AT_ONCE };
     std::thread::scope(|scope| {
         let threads =
-            Vec::from_iter((0..AT_ONCE * std::thread::available_parallelism()?.get()).map(|_| scope.spawn(work)));
+            Vec::from_iter((0..at_once * std::thread::available_parallelism()?.get()).map(|_| scope.spawn(work)));
         threads.into_iter().try_for_each(|thread| thread.join().expect("no search panics"))
     })?;
     let done = done.into_inner().expect("no search panics");

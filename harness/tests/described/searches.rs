@@ -31,6 +31,7 @@ pub fn trials() -> Vec<Trial> {
         trial("a search reports what it explored, and the next one goes on from there", explored),
         trial("an interrupted search has its summary at once, and can be resumed", interrupted),
         trial("a new failure beside an expected one of the same property is reported", expected),
+        trial("the flags of a search reach each of its runs", flags),
         trial("a frequent cause hides no other of its property", two_causes),
         trial("some holders keep their locks for the whole run", long_holders),
         trial("a run of a dead system leaves out the rest of its plan", cut_short),
@@ -125,6 +126,24 @@ fn explored() {
     assert!(report["behaviours"].as_u64() >= Some(known + new) && known > 3, "{report}");
     temblor.write(file, "{\"format\":2}");
     assert_says(&temblor.run("run single.toml --for 3s").expect(2), "it has format 2");
+}
+
+fn flags() {
+    let temblor = single("");
+    let kept =
+        |name: &str| format!("{}/{name}", read(&temblor, "campaign.json")["failures"][0]["folder"].as_str().unwrap());
+    let flags = "--for 1m --fail-fast --seed 1 --settle 4s --require survives";
+    temblor.run(&format!("run single.toml --variant complains --time-limit 2s --nemesis none {flags}")).expect(1);
+    assert_eq!(read(&temblor, &kept("plan.json"))["settle_us"], 4_000_000);
+    let verdict = read(&temblor, &kept("verdict.json"));
+    let promised =
+        verdict["properties"].as_array().unwrap().iter().filter(|property| property["standing"] == "promised");
+    assert_eq!(Vec::from_iter(promised.map(|property| &property["property"])), ["survives"]);
+
+    let flags = "--for 1m --fail-fast --seed 1 --min-txn-length 6 --max-txn-length 6 --require strict-serializable";
+    temblor.run(&format!("run txn-store --bug reads-locally -x sim {flags}")).expect(1);
+    let ops = temblor.json_lines(&format!("results/latest/{}", kept("history.jsonl")));
+    assert_eq!(ops.iter().find(|op| op["f"] == "txn").unwrap()["value"]["txn"].as_array().unwrap().len(), 6);
 }
 
 fn interrupted() {
