@@ -27,7 +27,7 @@ spec:
           workingDir: /campaign
           # A service needs these rights for its machines. A node over stdin and stdout does not.
           # securityContext:
-          #   capabilities: {add: [SYS_ADMIN, NET_ADMIN]}
+          #   capabilities: {add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SETFCAP]}
           #   seccompProfile: {type: Unconfined}
           #   appArmorProfile: {type: Unconfined}
           command: ["temblor"]

@@ -1,13 +1,12 @@
-//! The advice for Docker, with `setpriv` in its place. That covers capabilities, but neither seccomp nor AppArmor.
+//! The advice for containers, with `setpriv` in its place. That covers capabilities, but neither seccomp nor AppArmor.
 
 use std::process::Command;
 
 use super::engines::recipe;
 use crate::command::Temblor;
 
-/// The capabilities of root in a container without options.
-const DEFAULT: &str = "-all,+audit_write,+chown,+dac_override,+fowner,+fsetid,+kill,+mknod,+net_bind_service,+net_raw,\
-                       +setfcap,+setgid,+setpcap,+setuid,+sys_chroot";
+/// The capabilities of root in a container of CRI-O without options. Docker and Podman grant more.
+const DEFAULT: &str = "-all,+chown,+dac_override,+fowner,+fsetid,+kill,+net_bind_service,+setgid,+setpcap,+setuid";
 
 pub fn advice_is_enough() {
     let temblor = Temblor::new();
@@ -24,8 +23,10 @@ pub fn advice_is_enough() {
     assert!(advice.contains(&"apparmor=unconfined"), "{said}");
     assert!(std::fs::read_to_string(recipe("CI.md")).unwrap().contains(&advice.join(" ")), "CI.md lacks: {said}");
     let added: Vec<&str> = advice.windows(2).filter(|pair| pair[0] == "--cap-add").map(|pair| pair[1]).collect();
-    for alone in &added {
-        assert_eq!(run(&[alone]).0, refused, "{alone} is enough");
+    for left_out in &added {
+        let (code, said) = run(&Vec::from_iter(added.iter().copied().filter(|other| other != left_out)));
+        let said = Vec::from_iter(said.split_whitespace()).join(" ");
+        assert!(code == refused && said.contains(&format!("root lacks {left_out} here")), "{left_out}: {said}");
     }
     let (code, said) = run(&added);
     // A busy machine may leave the run inconclusive.

@@ -62,6 +62,7 @@ pub use process::{begin_in_network, end_with_parent, status_text, waiting};
 #[cfg_attr(not(target_arch = "x86_64"), allow(unused_imports, reason = "only clocks read a limit"))]
 pub(crate) use process::{set_soft_limit, soft_limit};
 pub use remedy::remedy;
+pub(crate) use remedy::restriction;
 
 use error::Unavailable;
 use outer::Shelter;

@@ -73,8 +73,7 @@ fn failed(why: &str) -> u8 {
 fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
     mount(&blueprint.data).map_err(|error| Refusal::of("mount a disk", error))?;
-    let unintercepted = |error| Refusal::of("intercept system calls", error);
-    let interceptor = Interceptor::install(&blueprint.data).map_err(unintercepted)?;
+    let interceptor = Interceptor::install(&blueprint.data).map_err(Refusal::of_interception)?;
     let failed = |error| Refusal::of("start the first process", error);
     let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
     let Some(first) = fork().map_err(failed)? else {
@@ -83,7 +82,7 @@ fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal>
     };
     let _ = let_go();
     let status = match interceptor {
-        Some(interceptor) => Some(interceptor.serve(first).map_err(unintercepted)?),
+        Some(interceptor) => Some(interceptor.serve(first).map_err(Refusal::of_interception)?),
         None => reap(first, Wait::Block).map(|(_, status)| status),
     };
     drop(line);

@@ -5,7 +5,11 @@ use std::io;
 
 use nix::errno::Errno;
 
-use crate::host::containment::remedy;
+use crate::host::containment::{remedy, restriction};
+
+/// No rights help against this.
+const LISTENER: &str = "a parent process listens to a seccomp filter already, and Linux allows only one such listener. \
+                        WSL 2 does that with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
 
 /// A sentence for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,12 @@ impl Refusal {
         Self(format!("nodes can't have their own machines here, because this user may not {step} ({why})"))
     }
 
+    /// A failure to intercept the system calls of a machine.
+    pub(super) fn of_interception(error: io::Error) -> Self {
+        let is_taken = error.raw_os_error() == Some(Errno::EBUSY as i32);
+        if is_taken { Self(LISTENER.to_owned()) } else { Self::of("intercept system calls", error) }
+    }
+
     /// The error of a machine that failed to set up.
     pub fn from_output(said: &str) -> Self {
         let said = said.trim();
@@ -32,8 +42,15 @@ impl Refusal {
     /// The same, with the command that helps, if there is one.
     #[must_use]
     pub fn remedied(self) -> Self {
-        let help = remedy().map_or(String::new(), |command| format!("; this command allows it: {command}"));
-        Self(self.0 + &help)
+        match remedy().filter(|_| !self.0.contains("seccomp filter already")) {
+            Some(command) => Self(format!("{}; this command allows it: {command}", self.with_restriction())),
+            None => self,
+        }
+    }
+
+    /// The sentence, with what a container has taken away.
+    pub(crate) fn with_restriction(&self) -> String {
+        restriction().map_or_else(|| self.0.clone(), |cause| format!("{}; {cause}", self.0))
     }
 }
 
