@@ -100,5 +100,5 @@ pub fn check_with<R: Read>(
             findings.locate(&op, &names);
         }
     }
-    Ok(findings.into_typed(&names))
+    Ok(TypedVerdict { has_changing_nodes: reader.has_changing_nodes(), ..findings.into_typed(&names) })
 }

@@ -19,6 +19,9 @@ const DEPTH_MAX: usize = 100;
 /// The only key of the object that represents a set.
 pub const SET: &str = "#set";
 
+const BLANK: u8 = 1;
+const ENDS: u8 = 2;
+
 /// The language of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
@@ -31,8 +34,24 @@ pub struct Parser<'a> {
     text: &'a [u8],
     pub at: usize,
     dialect: Dialect,
+    /// By byte: whether it is [`BLANK`], and whether it [`ENDS`] a word.
+    classes: &'static [u8; 256],
     /// Whether a list had `...` in place of its last items.
     pub is_abridged: bool,
+}
+
+const fn classes(is_json: bool) -> [u8; 256] {
+    let (mut classes, mut byte) = ([0; 256], 0);
+    while byte < classes.len() {
+        classes[byte] = match byte as u8 {
+            b' ' | b',' | b'\t'..=b'\r' => BLANK | ENDS,
+            b':' if is_json => BLANK | ENDS,
+            0..b' ' | b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'"' | b';' => ENDS,
+            _ => 0,
+        };
+        byte += 1;
+    }
+    classes
 }
 
 /// The items of a list or a set.
@@ -47,25 +66,46 @@ pub fn key_text(key: &Value) -> String {
 
 impl<'a> Parser<'a> {
     pub fn new(text: &'a [u8], dialect: Dialect) -> Self {
-        Self { text, at: 0, dialect, is_abridged: false }
+        let classes = if dialect == Dialect::Edn { &const { classes(false) } } else { &const { classes(true) } };
+        Self { text, at: 0, dialect, classes, is_abridged: false }
     }
 
     /// Skips white space and comments, and returns the byte after them.
+    #[inline(always)]
     pub fn peek(&mut self) -> Option<u8> {
+        let mut at = self.at;
+        while self.text.get(at).is_some_and(|byte| self.classes[usize::from(*byte)] & BLANK != 0) {
+            at += 1;
+        }
+        self.at = at;
+        match *self.text.get(at)? {
+            b';' if self.dialect == Dialect::Edn => self.skip_comments(),
+            byte => Some(byte),
+        }
+    }
+
+    #[cold]
+    fn skip_comments(&mut self) -> Option<u8> {
         loop {
             match *self.text.get(self.at)? {
-                b' ' | b',' | b'\t'..=b'\r' => self.at += 1,
-                b':' if self.dialect == Dialect::Json => self.at += 1,
-                b';' if self.dialect == Dialect::Edn => {
-                    self.at = memchr::memchr(b'\n', self.rest()).map_or(self.text.len(), |end| self.at + end);
-                }
+                b';' => self.at = memchr::memchr(b'\n', self.rest()).map_or(self.text.len(), |end| self.at + end),
+                byte if self.classes[usize::from(byte)] & BLANK != 0 => self.at += 1,
                 byte => return Some(byte),
             }
         }
     }
 
     /// Like [`peek`](Self::peek), but also skips forms that `#_` discards.
+    #[inline(always)]
     pub fn peek_form(&mut self, depth: usize) -> Result<Option<u8>, String> {
+        match self.peek() {
+            Some(b'#') => self.skip_discarded(depth),
+            next => Ok(next),
+        }
+    }
+
+    #[cold]
+    fn skip_discarded(&mut self, depth: usize) -> Result<Option<u8>, String> {
         while self.peek() == Some(b'#') && self.rest().starts_with(b"#_") {
             self.at += 2;
             self.form(depth + 1)?;
@@ -79,7 +119,15 @@ impl<'a> Parser<'a> {
     }
 
     /// The next form.
+    #[inline]
     pub fn form(&mut self, depth: usize) -> Result<Value, String> {
+        match self.natural() {
+            Some(number) => Ok(number.into()),
+            None => self.other_form(depth),
+        }
+    }
+
+    fn other_form(&mut self, depth: usize) -> Result<Value, String> {
         if depth > DEPTH_MAX {
             return Err("it is nested too deeply".to_owned());
         }
@@ -102,19 +150,22 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses a map. `entry` gets each key, and has to parse its value.
+    /// Parses a map. `entry` gets each key, which may not be UTF-8, and has to parse its value.
     pub fn entries(
         &mut self,
         depth: usize,
-        mut entry: impl FnMut(&mut Self, Cow<'a, str>) -> Result<(), String>,
+        mut entry: impl FnMut(&mut Self, Cow<'a, [u8]>) -> Result<(), String>,
     ) -> Result<(), String> {
         self.at += 1;
         loop {
             let key = match self.peek_form(depth)? {
                 Some(b'}') => break,
-                Some(b':') => Cow::Borrowed(&self.word()?[1..]),
-                Some(b'"') => self.string()?,
-                _ => Cow::Owned(key_text(&self.form(depth + 1)?)),
+                Some(b':') => Cow::Borrowed(&self.word_bytes()[1..]),
+                Some(b'"') => match self.string()? {
+                    Cow::Borrowed(key) => Cow::Borrowed(key.as_bytes()),
+                    Cow::Owned(key) => Cow::Owned(key.into_bytes()),
+                },
+                _ => Cow::Owned(key_text(&self.form(depth + 1)?).into_bytes()),
             };
             if self.peek_form(depth)? == Some(b'}') {
                 return Err("a map has a key without a value".to_owned());
@@ -136,9 +187,10 @@ impl<'a> Parser<'a> {
     fn map(&mut self, depth: usize, namespace: Option<&str>) -> Result<Value, String> {
         let mut map = Map::new();
         self.entries(depth, |parser, key| {
+            let key = atoms::utf8(&key)?;
             let key = match namespace {
                 Some(namespace) if !key.contains('/') => format!("{namespace}/{key}"),
-                _ => key.into_owned(),
+                _ => key.to_owned(),
             };
             map.insert(key, parser.form(depth + 1)?);
             Ok(())
@@ -150,7 +202,10 @@ impl<'a> Parser<'a> {
         self.at += 1;
         let mut items = Vec::new();
         while self.peek_form(depth)? != Some(end) {
-            items.push(self.form(depth + 1)?);
+            match self.natural() {
+                Some(number) => items.push(number.into()),
+                None => items.push(self.other_form(depth + 1)?),
+            }
         }
         self.at += 1;
         Ok(items)

@@ -32,8 +32,11 @@ use serde_json::Value;
 pub use encoding::Utf8;
 pub use streams::{AsJson, Foreign, Source};
 
+use crate::check::check;
 use crate::edn::{Dialect, Parser};
 use crate::excerpt::excerpt;
+use crate::options::Options;
+use crate::verdict::Outcome;
 use survey::Surveyed;
 use syntax::{Ops, Syntax};
 
@@ -73,6 +76,9 @@ pub struct Reading {
     pub assumed: Vec<String>,
     /// What was not judged.
     pub skipped: Vec<Skipped>,
+    /// The verdict in the test's `results.edn`, if that has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub was_valid: Option<bool>,
 }
 
 /// Requests that were skipped for the same reason.
@@ -123,9 +129,31 @@ pub fn import<R: Read>(
         }
         (Surveyed::Foreign(mut survey), _) => {
             let chosen = survey.choose(settings)?;
+            // A concurrent write may explain the value of a register too.
+            if chosen.1.guess.is_some()
+                && chosen.1.promises == ["linearizable"]
+                && let Some((text, imported)) = clean_if_empty(&mut open, syntax, settings)?
+            {
+                out.write_all(&text)?;
+                return Ok(Some(imported));
+            }
             conversion::convert(Ops::new(open()?, syntax), *survey, chosen, out).map(Some)
         }
     }
+}
+
+/// The converted history with registers that start empty, unless that has a violation.
+fn clean_if_empty<R: Read>(
+    open: &mut impl FnMut() -> io::Result<R>,
+    syntax: Syntax,
+    settings: &Settings,
+) -> Result<Option<(Vec<u8>, Imported)>, ImportError> {
+    let (settings, mut text) = (Settings { initial: Some(Value::Null), ..settings.clone() }, Vec::new());
+    let Surveyed::Foreign(mut survey) = survey::survey(open()?, syntax, &settings)? else { return Ok(None) };
+    let chosen = survey.choose(&settings)?;
+    let imported = conversion::convert(Ops::new(open()?, syntax), *survey, chosen, &mut text)?;
+    let verdict = check(|| Ok(&text[..]), &Options::default());
+    Ok(verdict.is_ok_and(|verdict| verdict.outcome == Outcome::Clean).then_some((text, imported)))
 }
 
 /// The models: the name of each, and its names in other tools.

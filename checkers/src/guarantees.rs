@@ -9,6 +9,8 @@ use crate::seal::{CHECKSUM, checksum};
 
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
+/// The keys below it.
+pub(crate) const KEYS: [&str; 3] = ["survives", "recovers_from", "serves_within_us"];
 
 /// The guarantees of a real system.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

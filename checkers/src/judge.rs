@@ -89,6 +89,8 @@ pub struct Judge {
     interrupted: Option<String>,
     /// Why a converted history proves nothing, and why it proves nothing about liveness, if its last line says so.
     doubts: [Option<String>; 2],
+    /// What a converted history rests on without saying it, so that only a violation is certain.
+    guess: Option<String>,
     /// Whether the harness ended the run because the machine was too busy, or at a limit of its own. Then missing events prove nothing.
     starved: bool,
     /// Whether temblor conducted the run: it heals every cluster. Histories of others only say what clients saw.
@@ -158,6 +160,7 @@ impl Judge {
             last: Moment { index: 0, time: 0 },
             interrupted: None,
             doubts: [None, None],
+            guess: None,
             starved: false,
             conducted: false,
             crowded: false,

@@ -91,6 +91,8 @@ struct Context {
     /// Whether a description defines the requests. Then each keeps its JSON, whatever its name.
     has_own_requests: bool,
     ids: MessageIds,
+    /// Whether an op has changed the members, or named a node's version.
+    has_changing_nodes: bool,
     /// The index of the next op.
     index: u64,
     time: u64,
@@ -105,6 +107,7 @@ impl<R: Read> Reader<R> {
             header: None,
             has_own_requests: false,
             ids: MessageIds::default(),
+            has_changing_nodes: false,
             index: 0,
             time: 0,
         };
@@ -176,6 +179,11 @@ impl<R: Read> Reader<R> {
     /// Whether the file ended in the middle of a line. Valid only at the end.
     pub fn torn(&self) -> bool {
         self.torn
+    }
+
+    /// Whether an op so far has changed the members, or named a node's version.
+    pub(crate) fn has_changing_nodes(&self) -> bool {
+        self.context.has_changing_nodes
     }
 
     /// The number of ops read.

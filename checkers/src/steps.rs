@@ -16,6 +16,8 @@ pub struct TypedVerdict {
     pub(crate) steps: Vec<TypedSteps>,
     /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
     pub outages: Option<Vec<Outage>>,
+    /// Whether an op changes the members, or names a node's version. Otherwise the first line says all about the nodes.
+    pub has_changing_nodes: bool,
 }
 
 /// The steps of one witness, in its order.

@@ -170,6 +170,14 @@ const OF_CLIENTS: &[Checker] = &[
         start: |_| offsets::unique(),
     },
     Checker {
+        name: "sends-in-order",
+        kind: PropertyKind::Safety,
+        definition: "the offsets that a node gives to a client's messages in one log never fall",
+        source: "Kingsbury, Jepsen's kafka checker (nonmonotonic sends)",
+        exercise: "acknowledged messages after one of the same client, node and log",
+        start: |_| offsets::sends_in_order(),
+    },
+    Checker {
         name: "polls-invent-nothing",
         kind: PropertyKind::Safety,
         definition: "a poll only returns messages that a client had sent by then",
@@ -196,9 +204,9 @@ const OF_CLIENTS: &[Checker] = &[
     Checker {
         name: "no-lost-message",
         kind: PropertyKind::Liveness,
-        definition: "some poll returns every message that a correct node acknowledged, if any poll returns a later one",
-        source: "Kingsbury, Jepsen's kafka checker (lost writes); Maelstrom's kafka workload",
-        exercise: "acknowledged messages before the last polled one",
+        definition: "some poll returns every message that a correct node acknowledged",
+        source: "Kingsbury, Jepsen's kafka checker (lost writes, unseen); Maelstrom's kafka workload",
+        exercise: "acknowledged messages that polls have reached",
         start: |_| polls::none_lost(),
     },
     Checker {
@@ -382,6 +390,8 @@ const OF_CLIENTS: &[Checker] = &[
     level::<17>(),
     level::<18>(),
     level::<19>(),
+    level::<20>(),
+    level::<21>(),
     Checker {
         name: "availability",
         kind: PropertyKind::Safety,

@@ -161,3 +161,47 @@ fn the_export_for_jepsen_is_edn_and_keeps_the_verdict() {
         assert_eq!(closing("exported"), closing("history"));
     }
 }
+
+#[test]
+fn another_verdict_in_the_results_comes_with_the_flags_that_give_it() {
+    let request = |f: &str, asked: &str, answered: &str| format!("0 :invoke :{f} {asked}\n0 :ok :{f} {answered}\n");
+    let write = request("write", "1", "1");
+    let overdraft = request("read", "nil", "{0 100, 1 0}") + &request("read", "nil", "{0 101, 1 -1}");
+    for (history, log, is_valid, code, flags) in [
+        (write.clone() + &request("read", "nil", "nil"), "", true, 1, "--model cas-register"),
+        (request("read", "nil", "0") + &write, "", false, 3, "--initial nil"),
+        (
+            request("add", "2", "2") + &request("read", "nil", "0") + &request("read", "nil", "2"),
+            "",
+            true,
+            1,
+            "--model pn-counter",
+        ),
+        (
+            LATE.to_owned(),
+            ":consistency-models [:serializable]",
+            false,
+            0,
+            "--consistency-models strong-snapshot-isolation",
+        ),
+        (
+            LATE.to_owned(),
+            ":consistency-models [:strict-serializable]",
+            true,
+            1,
+            "--consistency-models strong-session-serializable",
+        ),
+        (overdraft, ":negative-balances? true", false, 0, "--require no-overdraft"),
+    ] {
+        let temblor = Temblor::new();
+        temblor.write("history.txt", history);
+        temblor.write("jepsen.log", log);
+        temblor.write("results.edn", format!("{{:valid? {is_valid}}}"));
+        let said = unwrapped(&temblor.run("check .").expect(code).out);
+        let word = if is_valid { "valid" } else { "invalid" };
+        assert!(said.contains(&format!("this history is {word}; {flags} gives that verdict")), "{said}");
+        assert!(
+            !temblor.run(&format!("check . {flags}")).expect(i32::from(!is_valid)).out.contains("results.edn says")
+        );
+    }
+}

@@ -14,7 +14,7 @@ const NODES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/maelstrom_nodes"
 
 /// A trial for each sentence.
 pub fn trials() -> Vec<Trial> {
-    let cases: [(&str, fn()); 26] = [
+    let cases: [(&str, fn()); 27] = [
         ("clients wait until each node knows its neighbours", clients_wait),
         ("a node that ignores its neighbours is waited for no longer than it has to start", ignores_neighbours),
         ("a node that hears nothing is named in one sentence", hears_nothing),
@@ -26,6 +26,7 @@ pub fn trials() -> Vec<Trial> {
         ("17.0 is 17", || drop(test("broad", "", 0))),
         ("a log is waited for until each node has returned it, and no longer", has_all),
         ("a node that returns messages late loses none", lags),
+        ("a log that ends early, or whose offsets fall, is caught", broken_logs),
         ("each client counts its own requests", || catches("unique-ids", &["borrows-ids"])),
         ("a cas meets absent keys and other values", || catches("lin-kv", &["upserts", "never-compares"])),
         ("a poll names several logs", || catches("kafka", &["one-offset"])),
@@ -112,6 +113,13 @@ fn has_all() {
 fn lags() {
     let ended = test_of("kafka", "lags", "--settle 1s", 0);
     assert!(ended.out.contains("log-complete         not promised, did not hold"), "{}", ended.out);
+}
+
+fn broken_logs() {
+    says(&test_of("kafka", "drops-tail", "--settle 1s", 1), "no poll ever returned it, and the last one found nothing");
+    let options = "-w kafka --node-count 1 --concurrency 1 --time-limit 1 --rate 100 --settle 1s --seed 1";
+    let ended = Temblor::new().run(&format!("test {options} --bin python3 -- {NODES}/kafka.py swaps")).expect(1);
+    says(&ended, "FAIL sends-in-order");
 }
 
 /// The command for `store.py`, whose arguments follow without `--`.

@@ -10,8 +10,7 @@ use std::path::Path;
 
 use broadcasts::{Broadcasts, Order};
 use cluster::Cluster;
-pub use file::Written;
-use file::{File, header};
+pub use file::{File, Written, header};
 
 /// The shape of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,8 @@
 //! cargo bench -p temblor-checkers --bench judge               ten million lines
 //! cargo bench -p temblor-checkers --bench judge -- 100000     as many as you like
 //! cargo bench -p temblor-checkers --bench judge transactions  isolation, up to a million transactions
+//! cargo bench -p temblor-checkers --bench judge -- command [OLDER [NEWER]]
+//!                                                             `temblor check`, also on EDN, and against an older program
 //! ```
 //!
 //! The histories are: broadcast without order, in FIFO order with faults, in causal order and in total order, among 5 nodes and
@@ -14,6 +16,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a benchmark has a clock, files and processes")]
 #![allow(clippy::print_stdout, reason = "its figures are what it is for")]
 
+mod command;
 mod figures;
 mod generate;
 mod machine;
@@ -31,6 +34,7 @@ use measure::Case;
 /// The default numbers of lines and of transactions.
 const LINES: u64 = 10_000_000;
 const TRANSACTIONS: u64 = 1_000_000;
+const COMMAND_LINES: u64 = 3_000_000;
 /// The number of lines for `cargo test --benches`: enough to see that everything works.
 const SMOKE_LINES: u64 = 10_000;
 
@@ -39,6 +43,12 @@ fn main() -> ExitCode {
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [measure::VERB, case, shape, path] => measure::child(case, shape, Path::new(path)),
         [transactions::VERB, level, path] => transactions::child(level, Path::new(path)),
+        [command::VERB, program, path] => command::child(program, Path::new(path)),
+        ["command", ref words @ ..] => {
+            println!("{}", machine::describe());
+            let programs = words.iter().filter(|word| word.contains('/')).map(PathBuf::from);
+            command::benchmark(size(&arguments, COMMAND_LINES), &Vec::from_iter(programs))
+        }
         _ if arguments.iter().any(|argument| argument == "transactions") => {
             println!("{}", machine::describe());
             transactions::benchmark(size(&arguments, TRANSACTIONS))

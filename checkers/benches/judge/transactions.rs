@@ -71,6 +71,11 @@ pub fn child(level: &str, path: &Path) -> io::Result<()> {
     measure::report(began)
 }
 
+/// Writes a strictly serializable history of lists with so many lines.
+pub fn write_lists(lines: u64, path: &Path) -> io::Result<()> {
+    write(Run { data: Data::Lists, isolation: Isolation::Strict, clients: 20, transactions: lines / 2, seed: 1 }, path)
+}
+
 fn write(run: Run, path: &Path) -> io::Result<()> {
     let (mut file, mut written) = (BufWriter::new(File::create(path)?), Ok(()));
     run.history(|line| {

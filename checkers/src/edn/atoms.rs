@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::{Number, Value};
 
-use super::{Dialect, Parser};
+use super::{Dialect, ENDS, Parser};
 use crate::excerpt::excerpt;
 use crate::ledger::reads::whole;
 
@@ -14,18 +14,41 @@ const DIGITS_EXACT: usize = 15;
 impl<'a> Parser<'a> {
     /// The text up to white space or a bracket; never empty.
     pub(super) fn word(&mut self) -> Result<&'a str, String> {
-        let (rest, is_json) = (self.rest(), self.dialect == Dialect::Json);
-        let ends = |byte: &u8| match byte {
-            0..=b' ' | b',' | b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'"' | b';' => true,
-            b':' => is_json,
-            _ => false,
-        };
-        let word = &rest[..rest.iter().position(ends).unwrap_or(rest.len())];
-        self.at += word.len();
-        if word.is_empty() {
-            return Err(format!("unexpected `{}`", excerpt(&rest[..rest.len().min(1)])));
+        match self.word_bytes() {
+            [] => Err(format!("unexpected `{}`", excerpt(&self.rest()[..self.rest().len().min(1)]))),
+            word => utf8(word),
         }
-        std::str::from_utf8(word).map_err(|_| format!("not UTF-8: {}", excerpt(word)))
+    }
+
+    #[inline(always)]
+    pub(super) fn word_bytes(&mut self) -> &'a [u8] {
+        let rest = self.rest();
+        let length = rest.iter().position(|byte| self.classes[usize::from(*byte)] & ENDS != 0).unwrap_or(rest.len());
+        self.at += length;
+        &rest[..length]
+    }
+
+    /// The next form if it is just up to 18 digits, as most are.
+    #[inline(always)]
+    pub fn natural(&mut self) -> Option<u64> {
+        let (rest, mut number) = (self.rest(), 0);
+        for (length, byte) in rest.iter().take(19).enumerate() {
+            match byte.wrapping_sub(b'0') {
+                digit @ 0..=9 => number = number * 10 + u64::from(digit),
+                _ if length == 0 || self.classes[usize::from(*byte)] & ENDS == 0 => break,
+                _ => {
+                    self.at += length;
+                    return Some(number);
+                }
+            }
+        }
+        None
+    }
+
+    /// The name of the next form, if it is a keyword. It may not be UTF-8.
+    #[inline(always)]
+    pub fn keyword(&mut self) -> Option<&'a [u8]> {
+        (self.peek() == Some(b':')).then(|| &self.word_bytes()[1..])
     }
 
     /// A constant, number, keyword or symbol.
@@ -107,8 +130,12 @@ impl<'a> Parser<'a> {
             end += 2;
         }
         self.at += end + 2;
-        std::str::from_utf8(&rest[..end]).map_err(|_| format!("not UTF-8: {}", excerpt(&rest[..end])))
+        utf8(&rest[..end])
     }
+}
+
+pub(super) fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|_| format!("not UTF-8: {}", excerpt(bytes)))
 }
 
 fn unescaped(raw: &str) -> Result<String, String> {

@@ -12,7 +12,7 @@ use super::op::JepsenOp;
 use super::requests::{NAMED, Paired, Request};
 use super::survey::{Candidate, Survey};
 use super::syntax::Ops;
-use super::translation::{Line, Translation};
+use super::translation::{Line, Translation, put};
 use super::{ImportError, Imported, Reading, Skipped};
 use crate::header::FORMAT;
 use crate::op::Kind;
@@ -46,6 +46,8 @@ struct Conversion<'a, W> {
     chosen: Candidate,
     setup: Setup,
     out: &'a mut W,
+    /// Room for one line.
+    buffer: Vec<u8>,
     /// The ops from position `written` on.
     waiting: VecDeque<Slot>,
     written: u64,
@@ -73,14 +75,25 @@ pub fn convert(
     (chosen, setup): (Candidate, Setup),
     out: &mut impl Write,
 ) -> Result<Imported, ImportError> {
-    let (waiting, lines, skipped) = (VecDeque::new(), Vec::new(), BTreeMap::new());
-    let mut conversion =
-        Conversion { survey, chosen, setup, out, waiting, written: 0, time: 0, is_unsorted: false, lines, skipped };
+    let (buffer, waiting, lines, skipped) = Default::default();
+    let mut conversion = Conversion {
+        survey,
+        chosen,
+        setup,
+        out,
+        buffer,
+        waiting,
+        written: 0,
+        time: 0,
+        is_unsorted: false,
+        lines,
+        skipped,
+    };
     conversion.write(1, 0, &[conversion.header()])?;
     let mut last = 1;
-    while let Some(op) = ops.next()? {
+    while let Some(mut op) = ops.next()? {
         last = op.line;
-        conversion.take(op)?;
+        conversion.take(&mut op)?;
     }
     conversion.finish(last)
 }
@@ -97,7 +110,7 @@ impl<W: Write> Conversion<'_, W> {
         Line::of_nemesis(Kind::Info, "run", &value)
     }
 
-    fn take(&mut self, op: JepsenOp) -> Result<(), ImportError> {
+    fn take(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
         let origin = self.survey.first_time.filter(|first| *first > DATE_MIN).unwrap_or(0);
         let is_early = op.kind == Kind::Invoke && op.time.is_some_and(|time| time.saturating_sub(origin) < self.time);
         self.is_unsorted |= is_early;
@@ -107,7 +120,7 @@ impl<W: Write> Conversion<'_, W> {
         };
         let (at, line) = (self.written + self.waiting.len() as u64, op.line);
         let lines = if op.is_of_nemesis() {
-            Some(self.survey.nemesis.translate(&op, &self.setup.nodes))
+            Some(self.survey.nemesis.translate(op, &self.setup.nodes))
         } else {
             match self.survey.pairing.take(op, at)? {
                 Paired::Begins => None,
@@ -169,11 +182,17 @@ impl<W: Write> Conversion<'_, W> {
 
     fn write(&mut self, line: u64, time: u64, lines: &[Line]) -> Result<(), ImportError> {
         for Line { client, text } in lines {
-            write!(self.out, "{{\"index\":{},\"time\":{time},\"process\":", self.lines.len())?;
+            let (mut out, index) = (std::mem::take(&mut self.buffer), self.lines.len() as u64);
+            out.clear();
+            put(&mut out, "{\"index\":", &index);
+            put(&mut out, ",\"time\":", &time);
             match client {
-                Some(client) => writeln!(self.out, "{},{text}}}", self.number(*client))?,
-                None => writeln!(self.out, "\"nemesis\",{text}}}")?,
+                Some(client) => put(&mut out, ",\"process\":", &self.number(*client)),
+                None => out.extend_from_slice(b",\"process\":\"nemesis\""),
             }
+            [b",", &text[..], b"}\n"].into_iter().for_each(|part| out.extend_from_slice(part));
+            self.out.write_all(&out)?;
+            self.buffer = out;
             self.lines.push(line);
         }
         Ok(())
@@ -188,6 +207,9 @@ impl<W: Write> Conversion<'_, W> {
         if !self.waiting.is_empty() {
             return Err(ImportError::of_file("the file changed while it was read".to_owned()));
         }
+        if let Some(structures) = self.chosen.model.structures().filter(|_| self.setup.is_guessed) {
+            structures.check(self.setup.model)?;
+        }
         let healed = self.survey.nemesis.finish();
         self.write(last, self.time, &healed)?;
         if let Some((line, lines)) = self.chosen.model.finish() {
@@ -196,7 +218,8 @@ impl<W: Write> Conversion<'_, W> {
         let reading = self.reading();
         let skipped = reading.skipped.iter().filter(|skipped| skipped.matters).map(ToString::to_string);
         let skipped = Some(listed(skipped.collect())).filter(|skipped| !skipped.is_empty());
-        let value = json!({ "doubt": skipped.map(|skipped| format!("temblor skipped {skipped}")), "unsettled": self.setup.unsettled });
+        let doubt = skipped.map(|skipped| format!("temblor skipped {skipped}"));
+        let value = json!({ "doubt": doubt, "unsettled": self.setup.unsettled, "guess": self.setup.guess });
         if !self.survey.facts.is_torn {
             self.write(last, self.time, &[Line::of_nemesis(Kind::Ok, "drained", &value)])?;
         }
@@ -220,6 +243,6 @@ impl<W: Write> Conversion<'_, W> {
         }
         let skipped = std::mem::take(&mut self.skipped).into_iter().rev();
         let skipped = skipped.map(|((matters, what), count)| Skipped { count, what, matters }).collect();
-        Reading { model: self.setup.model.to_owned(), assumed, skipped }
+        Reading { model: self.setup.model.to_owned(), assumed, skipped, was_valid: self.setup.was_valid }
     }
 }

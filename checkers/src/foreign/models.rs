@@ -11,6 +11,7 @@ mod queue;
 mod register;
 mod replies;
 mod set;
+mod structures;
 mod transactions;
 
 use serde_json::Value;
@@ -20,6 +21,7 @@ use super::requests::Request;
 use super::translation::{Line, NODE, Translation};
 use super::{ImportError, Settings};
 use register::{Layout, Registers};
+use structures::Structures;
 use transactions::Transactions;
 
 /// A model at work on one history. It only gets requests with its functions.
@@ -37,6 +39,11 @@ pub trait Model {
 
     /// Translates a request of the second reading. An error says what its value should be.
     fn translate(&mut self, request: &Request) -> Result<Translation, String>;
+
+    /// What was written and what was read, after the second reading, if the model leaves its values open.
+    fn structures(&self) -> Option<&Structures> {
+        None
+    }
 
     /// Lines after all others, and the line of the file that they stand for.
     fn finish(&mut self) -> Option<(u64, Vec<Line>)> {
@@ -70,6 +77,12 @@ pub struct Setup {
     pub assumed: Vec<String>,
     /// Why its last reads prove nothing, if they don't.
     pub unsettled: Option<String>,
+    /// Why it proves nothing if it has no violation: its first value is a guess.
+    pub guess: Option<String>,
+    /// Whether only the shapes of its requests speak for the model.
+    pub is_guessed: bool,
+    /// The verdict of the test's own checker.
+    pub was_valid: Option<bool>,
 }
 
 /// One line of the table.
@@ -79,6 +92,10 @@ pub struct ModelRow {
     pub aliases: &'static [&'static str],
     pub about: &'static str,
     functions: &'static [&'static str],
+    /// Its requests, for an error.
+    pub shapes: &'static str,
+    /// Whether it has one object, so that a `:key` beside the values would be overlooked.
+    pub is_one_object: bool,
     promises: &'static [&'static str],
     /// Whether it competes for a history if no model is named. The others are variants.
     pub is_guessed: bool,
@@ -91,6 +108,8 @@ const REGISTER: ModelRow = ModelRow {
     aliases: &["lin-kv"],
     about: "registers",
     functions: &register::FUNCTIONS,
+    shapes: "`write 3` and `read 3`, or with a key `write [7 3]`",
+    is_one_object: false,
     promises: &["linearizable"],
     is_guessed: true,
     has_initial: true,
@@ -103,6 +122,8 @@ const SET: ModelRow = ModelRow {
     aliases: &["g-set", "set-full"],
     about: "a set",
     functions: &["add", "read", "final-read", "init"],
+    shapes: "`add 3` and `read #{1 3}`, or with a key `add [7 3]` and `read [7 #{1 3}]`",
+    is_one_object: true,
     promises: &["reads-complete", "reads-invent-nothing", "reads-lose-nothing"],
     start: || Box::<set::Set>::default(),
     ..OTHER
@@ -111,6 +132,8 @@ const COUNTER: ModelRow = ModelRow {
     name: "counter",
     about: "a counter",
     functions: &["add", "read", "final-read", "inc", "incr", "increment", "decr", "decrement"],
+    shapes: "`add 2` and `read 5`, without keys",
+    is_one_object: true,
     promises: &["counter-bounds"],
     has_initial: true,
     start: || Box::<counter::Counter>::default(),
@@ -121,6 +144,7 @@ const TRANSACTIONS: ModelRow = ModelRow {
     aliases: &["txn-list-append"],
     about: "transactions on lists",
     functions: &["txn", "", "read", "write", "append", "r", "w"],
+    shapes: "lists of steps like `[:r key value]`",
     promises: &[],
     has_initial: true,
     start: || Box::<Transactions>::default(),
@@ -137,6 +161,7 @@ pub const MODELS: &[ModelRow] = &[
         name: "mutex",
         about: "a mutex",
         functions: &locks::FUNCTIONS,
+        shapes: "`acquire` and `release` without tokens",
         start: || Box::new(locks::Mutex),
         ..OTHER
     },
@@ -154,6 +179,7 @@ pub const MODELS: &[ModelRow] = &[
         aliases: &[],
         about: "broadcast",
         functions: &["broadcast", "read"],
+        shapes: "`broadcast 3` and `read [1 3]`",
         start: || Box::new(set::Set::of_messages()),
         ..SET
     },
@@ -177,6 +203,7 @@ pub const MODELS: &[ModelRow] = &[
         name: "unique-ids",
         about: "unique ids",
         functions: &["generate"],
+        is_one_object: true,
         promises: &["ids-unique"],
         start: || Box::new(replies::Ids),
         ..OTHER
@@ -185,7 +212,8 @@ pub const MODELS: &[ModelRow] = &[
         name: "kafka",
         about: "logs of messages",
         functions: &["send", "poll", "txn", "assign", "subscribe"],
-        promises: &["offsets-unique", "polls-invent-nothing", "polls-in-order", "no-lost-message"],
+        shapes: "lists of steps like `[:send key value]` and `[:poll]`",
+        promises: &["offsets-unique", "sends-in-order", "polls-invent-nothing", "polls-in-order", "no-lost-message"],
         start: || Box::<kafka::Kafka>::default(),
         ..OTHER
     },
@@ -196,6 +224,8 @@ pub const MODELS: &[ModelRow] = &[
         name: "bank",
         about: "a bank",
         functions: &["transfer", "read", "init"],
+        shapes: "`transfer {:from 0, :to 1, :amount 3}` and `read {0 97, 1 3}`",
+        is_one_object: true,
         promises: &["total-constant", "no-overdraft"],
         has_initial: true,
         start: || Box::<bank::Bank>::default(),
@@ -206,8 +236,10 @@ pub const MODELS: &[ModelRow] = &[
         aliases: &["total-queue"],
         about: "a queue",
         functions: &["enqueue", "dequeue", "drain"],
+        shapes: "`enqueue 3`, `dequeue 3` and `drain [4 5]`, without keys",
+        is_one_object: true,
         promises: &["acknowledged-survives", "nothing-invented"],
-        start: || Box::new(queue::Queue),
+        start: || Box::<queue::Queue>::default(),
         ..OTHER
     },
 ];
@@ -224,7 +256,7 @@ impl ModelRow {
 
 impl Setup {
     /// What the table says. The model adds the rest.
-    pub fn of(row: &ModelRow) -> Setup {
+    pub fn of(row: &ModelRow, context: &Context<'_>) -> Setup {
         Setup {
             model: row.name,
             subject: row.about,
@@ -234,11 +266,21 @@ impl Setup {
             observes_refusals: false,
             assumed: Vec::new(),
             unsettled: None,
+            guess: None,
+            is_guessed: context.settings.model.is_none() && !context.test.is_maelstrom,
+            was_valid: context.test.was_valid,
         }
     }
 
     fn assume(&mut self, clause: impl Into<String>) {
         self.assumed.push(clause.into());
+    }
+
+    /// Notes that only the history itself suggests its first value, unless the test's own checker has accepted that.
+    fn guess_initial(&mut self, what: &str, value: &Value) {
+        let flag = if value.is_string() { format!("'{value}'") } else { value.to_string() };
+        let why = format!("that {what} {value} is a guess, which may hide a violation (--initial {flag} confirms it)");
+        self.guess = Some(why).filter(|_| self.was_valid != Some(true));
     }
 }
 
@@ -249,6 +291,11 @@ fn pair(value: &Value) -> Option<(&Value, &Value)> {
         Value::Object(fields) if fields.len() == 2 => fields.get("key").zip(fields.get("value")),
         _ => None,
     }
+}
+
+/// Whether a request has a key, and leaves the value to its reply: `[7 nil]`.
+fn has_only_key(value: &Value) -> bool {
+    pair(value).is_some_and(|(key, rest)| !key.is_null() && rest.is_null())
 }
 
 /// The error for a value of another shape.

@@ -4,6 +4,10 @@ use serde_json::Value;
 
 use crate::edn::{Dialect, Parser, items, key_text};
 
+/// The checkers of a test that don't judge what its clients saw.
+const BYSTANDERS: [&str; 9] =
+    ["stats", "exceptions", "ex", "perf", "timeline", "clock", "crash", "net", "availability"];
+
 /// What is known about the test that wrote a history.
 #[derive(Clone, Debug, Default)]
 pub struct TestOptions {
@@ -14,8 +18,8 @@ pub struct TestOptions {
     pub total: Option<i64>,
     /// Whether the balances of a bank may be negative.
     pub allows_overdraft: bool,
-    /// Whether its own checker accepted the history.
-    pub was_valid: bool,
+    /// Whether its own checker accepted the history, if that is known.
+    pub was_valid: Option<bool>,
 }
 
 impl TestOptions {
@@ -33,9 +37,17 @@ impl TestOptions {
             consistency_models,
             total: option(log, "total-amount").and_then(|total| total.as_i64().or(total.as_str()?.parse().ok())),
             allows_overdraft: option(log, "negative-balances?").is_some_and(|allows| allows == true),
-            was_valid: verdict.get("workload").unwrap_or(&verdict)["valid?"] == true,
+            was_valid: was_valid(&verdict),
         }
     }
+}
+
+/// The verdict of the workload's checker. That of the whole test may rest on others.
+fn was_valid(results: &Value) -> Option<bool> {
+    let verdict = results.get("workload").unwrap_or(results);
+    let failed = verdict.as_object()?.iter().filter(|(_, part)| part["valid?"] == false);
+    let (bystanders, others): (Vec<_>, Vec<_>) = failed.partition(|(name, _)| BYSTANDERS.contains(&name.as_str()));
+    verdict["valid?"].as_bool().filter(|_| bystanders.is_empty() || !others.is_empty())
 }
 
 /// The value of an option in the test's map, or else in its command line.

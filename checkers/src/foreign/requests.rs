@@ -9,7 +9,7 @@ use super::op::{JepsenOp, name};
 use crate::edn::key_text;
 use crate::ledger::requests::NEVER;
 use crate::op::Kind;
-use crate::text::shortened;
+use crate::text::{excerpt, shortened};
 
 /// Clients without a number of their own are numbered from here on.
 pub const NAMED: u32 = 1 << 31;
@@ -50,7 +50,7 @@ pub enum Paired {
 /// The open requests of all clients.
 #[derive(Default)]
 pub struct Pairing {
-    open: BTreeMap<u32, Request>,
+    open: BTreeMap<u32, Box<Request>>,
     /// The clients that have names.
     pub names: BTreeMap<String, u32>,
     /// The positions of invocations without a completion. They are known after one reading.
@@ -66,25 +66,46 @@ pub struct Pairing {
 
 impl Request {
     /// A request as its first op shows it.
-    fn of(op: JepsenOp, begin: u64, client: u32) -> Request {
-        let JepsenOp { line, f, value: asked, key, error, is_final, is_abridged, .. } = op;
-        let (end, outcome, answered) = (NEVER, Kind::Info, Value::Null);
-        Request { begin, end, line, client, f, asked, outcome, answered, key, error, is_final, is_abridged }
+    fn of(op: &mut JepsenOp, begin: u64, client: u32) -> Box<Request> {
+        Box::new(Request {
+            begin,
+            end: NEVER,
+            line: op.line,
+            client,
+            f: std::mem::take(&mut op.f),
+            asked: op.value.take(),
+            outcome: Kind::Info,
+            answered: Value::Null,
+            key: op.key.take(),
+            error: op.error.take(),
+            is_final: op.is_final,
+            is_abridged: op.is_abridged,
+        })
     }
 
-    fn completed(mut self, op: JepsenOp, end: u64) -> Request {
+    fn completed(mut self: Box<Self>, op: &mut JepsenOp, end: u64) -> Box<Request> {
         if op.kind == Kind::Ok {
             self.line = op.line;
             self.is_abridged |= op.is_abridged;
         }
-        self.key = if self.key.is_null() { op.key } else { self.key };
+        if self.key.is_null() {
+            self.key = op.key.take();
+        }
         self.is_final |= op.is_final;
-        Request { end, outcome: op.kind, answered: op.value, error: op.error, ..self }
+        (self.end, self.outcome, self.answered, self.error) = (end, op.kind, op.value.take(), op.error.take());
+        self
     }
 
     /// Whether it was acknowledged.
     pub fn is_ok(&self) -> bool {
         self.outcome == Kind::Ok
+    }
+
+    /// Its function and its values, for an error.
+    pub fn shown(&self) -> String {
+        let asked = format!("`{} {}`", shortened(&self.f), excerpt(&self.asked));
+        let has_result = self.is_ok() && self.answered != self.asked;
+        if has_result { format!("{asked} with the reply {}", excerpt(&self.answered)) } else { asked }
     }
 
     /// Its argument. Some clients choose that themselves, so that only the reply has it.
@@ -95,7 +116,7 @@ impl Request {
 
 impl Pairing {
     /// Takes the op of a client at this position.
-    pub fn take(&mut self, op: JepsenOp, at: u64) -> Result<Paired, ImportError> {
+    pub fn take(&mut self, op: &mut JepsenOp, at: u64) -> Result<Paired, ImportError> {
         let client = self.client(&op.process);
         let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", shown(&op.process)));
         match (op.kind, self.open.remove(&client)) {
@@ -104,10 +125,10 @@ impl Pairing {
             }
             (Kind::Invoke, open) => {
                 self.has_invocations = true;
-                self.abandoned.extend(open);
+                self.abandoned.extend(open.map(|open| *open));
                 let request = Request::of(op, at, client);
                 if self.unanswered.contains(&at) {
-                    return Ok(Paired::Ends(Box::new(request)));
+                    return Ok(Paired::Ends(request));
                 }
                 self.open.insert(client, request);
                 Ok(Paired::Begins)
@@ -116,13 +137,13 @@ impl Pairing {
                 let (began, ends) = (shortened(&open.f), shortened(&op.f));
                 Err(error(&format!("completes `{ends}`, but it began `{began}` in line {}", open.line)))
             }
-            (_, Some(open)) => Ok(Paired::Ends(Box::new(open.completed(op, at)))),
+            (_, Some(open)) => Ok(Paired::Ends(open.completed(op, at))),
             (Kind::Fail | Kind::Info, None) if self.has_invocations => Ok(Paired::Stray),
             (kind, None) => {
                 if kind == Kind::Ok && self.orphan.is_none() {
                     self.orphan = Some(error(&format!("has an `{}`, but no open request", name(kind))));
                 }
-                Ok(Paired::Ends(Box::new(Request::of(op.clone(), at, client).completed(op, at))))
+                Ok(Paired::Ends(Request::of(&mut op.clone(), at, client).completed(op, at)))
             }
         }
     }
@@ -130,7 +151,7 @@ impl Pairing {
     /// The requests that never completed.
     pub fn finish(&mut self) -> Vec<Request> {
         let mut left = std::mem::take(&mut self.abandoned);
-        left.extend(std::mem::take(&mut self.open).into_values());
+        left.extend(std::mem::take(&mut self.open).into_values().map(|open| *open));
         self.unanswered.extend(left.iter().map(|request| request.begin));
         left
     }

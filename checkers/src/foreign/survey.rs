@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use serde_json::Value;
+
 use super::log::LogFacts;
 use super::models::{Context, MODELS, Model, ModelRow, Setup};
 use super::nemesis::Nemesis;
@@ -34,6 +36,9 @@ pub struct Survey {
     pub ops: u64,
     /// The time of the first op that has one.
     pub first_time: Option<u64>,
+    /// The first `:key` beside a value, and the line of the first request with another one.
+    key: Option<Value>,
+    other_key: Option<u64>,
     is_list: bool,
     pub facts: LogFacts,
 }
@@ -45,6 +50,8 @@ pub struct Candidate {
     fitting: u64,
     /// Whether any of them is not a read. Most models have reads.
     has_changes: bool,
+    /// The first request with one of its functions, but with other shapes: its line, and in words.
+    misfit: Option<(u64, String)>,
 }
 
 /// Whose format the ops are in.
@@ -60,7 +67,7 @@ pub enum Surveyed {
 pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<Surveyed, ImportError> {
     let (mut survey, mut ops) = (Survey::new(syntax, settings)?, Ops::new(input, syntax));
     let mut lines = Vec::new();
-    while let Some(op) = ops.next()? {
+    while let Some(mut op) = ops.next()? {
         if lines.len() < 2 {
             lines.push(op.line);
         }
@@ -70,7 +77,7 @@ pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<S
             let is_plain = is_json && op.has_index && op.time.is_some() && lines.starts_with(&[1, 2]);
             return Ok(Surveyed::Native { is_plain });
         }
-        survey.take(op)?;
+        survey.take(&mut op)?;
     }
     survey.pairing.finish().iter().for_each(|request| survey.request(request));
     survey.is_list = ops.is_list();
@@ -84,8 +91,13 @@ pub fn survey(input: impl Read, syntax: Syntax, settings: &Settings) -> Result<S
 impl Survey {
     fn new(syntax: Syntax, settings: &Settings) -> Result<Survey, ImportError> {
         let is_wanted = |row: &&ModelRow| settings.model.as_ref().map_or(row.is_guessed, |name| row.is_called(name));
-        let candidate =
-            |row: &'static ModelRow| Candidate { row, model: (row.start)(), fitting: 0, has_changes: false };
+        let candidate = |row: &'static ModelRow| Candidate {
+            row,
+            model: (row.start)(),
+            fitting: 0,
+            has_changes: false,
+            misfit: None,
+        };
         let candidates: Vec<Candidate> = MODELS.iter().filter(is_wanted).map(candidate).collect();
         if let Some(name) = settings.model.as_ref().filter(|_| candidates.is_empty()) {
             return Err(ImportError::of_settings(format!("unknown model `{name}`")));
@@ -102,15 +114,17 @@ impl Survey {
             requests: 0,
             ops: 0,
             first_time: None,
+            key: None,
+            other_key: None,
             is_list: false,
             facts: LogFacts::default(),
         })
     }
 
-    fn take(&mut self, op: JepsenOp) -> Result<(), ImportError> {
+    fn take(&mut self, op: &mut JepsenOp) -> Result<(), ImportError> {
         self.first_time = self.first_time.or(op.time);
         if op.is_of_nemesis() {
-            self.nemesis.survey(&op);
+            self.nemesis.survey(op);
         } else if let Paired::Ends(request) = self.pairing.take(op, self.ops)? {
             self.request(&request);
         }
@@ -125,11 +139,17 @@ impl Survey {
         if !self.functions.contains_key(&request.f) && self.functions.len() < FUNCTIONS_MAX {
             self.functions.insert(request.f.clone(), excerpt(request.argument()));
         }
+        if !request.key.is_null() && *self.key.get_or_insert_with(|| request.key.clone()) != request.key {
+            self.other_key.get_or_insert(request.line);
+        }
         self.requests += u64::from(request.outcome != Kind::Fail);
         for candidate in self.candidates.iter_mut().filter(|candidate| candidate.row.has(&request.f)) {
             let fits = !request.is_abridged && candidate.model.survey(request);
             candidate.fitting += u64::from(fits);
             candidate.has_changes |= fits && request.f != "read";
+            if !fits && !request.is_abridged && request.outcome != Kind::Fail && request.f != "init" {
+                candidate.misfit.get_or_insert_with(|| (request.line, request.shown()));
+            }
         }
     }
 
@@ -143,6 +163,7 @@ impl Survey {
         {
             return Err(self.misfit(settings));
         }
+        self.check_shapes(&best)?;
         let log = if self.facts.preamble.is_empty() { &settings.log } else { &self.facts.preamble };
         let test = TestOptions::of(log, &settings.results);
         let context = Context {
@@ -154,12 +175,27 @@ impl Survey {
             is_knossos: self.syntax == Syntax::Forms(Dialect::Edn) && self.is_list && self.first_time.is_none(),
             is_porcupine: self.facts.is_porcupine,
         };
-        let mut setup = Setup::of(best.row);
+        let mut setup = Setup::of(best.row, &context);
         best.model.settle(&context, &mut setup)?;
         if settings.initial.is_some() && !best.row.has_initial {
             return Err(ImportError::of_settings(format!("the model `{}` has no initial value to set", setup.model)));
         }
         Ok((best, setup))
+    }
+
+    /// Refuses a history in which a request has a function of the model, but not its shape. A verdict would be a guess.
+    fn check_shapes(&self, Candidate { row, misfit, .. }: &Candidate) -> Result<(), ImportError> {
+        let ModelRow { name, shapes, .. } = row;
+        if let Some((line, request)) = misfit {
+            let what = format!("no model fits: `{name}` comes closest, but it has {shapes}, not {request}");
+            return Err(ImportError::at(*line, what));
+        }
+        match self.other_key.filter(|_| row.is_one_object) {
+            Some(line) => {
+                Err(ImportError::at(line, format!("this is a second `key`, but the model `{name}` has none")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The syntax, in words.

@@ -80,10 +80,13 @@ impl<R: Read> Ops<R> {
     }
 
     /// The next op; `None` at the end.
-    pub fn next(&mut self) -> Result<Option<JepsenOp>, ImportError> {
+    pub fn next(&mut self) -> Result<Option<Box<JepsenOp>>, ImportError> {
         match self {
-            Ops::Forms(forms) => Ok(forms.next(JepsenOp::parse)?.map(|(line, op)| JepsenOp { line, ..op })),
-            Ops::Lines(log) => log.next(),
+            Ops::Forms(forms) => Ok(forms.next(JepsenOp::parse)?.map(|(line, mut op)| {
+                op.line = line;
+                op
+            })),
+            Ops::Lines(log) => Ok(log.next()?.map(Box::new)),
         }
     }
 

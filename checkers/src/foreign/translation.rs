@@ -1,7 +1,6 @@
 //! The lines in temblor's format that stand for one foreign request.
 
-use std::fmt::Write as _;
-
+use serde::Serialize;
 use serde_json::Value;
 
 use super::op::name;
@@ -19,7 +18,7 @@ pub struct Line {
     /// `None` for the nemesis.
     pub client: Option<u32>,
     /// The keys from `type` on, as JSON.
-    pub text: String,
+    pub text: Vec<u8>,
 }
 
 /// The lines of one request.
@@ -33,15 +32,37 @@ pub struct Translation {
     pub skipped: Option<&'static str>,
 }
 
+/// Appends a text, and a value as JSON.
+#[inline]
+pub fn put(out: &mut Vec<u8>, text: &str, value: &impl Serialize) {
+    out.extend_from_slice(text.as_bytes());
+    serde_json::to_writer(out, value).expect("it is plain data");
+}
+
 impl Line {
     /// An op of a client.
     pub fn new(client: u32, kind: Kind, f: &str, node: &str, fields: Fields<'_>) -> Line {
-        let mut text = String::with_capacity(96);
-        text.extend(["\"type\":\"", name(kind), "\",\"f\":\"", f, "\",\"value\":{\"node\":\"", node, "\""]);
-        for (name, value) in fields {
-            let _ = write!(text, ",\"{name}\":{value}");
+        Line::of(client, kind, f, node, fields.iter().copied())
+    }
+
+    /// The same with any values.
+    pub fn of<'a, T: Serialize + 'a>(
+        client: u32,
+        kind: Kind,
+        f: &str,
+        node: &str,
+        fields: impl IntoIterator<Item = (&'a str, &'a T)>,
+    ) -> Line {
+        let mut text = Vec::with_capacity(160);
+        for part in ["\"type\":\"", name(kind), "\",\"f\":\"", f, "\",\"value\":{\"node\":\"", node, "\""] {
+            text.extend_from_slice(part.as_bytes());
         }
-        text.push('}');
+        for (name, value) in fields {
+            text.extend_from_slice(b",\"");
+            text.extend_from_slice(name.as_bytes());
+            put(&mut text, "\":", value);
+        }
+        text.push(b'}');
         Line { client: Some(client), text }
     }
 
@@ -54,7 +75,8 @@ impl Line {
 
     /// An op of the nemesis.
     pub fn of_nemesis(kind: Kind, f: &str, value: &Value) -> Line {
-        Line { client: None, text: format!("\"type\":\"{}\",\"f\":{},\"value\":{value}", name(kind), Value::from(f)) }
+        let text = format!("\"type\":\"{}\",\"f\":{},\"value\":{value}", name(kind), Value::from(f));
+        Line { client: None, text: text.into_bytes() }
     }
 }
 
@@ -68,10 +90,9 @@ impl Translation {
     pub fn at(node: &str, request: &Request, f: &str, asked: Fields<'_>, result: Fields<'_>) -> Translation {
         let result = if request.is_ok() { result } else { &[] };
         let kept = asked.iter().filter(|(name, _)| result.iter().all(|(other, _)| other != name));
-        let answered: Vec<_> = kept.chain(result).copied().collect();
         Translation {
             opening: vec![Line::new(request.client, Kind::Invoke, f, node, asked)],
-            closing: vec![Line::new(request.client, request.outcome, f, node, &answered)],
+            closing: vec![Line::of(request.client, request.outcome, f, node, kept.chain(result).copied())],
             skipped: None,
         }
     }

@@ -9,7 +9,7 @@ use super::anomalies::{LOST_UPDATE, severity};
 use super::cycles::{Components, Effort};
 use super::graph::Graph;
 use super::levels::{Cycles, LEVELS, Level, Rule, Timing};
-use super::order::Order;
+use super::order::{Grounds, Order};
 use super::search::{Decision, Refutation, search};
 use super::versions::{Reading, Versions};
 use super::visibility;
@@ -173,7 +173,7 @@ impl Decisions {
     /// The cycles of the weakest broken rules. A stronger rule may have come across a shorter one of the same kind.
     fn accounts(&self, versions: &Versions<'_>) -> Vec<(Rule, Rc<Account>, u64)> {
         let is_weakest = |rule: Rule| !self.broken().any(|(other, _)| other != rule && rule.implies(other));
-        let shown = self.broken().filter(|(rule, found)| is_weakest(*rule) || found.otherwise.is_empty());
+        let shown = self.broken().filter(|(rule, found)| is_weakest(*rule) || found.grounds.evidence.is_empty());
         let account = |(rule, found)| (rule, Rc::new(witness::of_cycle(versions, rule, found)), found.count);
         let mut accounts: Vec<_> = shown.map(account).collect();
         let weakest = accounts.iter().filter(|(rule, ..)| is_weakest(*rule));
@@ -189,8 +189,7 @@ fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
     if components.cyclic > 0 {
         // The same effort for all, so that a witness does not depend on what is promised.
         let cycle = components.shortest_cycle(&graph, Effort(EFFORT_COMMON));
-        let (otherwise, evidence) = Default::default();
-        return Decision::Broken(Refutation { cycle, otherwise, evidence, count: components.cyclic });
+        return Decision::Broken(Refutation { cycle, grounds: Grounds::default(), count: components.cyclic });
     }
     let order = || Order::new(versions, &graph, components.order, effort);
     let open_keys = || versions.history.keys.iter().zip(&versions.is_open).filter(|(_, is)| **is).map(|(key, _)| key);
@@ -198,7 +197,7 @@ fn decide(versions: &Versions<'_>, rule: Rule, effort: Effort) -> Decision {
         // Without rw edges, any topological order gives the writes a valid order.
         Cycles::Writes | Cycles::Flow => Decision::Holds,
         Cycles::Vanishing | Cycles::Fractured | Cycles::Causal | Cycles::Single => {
-            visibility::decide(&mut order(), rule.cycles)
+            visibility::decide(&mut order(), rule)
         }
         // Nobody has read the appends whose order is open, so that order only matters if it must keep writers apart.
         _ if open_keys().any(|key| key.is_written || rule.cycles == Cycles::Nonadjacent) => search(&mut order()),

@@ -104,10 +104,11 @@ impl Cycles {
 }
 
 const CERONE: &str = "Cerone, Bernardi and Gotsman 2015";
+const BISWAS: &str = "Biswas and Enea 2019";
 const ELLE: &str = "Kingsbury, Elle's consistency models";
 
 /// Every level, each after all that it implies.
-pub const LEVELS: [Level; 20] = [
+pub const LEVELS: [Level; 22] = [
     Level {
         name: "read-uncommitted",
         aliases: &["PL-1"],
@@ -151,7 +152,8 @@ pub const LEVELS: [Level; 20] = [
         rule: Rule { cycles: Cycles::Fractured, timing: Timing::Free },
         is_internally_consistent: true,
         is_common: false,
-        definition: "read committed; a transaction sees its own writes, and all or none of the writes of each other one",
+        definition: "read committed; a transaction sees its own writes, and all or none of the writes of each other one, \
+                     whichever client ran it",
         source: CERONE,
     },
     Level {
@@ -160,7 +162,8 @@ pub const LEVELS: [Level; 20] = [
         rule: Rule { cycles: Cycles::Causal, timing: Timing::Free },
         is_internally_consistent: true,
         is_common: false,
-        definition: "read atomic, and a transaction that sees another one also sees all that the other one saw",
+        definition: "read atomic, and a transaction that sees another one also sees all that the other one saw; the order \
+                     of each client is ignored",
         source: CERONE,
     },
     Level {
@@ -234,6 +237,24 @@ pub const LEVELS: [Level; 20] = [
         is_common: false,
         definition: "read committed, in an order that keeps the order of each client",
         source: ELLE,
+    },
+    Level {
+        name: "strong-session-read-atomic",
+        aliases: &[],
+        rule: Rule { cycles: Cycles::Fractured, timing: Timing::Session },
+        is_internally_consistent: true,
+        is_common: false,
+        definition: "read atomic, and each transaction sees the earlier ones of its client",
+        source: BISWAS,
+    },
+    Level {
+        name: "strong-session-causal",
+        aliases: &[],
+        rule: Rule { cycles: Cycles::Causal, timing: Timing::Session },
+        is_internally_consistent: true,
+        is_common: false,
+        definition: "causal, and each transaction sees the earlier ones of its client and all that they saw",
+        source: BISWAS,
     },
     Level {
         name: "strong-session-snapshot-isolation",

@@ -5,15 +5,16 @@
 //! proposal. If the search adds an edge that moves transactions, the sweep goes back to the first of them.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use super::cycles::{Effort, Goal, Paths, edges};
-use super::graph::{Edge, Graph, Link};
+use super::graph::{Dependency, Edge, Graph, Link};
 use super::versions::Versions;
 use crate::ledger::transactions::NONE;
 use crate::linearizability::hashing::NumberMap;
 
-/// How many edges are kept as the evidence for an assumption.
-const EVIDENCE_MAX: usize = 48;
+/// How many cycles are kept as the evidence for an assumption.
+pub const EVIDENCE_MAX: usize = 32;
 
 /// An order of the vertices of a graph without cycles.
 pub struct Order<'a> {
@@ -47,10 +48,10 @@ pub struct Order<'a> {
 pub struct Grounds {
     /// The assumptions that it rests on and that were only guessed, sorted.
     pub guesses: Vec<u32>,
-    /// The edges of the cycles that rule out anything else.
-    pub evidence: Vec<Edge>,
-    /// The cycle that the opposite would close, if there is a single one.
-    pub opposite: Vec<Edge>,
+    /// The cycles that rule out anything else.
+    pub evidence: Vec<Rc<[Edge]>>,
+    /// Whether there were more of them than are kept.
+    pub is_cut: bool,
 }
 
 /// A cycle that an assumption would close.
@@ -68,17 +69,29 @@ impl Grounds {
         self.guesses.extend(&other.guesses);
         self.guesses.sort_unstable();
         self.guesses.dedup();
-        self.cite(&other.evidence);
+        self.is_cut |= other.is_cut;
+        other.evidence.iter().for_each(|cycle| self.keep(Rc::clone(cycle)));
     }
 
-    /// Adds edges to the evidence.
-    pub fn cite(&mut self, edges: &[Edge]) {
-        for edge in edges {
-            if self.evidence.len() < EVIDENCE_MAX && !self.evidence.contains(edge) {
-                self.evidence.push(*edge);
-            }
+    /// Adds a cycle to the evidence, if there is one.
+    pub fn cite(&mut self, cycle: &[Edge]) {
+        if !cycle.is_empty() {
+            self.keep(cycle.into());
         }
     }
+
+    fn keep(&mut self, cycle: Rc<[Edge]>) {
+        let is_full = self.evidence.len() == EVIDENCE_MAX;
+        if is_full && self.is_cut || self.evidence.iter().any(|known| is_same(known, &cycle)) {
+            return;
+        }
+        if is_full { self.is_cut = true } else { self.evidence.push(cycle) }
+    }
+}
+
+/// Whether two cycles have the same edges.
+pub fn is_same(one: &[Edge], other: &[Edge]) -> bool {
+    one.len() == other.len() && one.iter().all(|edge| other.contains(edge))
 }
 
 impl<'a> Order<'a> {
@@ -155,6 +168,14 @@ impl<'a> Order<'a> {
         self.positions[from as usize] < self.positions[to as usize]
     }
 
+    /// Whether a ww edge leads from one transaction to the other one.
+    pub fn overwrites(&self, from: u32, to: u32) -> bool {
+        let (from, to) = self.graph.layout.ends(from, to, Dependency::Ww);
+        let link = Link { from, dependency: Some(Dependency::Ww) };
+        self.graph.links.get(to).contains(&link)
+            || self.added.get(&to).into_iter().flatten().any(|added| added.0 == link)
+    }
+
     /// The number that the next assumption gets.
     pub fn next_number(&self) -> u32 {
         self.numbered
@@ -185,16 +206,6 @@ impl<'a> Order<'a> {
             }
         }
         first
-    }
-
-    /// For the edges among these that were added: the cycle that the opposite order would close.
-    pub fn opposites(&self, edges: &[Edge]) -> Vec<(Edge, Vec<Edge>)> {
-        let opposite = |edge: &Edge| {
-            let (_, to) = self.graph.layout.ends(edge.from, edge.to, edge.dependency);
-            let (.., number) = self.added.get(&to)?.iter().find(|(_, added, _)| added == edge)?;
-            Some((*edge, self.assumptions[number].1.opposite.clone()))
-        };
-        edges.iter().filter_map(opposite).collect()
     }
 
     /// Searches backwards from a vertex, along the links that it `admits`, as far as a position.

@@ -6,7 +6,7 @@
 //! guess that they rest on and keeps all others (dynamic backtracking, Ginsberg 1993).
 
 use super::graph::{Dependency, Edge};
-use super::order::{Conflict, Grounds, Order};
+use super::order::{Grounds, Order};
 
 /// Whether a rule holds.
 #[derive(Debug)]
@@ -24,10 +24,8 @@ pub enum Decision {
 pub struct Refutation {
     /// A forbidden cycle.
     pub cycle: Vec<Edge>,
-    /// For its inferred edges: the cycle that the other order of the two writes closes, if there is a single one.
-    pub otherwise: Vec<(Edge, Vec<Edge>)>,
-    /// The edges that the inferred ones rest on.
-    pub evidence: Vec<Edge>,
+    /// What its inferred edges rest on. Without guesses, every order of the writes has this cycle or one of the evidence.
+    pub grounds: Grounds,
     /// How many such violations there are, at least.
     pub count: u64,
 }
@@ -52,7 +50,7 @@ pub fn search(order: &mut Order<'_>) -> Decision {
 }
 
 /// A version and the one by which this transaction overwrites it, if the order breaks an edge that follows from that.
-fn misplaced(order: &mut Order<'_>, transaction: u32) -> Option<(u32, u32)> {
+pub fn misplaced(order: &mut Order<'_>, transaction: u32) -> Option<(u32, u32)> {
     let versions = order.versions;
     versions.written_by(transaction).find_map(|later| {
         let key = versions.history.op(later).key;
@@ -76,31 +74,34 @@ pub fn consequences<'a>(order: &Order<'a>, earlier: u32, later: u32) -> impl Ite
 }
 
 /// Fixes the order of two versions, as given if that is possible. An error ends the search.
-fn settle(order: &mut Order<'_>, mut earlier: u32, mut later: u32) -> Result<(), Decision> {
+pub fn settle(order: &mut Order<'_>, earlier: u32, later: u32) -> Result<(), Decision> {
     let guess = Grounds { guesses: vec![order.next_number()], ..Grounds::default() };
-    let Err(mut first) = order.assume(consequences(order, earlier, later).collect(), guess) else { return Ok(()) };
-    while !order.effort.is_spent() {
-        let mut grounds = Grounds { opposite: first.cycle.clone(), ..first.grounds.clone() };
-        grounds.cite(&first.cycle);
-        let Err(second) = order.assume(consequences(order, later, earlier).collect(), grounds.clone()) else {
-            return Ok(());
-        };
-        grounds.join(&second.grounds);
-        grounds.cite(&second.cycle);
-        let Some(guess) = grounds.guesses.pop() else {
-            return Err(Decision::Broken(refutation(order, first.cycle, second.cycle, grounds.evidence)));
-        };
-        (earlier, later) = order.retract(guess).ops.expect("an inferred edge names its versions");
-        first = Conflict { cycle: Vec::new(), grounds };
-    }
-    Err(Decision::Unknown)
+    let Err(conflict) = order.assume(consequences(order, earlier, later).collect(), guess) else { return Ok(()) };
+    let mut grounds = conflict.grounds;
+    grounds.cite(&conflict.cycle);
+    reverse(order, (earlier, later), grounds)
 }
 
-/// Of the cycles in the two orders, the one with more rw is the milder anomaly, so it is the one that is certain.
-fn refutation(order: &Order<'_>, first: Vec<Edge>, second: Vec<Edge>, evidence: Vec<Edge>) -> Refutation {
-    let misses = |cycle: &[Edge]| cycle.iter().filter(|edge| edge.dependency == Dependency::Rw).count();
-    let is_first = !first.is_empty() && misses(&first) >= misses(&second);
-    let (cycle, opposite) = if is_first { (first, second) } else { (second, first) };
-    let otherwise = std::iter::once((cycle[0], opposite)).chain(order.opposites(&cycle)).collect();
-    Refutation { cycle, otherwise, evidence, count: 1 }
+/// Reverses the last guess that a cycle rests on. If there is none, the rule is broken.
+pub fn backtrack(order: &mut Order<'_>, mut found: Refutation) -> Result<(), Decision> {
+    let Some(guess) = found.grounds.guesses.pop() else { return Err(Decision::Broken(found)) };
+    found.grounds.cite(&found.cycle);
+    let versions = order.retract(guess).ops.expect("an inferred edge names its versions");
+    reverse(order, versions, found.grounds)
+}
+
+/// Puts two versions in the other order, since these grounds rule out the given one.
+fn reverse(order: &mut Order<'_>, (mut earlier, mut later): (u32, u32), mut grounds: Grounds) -> Result<(), Decision> {
+    while !order.effort.is_spent() {
+        let Err(conflict) = order.assume(consequences(order, later, earlier).collect(), grounds.clone()) else {
+            return Ok(());
+        };
+        grounds.join(&conflict.grounds);
+        let Some(guess) = grounds.guesses.pop() else {
+            return Err(Decision::Broken(Refutation { cycle: conflict.cycle, grounds, count: 1 }));
+        };
+        grounds.cite(&conflict.cycle);
+        (earlier, later) = order.retract(guess).ops.expect("an inferred edge names its versions");
+    }
+    Err(Decision::Unknown)
 }

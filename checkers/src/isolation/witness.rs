@@ -3,6 +3,7 @@
 //! The transactions of a cycle come first, in its order, each with the edge to the next one. After them come those that the edges
 //! rely on, such as a read that shows the order of two appends.
 
+mod cases;
 mod cycle;
 mod direct;
 

@@ -69,7 +69,7 @@ impl Findings {
             verdict.properties[owner].witnesses.push(witness);
             steps.push(typed);
         }
-        TypedVerdict { verdict, steps, outages: self.outages }
+        TypedVerdict { verdict, steps, outages: self.outages, has_changing_nodes: true }
     }
 }
 
@@ -191,6 +191,7 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<String> {
     if let Some(reason) = &judge.interrupted {
         reasons.push(format!("the run was interrupted: {reason}"));
     }
+    reasons.extend(judge.guess.clone());
     reasons.extend(judge.ledger.members.unfinished());
     if !processes.is_empty() && replicas(&judge.ledger.members, processes).is_empty() {
         reasons.push("no member that serves is left".to_owned());

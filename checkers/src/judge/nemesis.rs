@@ -25,6 +25,7 @@ impl Judge {
             }
             ("drained", Kind::Ok) => {
                 self.doubts = ["doubt", "unsettled"].map(|key| other.value[key].as_str().map(str::to_owned));
+                self.guess = other.value["guess"].as_str().map(str::to_owned);
                 self.drained(Close::Drained, &other.value, names);
             }
             ("drained", Kind::Info) => {
@@ -43,6 +44,7 @@ impl Judge {
                 }
             }
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
+            ("upgrade-command", Kind::Info) => return,
             ("part", _) => return self.part(other),
             (_, Kind::Invoke) => self.ledger.service.disturbed(),
             _ => {}

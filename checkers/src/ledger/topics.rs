@@ -117,6 +117,15 @@ pub struct Commit {
     pub line: u64,
 }
 
+/// Two acknowledged sends of one client at one node, of which the later one got the lower offset.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reversal {
+    pub client: u32,
+    pub node: Node,
+    /// The offset of each, and the line of its reply.
+    pub sends: [(i64, u64); 2],
+}
+
 /// One log.
 #[derive(Debug, Default)]
 pub struct TopicHistory {
@@ -144,6 +153,9 @@ pub struct TopicHistory {
     pub polled_to: Option<(i64, u64)>,
     /// The highest offset that a client committed.
     highest: Option<i64>,
+    /// By client and node: the offset of its last acknowledged send, and that line.
+    last_sends: BTreeMap<(u32, Node), (i64, u64)>,
+    pub(crate) reversals: Vec<Reversal>,
 }
 
 /// All topics of a history.
@@ -163,6 +175,12 @@ pub struct Topics {
     pub listed: u64,
     /// How many of them had an earlier acknowledged commit.
     pub relisted: u64,
+    /// How many acknowledged sends followed one of the same client to the same node and log.
+    pub(crate) successions: u64,
+    /// The last line of any send.
+    last_send: u64,
+    /// The line and the node of the last poll, if it began after all sends and returned nothing.
+    pub(crate) empty_poll: Option<(u64, Node)>,
 }
 
 impl Topics {
@@ -170,6 +188,7 @@ impl Topics {
     pub fn send(&mut self, request: &RecordedRequest, value: &Value) {
         let (Some(key), Some(message)) = (value.get("key").and_then(Value::as_str), value.get("msg")) else { return };
         let message = self.values.place(message);
+        (self.last_send, self.empty_poll) = (request.at.index, None);
         let topic = topic(&mut self.topics, key);
         let sent = topic.sent.entry(message).or_default();
         match request.kind {
@@ -181,6 +200,15 @@ impl Topics {
                     return self.strange.push((request.at.index, request.node));
                 };
                 self.given += 1;
+                let (client, node, send) = (request.client, request.node, (offset, request.at.index));
+                if let Some(earlier) = topic.last_sends.insert((client, node), send) {
+                    self.successions += 1;
+                    topic.reversals.extend((offset < earlier.0).then_some(Reversal {
+                        client,
+                        node,
+                        sends: [earlier, send],
+                    }));
+                }
                 sent.acknowledged.get_or_insert((request.at.index, request.node, offset));
                 topic.stands(offset, message, request.at.index, request.node);
                 if let Some(entry) = topic.entries.get_mut(&offset).filter(|entry| entry.message == message)
@@ -200,6 +228,9 @@ impl Topics {
         let nothing = Map::new();
         let returned = value.get("msgs").and_then(Value::as_object).unwrap_or(&nothing);
         let asked = value.get("offsets").and_then(Value::as_object).unwrap_or(&nothing);
+        let is_empty = returned.values().all(|pairs| pairs.as_array().is_none_or(Vec::is_empty));
+        self.empty_poll =
+            (is_empty && request.asked.index > self.last_send).then_some((request.at.index, request.node));
         for (key, pairs) in returned {
             let from = asked.get(key).and_then(whole);
             let pairs = pairs.as_array().into_iter().flatten();

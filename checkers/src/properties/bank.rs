@@ -1,6 +1,6 @@
 //! A bank: clients transfer money between accounts, and read all balances at once (Gray and Reuter 1993; Jepsen's bank test).
 //!
-//! - Total constant: the balances of every read add up to what the accounts opened with.
+//! - Total constant: the balances of every read add up to what the accounts opened with, and no account comes or goes by itself.
 //! - No overdraft: no read has a negative balance.
 //! - Transfers survive: the final balances fit the acknowledged transfers (`bank/survival.rs`).
 //!
@@ -9,7 +9,7 @@
 mod record;
 mod survival;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -18,7 +18,7 @@ use crate::ledger::requests::RecordedRequest;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::tally::{Rank, Tally};
-use record::{Opening, Read, Record};
+use record::{Account, Opening, Read, Record};
 
 /// One of the three, with what clients did so far.
 struct Bank {
@@ -75,8 +75,11 @@ fn totals(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {
     let Some(total) = opening.total.or(usual.map(Read::total)) else { return Finding::of_safety(tally, 0) };
     // Without a known total, another read is the evidence.
     let mut right = usual.filter(|_| opening.total.is_none());
+    let used: BTreeSet<Account> = record.transfers.iter().flat_map(|transfer| [transfer.from, transfer.to]).collect();
     for read in &record.reads {
-        let Some((shape, wrong)) = misread(record, read, opening, total) else {
+        let earlier = right.filter(|_| opening.balances.is_none() && !record.lacks_transfer);
+        let strange = || Some(("unknown-account", strange_account(record, &used, earlier?, read)?));
+        let Some((shape, wrong)) = misread(record, read, opening, total).or_else(strange) else {
             right = Some(read);
             continue;
         };
@@ -110,6 +113,19 @@ fn misread(record: &Record, read: &Read, opening: &Opening, total: i128) -> Opti
         return Some(("unknown-account", format!("there is an account {} that nobody opened", record.name(*account))));
     }
     (read.total() != total).then(|| ("wrong-total", format!("the balances add up to {}, not {total}", read.total())))
+}
+
+/// An account with money that only one of two reads has, although it is not among those that transfers use, in words.
+fn strange_account(record: &Record, used: &BTreeSet<Account>, earlier: &Read, read: &Read) -> Option<String> {
+    let only_in = |one: &Read, other: &Read| {
+        let mut unused = one.balances.iter().filter(|(account, balance)| *balance != 0 && !used.contains(account));
+        let others = other.balances.iter().map(|(account, _)| *account).filter(|account| !used.contains(account));
+        let others: BTreeSet<Account> = others.collect();
+        unused.find(|(account, _)| !others.contains(account)).copied()
+    };
+    let appears = only_in(read, earlier).map(|found| (found, "appears"));
+    let ((account, balance), verb) = appears.or_else(|| Some((only_in(earlier, read)?, "disappears")))?;
+    Some(format!("account {} {verb} with {balance}, though no transfer names it", record.name(account)))
 }
 
 fn overdrafts(record: &Record, opening: &Opening, end: &Ending<'_>) -> Finding {

@@ -1,13 +1,14 @@
 //! Offsets of a log, as in Kafka and in Maelstrom's kafka workload.
 //!
 //! - Unique: an offset has one message, and each send of a message has one offset.
+//! - Sends in order: the offsets that a client gets from a node for a log never fall.
 //! - Polls invent nothing: a poll only returns messages that a client had sent by then.
 //! - Commits are never ahead: a listed committed offset is at most one above the highest offset that a client had committed, so a
 //!   client that continues there misses nothing.
 //! - Commits are never behind: a listed committed offset is at least as high as every commit that was acknowledged before the
 //!   request. Maelstrom does not require this.
 
-use crate::ledger::topics::{Ahead, Listed, TopicHistory, before};
+use crate::ledger::topics::{Ahead, Listed, Reversal, TopicHistory, before};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
@@ -15,6 +16,9 @@ use crate::tally::{Rank, Tally};
 
 /// Judges unique offsets.
 struct Unique;
+
+/// Judges the order of each client's sends.
+struct InOrder;
 
 /// Judges that polls invent nothing.
 struct Invented;
@@ -28,6 +32,11 @@ struct Lasting;
 /// A checker of offsets and their messages.
 pub fn unique() -> Box<dyn Property> {
     Box::new(Unique)
+}
+
+/// A checker of sends whose offsets fall.
+pub fn sends_in_order() -> Box<dyn Property> {
+    Box::new(InOrder)
 }
 
 /// A checker of messages that no client sent.
@@ -69,6 +78,18 @@ impl Property for Unique {
             }
         }
         Finding::of_safety(tally, topics.given.saturating_sub(1))
+    }
+}
+
+impl Property for InOrder {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let mut tally = Tally::new();
+        for (key, topic) in &end.ledger.topics.topics {
+            for reversal in &topic.reversals {
+                tally.add(None, Rank::First, reversal.sends[1].1, || falls(key, reversal, end));
+            }
+        }
+        Finding::of_safety(tally, end.ledger.topics.successions)
     }
 }
 
@@ -129,6 +150,17 @@ fn twice(key: &str, name: &str, [first, last]: [(i64, u64); 2]) -> Proof {
     let sentence = format!("{name} has two offsets in log {key:?}: {} and {}", first.0, last.0);
     let point = |(offset, line)| Point::find(OpRef::Line(line), format!("{name} is at offset {offset}"));
     proof(sentence, vec![point(first), point(last)], Vec::new(), "appended-twice")
+}
+
+fn falls(key: &str, reversal: &Reversal, end: &Ending<'_>) -> Proof {
+    let Reversal { client, node, sends: [(higher, first), (lower, second)] } = *reversal;
+    let sentence =
+        format!("{} gave client {client} offset {higher} of log {key:?}, and then offset {lower}", end.name(node));
+    let points = vec![
+        Point::find(OpRef::Line(first), format!("its next message must come after offset {higher}")),
+        Point::find(OpRef::Line(second), "consumers get the two messages in the wrong order"),
+    ];
+    proof(sentence, points, vec![node], "send-back")
 }
 
 fn too_high(key: &str, ahead: &Ahead, end: &Ending<'_>) -> Proof {

@@ -6,8 +6,8 @@
 //!   its offset later than a higher one: a client that has already read on would never see it.
 //! - Complete: after the heal, polls of a correct node return every message that a correct node acknowledged. A reply is complete
 //!   up to its last offset; an empty reply is complete up to the end of the log. The last reply counts.
-//! - No lost message: a weaker form for systems that may take any time to return a message, as in Maelstrom. A message is only lost
-//!   if no poll ever returned it, though some poll returned a later one.
+//! - No lost message: a weaker form, as in Jepsen's checker: one poll at any node is enough. A message that no poll returned is lost
+//!   if some poll returned a later one, or if polls in the end found nothing more (unseen). Otherwise the result is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ struct InOrder;
 /// Judges that no acknowledged message is lost.
 struct Complete;
 
-/// Judges that every message was polled before later ones were, by somebody.
+/// Judges that somebody polled each message.
 struct NoneLost;
 
 /// A checker of the order of polls.
@@ -100,20 +100,42 @@ impl Property for Complete {
 
 impl Property for NoneLost {
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (mut tally, mut exercised) = (Tally::new(), 0);
+        let (mut tally, mut exercised, mut unreached) = (Tally::new(), 0, None);
         for (key, topic) in &end.ledger.topics.topics {
-            let Some(last) = topic.polled_to else { continue };
-            let due = topic.entries.range(..last.0).filter(|(_, entry)| is_due(entry, end));
-            for (offset, entry) in due {
+            let ends = ends_of_log(topic, end);
+            for (offset, entry) in topic.entries.iter().filter(|(_, entry)| is_due(entry, end)) {
+                let (by, order) = (Some(entry.node), entry.acknowledged);
+                let empty = || {
+                    let last = ends.iter().find(|poll| poll.from <= *offset && poll.asked > entry.acknowledged);
+                    let unhealed = end.ledger.topics.empty_poll.filter(|_| end.ledger.service.healed.is_none());
+                    last.map(|poll| (poll.line, poll.node)).or(unhealed)
+                };
                 exercised += 1;
-                if !entry.is_polled {
-                    let order = entry.acknowledged;
-                    tally.add(Some(entry.node), Rank::First, order, || never_polled(key, *offset, entry, last, end));
+                if entry.is_polled {
+                    continue;
+                }
+                match (topic.polled_to.filter(|(last, _)| last > offset), empty()) {
+                    (Some(last), _) => {
+                        tally.add(by, Rank::First, order, || never_polled(key, *offset, entry, last, end))
+                    }
+                    (None, Some(poll)) => tally.add(by, Rank::First, order, || unseen(key, *offset, entry, poll, end)),
+                    (None, None) => {
+                        exercised -= 1;
+                        unreached.get_or_insert_with(|| format!("no poll read log {key:?} from offset {offset} on"));
+                    }
                 }
             }
         }
-        end.finding_of_liveness(tally, exercised)
+        let finding = end.finding_of_liveness(tally, exercised);
+        Finding { unknown: finding.unknown.or(unreached), ..finding }
     }
+}
+
+/// The last final poll of each correct node, if it returned nothing.
+fn ends_of_log<'a>(topic: &'a TopicHistory, end: &Ending<'_>) -> Vec<&'a FinalPoll> {
+    let correct = end.correct();
+    let last = by_node(topic).into_values().filter_map(|polls| polls.last().copied());
+    last.filter(|poll| poll.offsets.is_empty() && correct.contains(&poll.node)).collect()
 }
 
 /// Whether a message has to stay in its log.
@@ -191,6 +213,19 @@ fn never_polled(key: &str, offset: i64, entry: &OffsetEntry, (last, line): (i64,
         Point::find(OpRef::Line(line), format!("this poll returned offset {last}")),
     ];
     proof(sentence, points, vec![entry.node], "never-polled")
+}
+
+fn unseen(key: &str, offset: i64, entry: &OffsetEntry, (line, node): (u64, Node), end: &Ending<'_>) -> Proof {
+    let (message, by) = (end.ledger.topics.values.text(entry.message), end.name(entry.node));
+    let sentence = format!(
+        "{by} acknowledged {message} at offset {offset} of log {key:?}, but no poll ever returned it, and the last one \
+         found nothing"
+    );
+    let points = vec![
+        Point::find(OpRef::Line(entry.acknowledged), format!("{message} must stay in the log")),
+        Point::find(OpRef::Line(line), format!("{message} is still unseen")),
+    ];
+    proof(sentence, points, vec![node, entry.node], "unseen")
 }
 
 fn proof(sentence: String, points: Vec<Point>, nodes: Vec<Node>, shape: &'static str) -> Proof {

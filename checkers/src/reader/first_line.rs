@@ -17,7 +17,7 @@ use crate::seal::{CHECKSUM, checksum};
 /// The keys that every header has.
 const REQUIRED: [&str; 7] = ["format", "system", "nodes", "crashes", "faulty_max", "ok", "promises"];
 /// Optional keys.
-const OPTIONAL: [&str; 12] = [
+const OPTIONAL: [&str; 16] = [
     "requested",
     "beyond",
     "fanout",
@@ -27,7 +27,11 @@ const OPTIONAL: [&str; 12] = [
     "fifo_gaps",
     "availability_ppm",
     "settle_us",
+    "disk",
     "checker",
+    "roles",
+    "spares",
+    "versions",
     guarantees::KEY,
     CHECKSUM,
 ];
@@ -83,10 +87,16 @@ fn is_whole(value: &Value) -> Result<(), String> {
         let (written, found) = (written.as_str().unwrap_or_default(), checksum(value));
         return if written == found { Ok(()) } else { Err(changed(written, &found)) };
     }
+    // People note the version of their system there.
+    has_no_typo(value, &[&REQUIRED[..], &OPTIONAL, &["version"]].concat())?;
+    has_no_typo(&value[guarantees::KEY], &guarantees::KEYS)
+}
+
+/// Checks that no key of an object is almost a known one.
+fn has_no_typo(value: &Value, known: &[&str]) -> Result<(), String> {
     let keys = value.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
-    let known = || REQUIRED.iter().chain(&OPTIONAL).copied();
-    for key in keys.filter(|key| known().all(|known| known != *key)) {
-        if let Some(meant) = known().find(|known| is_almost(known, key)) {
+    for key in keys.filter(|key| !known.contains(key)) {
+        if let Some(meant) = known.iter().find(|known| is_almost(known, key)) {
             return Err(format!(
                 "the first line has the unknown key {}; did you mean {meant}?",
                 excerpt(key.as_bytes())

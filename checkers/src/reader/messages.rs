@@ -17,8 +17,41 @@ pub(super) struct MessageIds {
     /// Whether the id of the current op is a string.
     is_string: bool,
     has_numbers: bool,
-    /// The node that broadcast each message; `None` if a client asked for it, perhaps at several nodes.
-    senders: BTreeMap<Message, Option<Node>>,
+    senders: Senders,
+}
+
+/// By message: the node that broadcast it, plus one, or [`ASKED`]. Most ids are small numbers, which need no map.
+#[derive(Default)]
+struct Senders {
+    /// With 0 for a message that is not here.
+    dense: Vec<u32>,
+    sparse: BTreeMap<Message, u32>,
+    count: usize,
+}
+
+/// Stands for the sender if a client asked for the message, perhaps at several nodes.
+const ASKED: u32 = u32::MAX;
+/// Ids are dense up to so many times their number, and up to this one.
+const SPREAD: usize = 4;
+const DENSE_MIN: usize = 1 << 16;
+
+impl Senders {
+    /// The first sender of a message, which is this one if it has none yet.
+    fn first(&mut self, message: Message, sender: Option<Node>) -> Option<Node> {
+        let at = usize::try_from(message).unwrap_or(usize::MAX);
+        let known = self.dense.get(at).filter(|first| **first != 0).or_else(|| self.sparse.get(&message)).copied();
+        let first = known.unwrap_or(sender.map_or(ASKED, |node| u32::from(node.0) + 1));
+        if known.is_none() {
+            self.count += 1;
+            if at < DENSE_MIN.max(SPREAD * self.count) {
+                self.dense.resize(self.dense.len().max(at + 1), 0);
+                self.dense[at] = first;
+            } else {
+                self.sparse.insert(message, first);
+            }
+        }
+        u16::try_from(first - 1).ok().map(Node)
+    }
 }
 
 impl MessageIds {
@@ -56,6 +89,7 @@ impl MessageIds {
     }
 
     /// Checks that the id of an op fits the earlier ones.
+    #[inline]
     pub(super) fn follow(&mut self, op: &Op, names: &Names) -> Result<(), String> {
         let (Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. }) = op.event
         else {
@@ -70,7 +104,11 @@ impl MessageIds {
             (_, Event::Request { .. }) => None,
             _ => return Ok(()),
         };
-        match self.senders.entry(message).or_insert(sender).zip(sender) {
+        self.sent(message, sender, names)
+    }
+
+    fn sent(&mut self, message: Message, sender: Option<Node>, names: &Names) -> Result<(), String> {
+        match self.senders.first(message, sender).zip(sender) {
             Some((first, second)) if first != second => {
                 let id = names.message(message).map_or(format!("number {message}"), |id| format!("id \"{id}\""));
                 Err(format!(

@@ -225,6 +225,7 @@ fn indication(f: String, value: Value, context: &mut Context) -> Result<Event, S
         }
         "deliver" => Ok(Event::Deliver { message: message(Some(&value), "a delivery")?, pos: None }),
         "start" => {
+            context.has_changing_nodes |= value.get("version").is_some();
             let needed = "a start needs an incarnation, a whole number up to 2^32 - 1";
             let incarnation = u32_in(&value, "incarnation");
             let incarnation = incarnation.ok_or_else(|| format!("{needed}; found {}", json(&value)))?;
@@ -244,6 +245,7 @@ fn indication(f: String, value: Value, context: &mut Context) -> Result<Event, S
 }
 
 fn nemesis(f: String, value: Value, context: &mut Context) -> Result<Event, String> {
+    context.has_changing_nodes |= value["class"] == "membership";
     if f == "run" {
         if context.index > 0 {
             return Err("a second header: \"f\":\"run\" belongs in the first line only".to_owned());

@@ -12,7 +12,7 @@ use std::path::Path;
 use temblor_checkers::check::check;
 use temblor_checkers::foreign::{Imported, Settings, Utf8, import, value};
 use temblor_checkers::options::Options;
-use temblor_checkers::verdict::{Outcome, Standing, Verdict};
+use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
 use crate::judge::cases::compare;
 
@@ -59,6 +59,9 @@ fn shown(verdict: &Verdict, imported: Option<Imported>) -> String {
         outcome => format!("{model}: {outcome:?}\n"),
     };
     for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
+        if let (Some(excuse), Judgement::Valid) = (&property.reason, property.judgement) {
+            writeln!(text, "{}: {excuse}", property.property).unwrap();
+        }
         for witness in &property.witnesses {
             let line = |index: u64| lines.get(index as usize).copied().unwrap_or(index + 1);
             let steps: Vec<u64> = witness.steps.iter().map(|step| line(step.index)).collect();

@@ -48,6 +48,7 @@ fn compare(data: Data) -> BTreeSet<String> {
                 if !confirmed.contains(&witness) {
                     let part = brute_force::levels(data, &part(data, &txns, witness));
                     assert!(!part.contains(name), "seed {seed}: this does not break {name}: {witness:#?}\n{text}");
+                    assert!(has_its_name(witness), "seed {seed}: the cycle has another name: {witness:#?}\n{text}");
                     confirmed.push(witness);
                     shapes.insert(witness.shape.clone());
                 }
@@ -57,13 +58,22 @@ fn compare(data: Data) -> BTreeSet<String> {
     shapes
 }
 
+/// Whether the cycle that a witness draws has as many missed writes as its name says.
+fn has_its_name(witness: &Witness) -> bool {
+    let misses = isolation::cycle(witness).iter().filter(|(_, bar)| bar.is_wrong).count();
+    match witness.shape.split('-').take(2).collect::<Vec<_>>()[..] {
+        ["G", "single"] => misses == 1,
+        ["G", "nonadjacent"] | ["G2", _] => misses > 1,
+        _ => true,
+    }
+}
+
 fn agrees(found: &PropertyVerdict, held: &BTreeSet<&str>) -> bool {
     let name = found.property.as_str();
     match found.judgement {
         Judgement::Valid => held.contains(name),
         Judgement::Invalid => !held.contains(name) && !found.witnesses.is_empty(),
-        // Only these try a single order of the writes.
-        Judgement::Unknown => ["consistent-view", "parallel-snapshot-isolation"].contains(&name),
+        Judgement::Unknown => false,
     }
 }
 

@@ -175,6 +175,7 @@ impl Edges {
         let never_misses = |seen: Relation| committed && is_irreflexive(then(seen, rw));
         let snapshots = |first: Relation| agrees_with_itself && is_acyclic(or(first, then(first, rw)));
         let serial = |first: Relation| agrees_with_itself && is_acyclic(or(first, rw));
+        let in_sessions = agrees_with_itself && is_acyclic(or(flow, session));
         let levels = [
             ("read-uncommitted", is_acyclic(ww)),
             ("strong-session-read-uncommitted", is_acyclic(or(ww, session))),
@@ -186,6 +187,8 @@ impl Edges {
             ("monotonic-atomic-view", committed && !self.has_vanishing_write),
             ("read-atomic", agrees_with_itself && never_misses(wr)),
             ("causal-cerone", agrees_with_itself && never_misses(closure(wr))),
+            ("strong-session-read-atomic", in_sessions && never_misses(or(wr, session))),
+            ("strong-session-causal", in_sessions && never_misses(closure(or(wr, session)))),
             ("consistent-view", never_misses(closure(flow))),
             ("parallel-snapshot-isolation", agrees_with_itself && never_misses(closure(flow))),
             ("prefix", agrees_with_itself && is_acyclic(or(flow, then(wr, rw)))),

@@ -401,3 +401,48 @@ fn models_have_the_names_that_elle_gives_them() {
     let expected = [Some("strict-serializable"), Some("read-committed"), Some("repeatable-read"), None, None];
     assert_eq!(names.map(property_of), expected);
 }
+
+#[test]
+fn a_witness_with_blind_writes_has_the_name_of_its_cycle_and_every_other_order() {
+    // The second writer of x has missed the first one.
+    check(
+        "invoke 0: [r,0,null],[w,0,1],[w,1,1]
+        invoke 1: [r,1,null],[w,0,2]
+        ok 0: [r,0,null],[w,0,1],[w,1,1]
+        ok 1: [r,1,null],[w,0,2]",
+        expect![[r#"
+            held: read-committed
+            not snapshot-isolation: G-single (a cycle with one missed write): T1 (client 1) must come before T2 (client 0), and T2 before T1
+              T1: r 1 null, w 0 2 | T1 and T2 both wrote to key 0, 2 before 1 (ww); 1 can't have come first, because T1 read key 1 as null, before T2 wrote 1
+              T2: r 0 null, w 0 1, w 1 1 | T2 read key 0 as null, before T1 wrote 2 (rw)
+        "#]],
+    );
+    // Snapshot isolation allows two missed writes in a row, unless both write the same key.
+    check(
+        "invoke 0: [r,1,null],[w,0,1],[w,1,1]
+        invoke 1: [r,0,null],[w,0,2],[w,1,2]
+        ok 0: [r,1,null],[w,0,1],[w,1,1]
+        ok 1: [r,0,null],[w,0,2],[w,1,2]",
+        expect![[r#"
+            held: read-committed
+            not snapshot-isolation: G-single (a cycle with one missed write): T1 (client 0) must come before T2 (client 1), and T2 before T1
+              T1: r 1 null, w 0 1, w 1 1 | T1 read key 1 as null, before T2 wrote 2 (rw)
+              T2: r 0 null, w 0 2, w 1 2 | T2 and T1 both wrote to key 0, 2 before 1 (ww); 1 can't have come first, because T2 read key 0 as null, before T1 wrote 1
+        "#]],
+    );
+    check(
+        "invoke 0: [r,2,null],[w,1,1]
+        invoke 1: [w,0,3],[r,1,null],[w,1,2]
+        invoke 2: [w,2,1],[r,1,null],[w,0,5]
+        ok 0: [r,2,null],[w,1,1]
+        ok 1: [w,0,3],[r,1,null],[w,1,2]
+        ok 2: [w,2,1],[r,1,null],[w,0,5]",
+        expect![[r#"
+            held: read-committed
+            not snapshot-isolation: G-single (a cycle with one missed write): T1 (client 0) must come before T2 (client 1), and T2 before T1
+              T1: r 2 null, w 1 1 | T1 and T2 both wrote to key 1, 1 before 2 (ww); if 2 came first and 5 came before 3 in key 0, there is another cycle: T2 and T1 both wrote to key 1, 2 before 1, and T1 read key 2 as null, before T3 wrote 1, and T3 and T2 both wrote to key 0, 5 before 3
+              T2: w 0 3, r 1 null, w 1 2 | T2 read key 1 as null, before T1 wrote 1 (rw)
+              T3: w 2 1, r 1 null, w 0 5 | it rules out another order of these writes; if 3 came before 5 in key 0, there is a cycle: T3 read key 1 as null, before T2 wrote 2, and T2 and T3 both wrote to key 0, 3 before 5
+        "#]],
+    );
+}

@@ -69,6 +69,7 @@ pub fn is_undecided(name: &str, past: &Past) -> bool {
         "counter-bounds" => counters::reads(past).is_empty(),
         "counter-sums" => counters::undecided(past),
         "log-complete" => topics::unpolled(past),
+        "no-lost-message" => topics::unseen(past).iter().any(|(_, is_lost)| !is_lost),
         "watch-complete" => watches::undecided(past),
         _ => false,
     }
@@ -137,6 +138,7 @@ pub const TWINS: &[(&str, Violations)] = &[
     ("counter-bounds", counters::counter_bounds),
     ("counter-sums", counters::counter_sums),
     ("offsets-unique", topics::offsets_unique),
+    ("sends-in-order", topics::sends_in_order),
     ("polls-invent-nothing", topics::polls_invent_nothing),
     ("polls-in-order", topics::polls_in_order),
     ("log-complete", topics::log_complete),

@@ -13,7 +13,13 @@ pub(crate) fn sentences(history: &History) -> Vec<String> {
     let model = format!("read {} by the model {} (change with --model)", history.name(), reading.model);
     let assumed = reading.assumed.iter().map(|clause| format!("assumed: {clause}"));
     let skipped = reading.skipped.iter().map(|skipped| format!("skipped: {skipped}"));
-    [model].into_iter().chain(assumed).chain(skipped).map(|sentence| harmless(&sentence)).collect()
+    [model]
+        .into_iter()
+        .chain(assumed)
+        .chain(skipped)
+        .chain(history.dissent())
+        .map(|sentence| harmless(&sentence))
+        .collect()
 }
 
 /// The same as lines for a terminal.
@@ -34,5 +40,8 @@ pub(crate) fn json(history: &History, verdict: &Verdict) -> Result<String> {
     }
     let mut value = serde_json::to_value(verdict)?;
     value["reading"] = json!(reading);
+    if let Some(dissent) = history.dissent() {
+        value["reading"]["dissent"] = dissent.into();
+    }
     Ok(value.to_string())
 }

@@ -29,6 +29,7 @@ use crate::store::checker::Program;
 use crate::store::folder::{history_of, trace_of};
 use crate::store::roster::Roster;
 
+mod dissent;
 mod foreign;
 mod lines;
 mod packed;
@@ -59,6 +60,8 @@ pub struct History {
     /// Its latest verdict, for the typed steps.
     judged: Mutex<Option<TypedVerdict>>,
     roster: OnceLock<Roster>,
+    /// What its `results.edn` says, if that differs from its latest verdict.
+    dissent: Mutex<Option<String>>,
 }
 
 impl History {
@@ -84,7 +87,8 @@ impl History {
             (open_regular(&history).with_context(|| format!("failed to open {name}"))?, name, trace_of(&history))
         };
         let converted = foreign::convert(&file, &settings).with_context(|| format!("failed to read {name}"))?;
-        Ok(Self { file, converted, name, trace, _unpacked: None, judged: Mutex::default(), roster: OnceLock::new() })
+        let (judged, roster, dissent) = Default::default();
+        Ok(Self { file, converted, name, trace, _unpacked: None, judged, roster, dissent })
     }
 
     /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
@@ -97,7 +101,15 @@ impl History {
         };
         let ask = |checker: &OwnChecker, ops| Some(Program::of(checker).ask(|| self.bytes(), ops));
         let typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
+        let dissent =
+            self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
+        *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
         Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).verdict.clone())
+    }
+
+    /// The verdict of the test that wrote it, in words, if that differs from its latest one.
+    pub(crate) fn dissent(&self) -> Option<String> {
+        self.dissent.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The typed steps of a witness of its latest verdict; none for any other. It is judged first, if it never was.
@@ -173,7 +185,9 @@ impl History {
         }
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
+        let judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
         let roster = match reader.header() {
+            Some(header) if judged.as_ref().is_some_and(|judged| !judged.has_changing_nodes) => Roster::of(header),
             Some(header) => Roster::read(header, self.bytes()?).with_context(|| self.failed())?,
             None => Roster::default(),
         };

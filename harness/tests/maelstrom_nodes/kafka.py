@@ -1,6 +1,7 @@
 """A log as people write it for Maelstrom: the first node has the messages, and the others hand requests on to it.
 
-With the argument `lags` the others answer polls themselves, and have nothing yet.
+With the argument `lags` the others answer polls themselves, and have nothing yet. With `drops-tail` a log ends
+after three messages, and with `swaps` each second message gets the offset before the previous one.
 """
 
 import json
@@ -23,9 +24,10 @@ def answer(kind, body):
     if kind == "send":
         log = logs.setdefault(body["key"], [])
         log.append(body["msg"])
-        return {"offset": len(log) - 1}
+        return {"offset": (len(log) - 1) ^ (how == "swaps")}
     if kind == "poll":
-        return {"msgs": {key: list(enumerate(logs.get(key, [])))[offset:] for key, offset in body["offsets"].items()}}
+        end = 3 if how == "drops-tail" else None
+        return {"msgs": {key: list(enumerate(logs.get(key, [])))[at:end] for key, at in body["offsets"].items()}}
     if kind == "commit_offsets":  # nobody commits what nobody has read
         committed.update({key: min(offset, len(logs[key]) - 1) for key, offset in body["offsets"].items()})
         return {}

@@ -36,7 +36,7 @@ pub(super) const KAFKA: Workload = Workload {
     asks: Ask::Send,
     algorithm: "kafka",
     requests: &[&SEND, &POLL, &COMMIT, &COMMITTED],
-    properties: &["offsets-unique", "polls-invent-nothing", "polls-in-order", "no-lost-message"],
+    properties: &["offsets-unique", "sends-in-order", "polls-invent-nothing", "polls-in-order", "no-lost-message"],
     finals: Finals::Series(|key| Asked::Poll { key, from: 0 }),
     settles_unseen: true,
     clients: |_| Box::<Consumers>::default(),

@@ -67,7 +67,8 @@ impl File {
         self.op(&client.to_string(), [kind, "broadcast"], &value)
     }
 
-    fn op(&mut self, process: &str, [kind, f]: [&str; 2], value: &str) -> io::Result<()> {
+    /// Appends any op.
+    pub fn op(&mut self, process: &str, [kind, f]: [&str; 2], value: &str) -> io::Result<()> {
         let (index, time) = (self.written.lines, self.time_ns);
         writeln!(
             self.out,

@@ -15,6 +15,7 @@ use crate::op::Kind;
 
 /// The total in Jepsen's test, unless it is changed.
 const USUAL: i64 = 100;
+const BY_MOST: &str = "as in most reads";
 
 #[derive(Default)]
 pub struct Bank {
@@ -22,6 +23,8 @@ pub struct Bank {
     totals: BTreeMap<i64, (u64, u64)>,
     /// The position at which the first transfer began that did not fail.
     first_transfer: Option<u64>,
+    /// Whether reads return maps, as in the test that has that usual total.
+    reads_maps: bool,
 }
 
 /// The balances by account.
@@ -44,7 +47,7 @@ impl Bank {
         let first = self.totals.iter().filter(|(total, _)| **total != 0).min_by_key(|(_, (_, end))| *end);
         let first = first.filter(|(_, (_, end))| self.first_transfer.is_none_or(|transfer| *end < transfer));
         let most = self.totals.iter().max_by_key(|(total, (count, end))| (**total == USUAL, *count, !*end));
-        let why = |total: i64| if total == USUAL { "Jepsen's default" } else { "as in most reads" };
+        let why = |total: i64| if total == USUAL { "Jepsen's default" } else { BY_MOST };
         (context.test.total.map(|total| (total, "as in the test's log")))
             .or(first.map(|(total, _)| (*total, "as in the first read")))
             .or(most.map(|(total, _)| (*total, why(*total))))
@@ -59,7 +62,8 @@ impl Model for Bank {
         if request.f != "read" || !request.is_ok() {
             return request.f == "read" || transfer(request.argument()).is_some();
         }
-        let Some(balances) = balances(&request.answered) else { return false };
+        let Some(balances) = balances(&request.answered) else { return request.answered.is_null() };
+        self.reads_maps |= request.answered.is_object();
         let total = balances.values().filter_map(whole).fold(0, i64::saturating_add);
         self.totals.entry(total).or_insert((0, request.end)).0 += 1;
         true
@@ -79,10 +83,13 @@ impl Model for Bank {
             (None, Some((total, why))) => {
                 setup.assume(format!("the total is {total}, {why} (change with --initial)"));
                 setup.initially = total.into();
+                if why == BY_MOST && self.reads_maps {
+                    setup.guess_initial("the total is", &total.into());
+                }
             }
             (None, None) => {}
         }
-        if context.test.allows_overdraft || context.test.was_valid {
+        if context.test.allows_overdraft || context.test.was_valid == Some(true) {
             setup.promises.retain(|name| *name != "no-overdraft");
             setup.assume("balances may be negative, since the test may have allowed it");
         } else if !context.settings.has_required {

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::finals::Finals;
-use super::{Context, Model, Setup, expected};
+use super::{Context, Model, Setup, expected, has_only_key};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
@@ -38,7 +38,8 @@ impl Model for Counter {
     fn survey(&mut self, request: &Request) -> bool {
         if is_read(request) {
             self.finals.take_read(request);
-            return !request.is_ok() || request.answered.is_number() || request.answered.is_null();
+            let has_sum = !request.is_ok() || request.answered.is_number() || request.answered.is_null();
+            return has_sum && !has_only_key(&request.asked);
         }
         self.finals.take_change(request);
         delta(request).is_some()

@@ -5,15 +5,15 @@
 //! :poll [[:poll]], then [[:poll {"7" [[12 99] [13 4]]}]]
 //! ```
 //!
-//! A poll names no offsets. It has to continue where the client's last poll ended, unless the client was assigned its keys in
-//! between, or has subscribed, so that the system may move it at any time.
+//! A poll names no offsets. It has to continue where the client's last poll ended, unless the client was assigned other keys
+//! in between. In a test with subscriptions, the system may move any client at any time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
 use super::{Context, Model, Setup, expected, pair};
-use crate::edn::key_text;
+use crate::edn::{items, key_text};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
@@ -23,7 +23,7 @@ use crate::op::Kind;
 pub struct Kafka {
     /// By client and key: the offset after the last one that it polled.
     positions: BTreeMap<u32, Map<String, Value>>,
-    subscribers: BTreeSet<u32>,
+    has_subscriptions: bool,
 }
 
 /// The sends and polls of a value.
@@ -48,14 +48,15 @@ impl Kafka {
     fn poll(&mut self, request: &Request, answered: &Value) -> Translation {
         let positions = self.positions.entry(request.client).or_default();
         let nothing = Value::Object(Map::new());
-        let messages = Some(&answered[1]).filter(|messages| messages.is_object()).unwrap_or(&nothing);
+        let messages =
+            Some(&answered[1]).filter(|messages| messages.is_object() && request.is_ok()).unwrap_or(&nothing);
         let mut offsets = Map::new();
         for (key, pairs) in messages.as_object().into_iter().flatten() {
             offsets.extend(positions.get(key).map(|from| (key.clone(), from.clone())));
             let last = pairs.as_array().and_then(|pairs| pairs.last()?[0].as_i64());
             positions.extend(last.map(|last| (key.clone(), last.saturating_add(1).into())));
         }
-        if !request.is_ok() || self.subscribers.contains(&request.client) {
+        if self.has_subscriptions {
             positions.clear();
         }
         Translation::of(request, "poll", &[("offsets", &Value::Object(offsets))], &[("msgs", messages)])
@@ -64,28 +65,31 @@ impl Kafka {
 
 impl Model for Kafka {
     fn survey(&mut self, request: &Request) -> bool {
+        self.has_subscriptions |= request.f == "subscribe";
+        let is_answered = |asked: &[Value]| steps(&request.answered).is_some_and(|steps| steps.len() == asked.len());
         matches!(request.f.as_str(), "assign" | "subscribe")
-            || steps(&request.asked).is_some_and(|steps| !steps.is_empty())
+            || steps(&request.asked).is_some_and(|steps| !steps.is_empty() && (!request.is_ok() || is_answered(steps)))
     }
 
-    fn settle(&mut self, _: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
-        setup.assume("a message is lost only if polls went past it");
+    fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
+        if self.has_subscriptions {
+            setup.assume("a poll may begin anywhere, since clients subscribe");
+        }
+        setup.unsettled = context.is_unfinished.then(|| "the log ends before the final polls".to_owned());
         Ok(())
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
         if matches!(request.f.as_str(), "assign" | "subscribe") {
-            self.positions.remove(&request.client);
-            if request.f == "subscribe" {
-                self.subscribers.insert(request.client);
-            }
+            let keys = Vec::from_iter(items(&request.asked).into_iter().flatten().map(key_text));
+            let positions = self.positions.entry(request.client).or_default();
+            positions.retain(|key, _| request.outcome == Kind::Fail || keys.contains(key));
             return Ok(Translation::skipped("that only moves a client"));
         }
         let asked =
             steps(&request.asked).ok_or_else(|| expected(request, "a list of sends and polls", &request.asked))?;
         // Without its invocation, a poll that returns the message is a violation, as it is for Jepsen.
         if request.outcome == Kind::Fail {
-            self.positions.remove(&request.client);
             return Ok(Translation::skipped("that failed"));
         }
         let mut whole = Translation::default();

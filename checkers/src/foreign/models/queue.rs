@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Context, Model, Setup, expected};
+use super::{Context, Model, Setup, Structures, expected, has_only_key};
 use crate::edn::items;
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
@@ -10,7 +10,10 @@ use crate::foreign::translation::{Line, NODE, Translation};
 use crate::op::Kind;
 use crate::reader::LINE_MAX;
 
-pub struct Queue;
+#[derive(Default)]
+pub struct Queue {
+    structures: Structures,
+}
 
 /// Whether a request ended because the queue was empty. Jepsen records that as a failure.
 fn found_nothing(request: &Request) -> bool {
@@ -38,8 +41,8 @@ fn drain(request: &Request) -> Result<Translation, String> {
 }
 
 impl Model for Queue {
-    fn survey(&mut self, _: &Request) -> bool {
-        true
+    fn survey(&mut self, request: &Request) -> bool {
+        request.f == "enqueue" || !has_only_key(&request.asked)
     }
 
     fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
@@ -50,6 +53,14 @@ impl Model for Queue {
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
+        match request.f.as_str() {
+            "enqueue" => self.structures.write(request.argument()),
+            _ if !request.is_ok() || found_nothing(request) => {}
+            "drain" => {
+                items(&request.answered).into_iter().flatten().for_each(|of| self.structures.read(request.line, of))
+            }
+            _ => self.structures.read(request.line, &request.answered),
+        }
         Ok(match request.f.as_str() {
             "enqueue" => Translation::of(request, "enqueue", &[("value", request.argument())], &[]),
             "drain" => drain(request)?,
@@ -59,5 +70,9 @@ impl Model for Queue {
             }
             _ => Translation::of(request, "dequeue", &[], &[("value", &request.answered)]),
         })
+    }
+
+    fn structures(&self) -> Option<&Structures> {
+        Some(&self.structures)
     }
 }

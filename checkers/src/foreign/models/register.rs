@@ -13,7 +13,8 @@ mod shapes;
 
 use serde_json::Value;
 
-use super::{Context, Model, Setup, expected, pair};
+use super::transactions::is_transaction;
+use super::{Context, Model, Setup, Structures, expected, has_only_key, pair};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
 use crate::foreign::translation::Translation;
@@ -50,6 +51,7 @@ pub struct Registers {
     layout: Option<Layout>,
     shapes: Shapes,
     initial: Initial,
+    structures: Structures,
     /// Whether a read of nil means that the result is unknown.
     skips_nil: bool,
     is_versioned: bool,
@@ -91,7 +93,7 @@ impl Registers {
         Ok((key, pair(rest).filter(|_| self.is_versioned).map_or(rest, |(_, value)| value)))
     }
 
-    fn read(&self, request: &Request) -> Result<Translation, String> {
+    fn read(&mut self, request: &Request) -> Result<Translation, String> {
         let asked = match &request.asked {
             Value::Null => None,
             asked => Some(self.split(request, asked).map_or(asked, |(key, _)| key)),
@@ -109,15 +111,19 @@ impl Registers {
         if self.skips_nil && request.is_ok() && value.is_null() {
             return Ok(Translation::skipped("of nil"));
         }
+        if request.is_ok() {
+            self.structures.read(request.line, value);
+        }
         Ok(Translation::of(request, "read", &[("key", key)], &[("value", value)]))
     }
 
-    fn cas(&self, request: &Request, key: &Value, change: &Value) -> Result<Translation, String> {
+    fn cas(&mut self, request: &Request, key: &Value, change: &Value) -> Result<Translation, String> {
         let (from, to) = shapes::change(change).ok_or_else(|| expected(request, "two values", change))?;
+        self.structures.write(to);
         let mut translation = Translation::of(request, "cas", &[("key", key), ("from", from), ("to", to)], &[]);
         let has_reason = !request.error.is_null() || request.answered != request.asked;
         if self.observes_refusals && request.outcome == Kind::Fail && has_reason {
-            translation.closing[0].text.push_str(",\"error\":[\"unknown\",\"\"]");
+            translation.closing[0].text.extend_from_slice(b",\"error\":[\"unknown\",\"\"]");
         }
         Ok(translation)
     }
@@ -126,7 +132,9 @@ impl Registers {
 impl Model for Registers {
     fn survey(&mut self, request: &Request) -> bool {
         let access = Access::of(&request.f);
-        if super::transactions::is_transaction(request.argument()) {
+        let has_steps = |value| is_transaction(value) || pair(value).is_some_and(|(_, rest)| is_transaction(rest));
+        let is_chosen_later = access == Access::Write && request.is_ok() && request.answered != request.asked;
+        if has_steps(request.argument()) || is_chosen_later && has_only_key(&request.asked) {
             return false;
         }
         let paired = shapes::paired(request, access);
@@ -153,6 +161,11 @@ impl Model for Registers {
             None if self.shapes.has_appends => Value::from(""),
             None => guess().unwrap_or_default(),
         };
+        if context.settings.initial.is_none() && !self.shapes.has_appends && !setup.initially.is_null() {
+            let what = if is_single { "the register starts as" } else { "each register starts as" };
+            setup.guess_initial(what, &setup.initially.clone());
+        }
+        self.structures.write(&setup.initially);
         setup.observes_refusals = self.observes_refusals;
         setup.subject = if is_single { "a register" } else { "registers" };
         let first = if setup.initially.is_null() { "empty".to_owned() } else { format!("as {}", setup.initially) };
@@ -181,6 +194,9 @@ impl Model for Registers {
             return self.read(request);
         }
         let (key, value) = self.split(request, request.argument())?;
+        if matches!(access, Access::Write | Access::Append) {
+            self.structures.write(value);
+        }
         Ok(match access {
             Access::Cas => self.cas(request, key, value)?,
             Access::Append if !value.is_string() => return Err(expected(request, "a string", value)),
@@ -188,5 +204,9 @@ impl Model for Registers {
             Access::Delete => Translation::of(request, "delete", &[("key", key)], &[]),
             Access::Read | Access::Write => Translation::of(request, "write", &[("key", key), ("value", value)], &[]),
         })
+    }
+
+    fn structures(&self) -> Option<&Structures> {
+        Some(&self.structures)
     }
 }

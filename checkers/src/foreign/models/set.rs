@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::finals::Finals;
-use super::{Context, Model, Setup, expected, pair};
+use super::{Context, Model, Setup, Structures, expected, has_only_key, pair};
 use crate::edn::items;
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
@@ -25,7 +25,10 @@ use crate::reader::LINE_MAX;
 pub struct Set {
     is_broadcast: bool,
     finals: Finals,
+    structures: Structures,
     has_plain_adds: bool,
+    /// Whether an add that may have taken effect does not say its element.
+    has_unknown_add: bool,
     /// Whether an element is not a number that a message may have.
     has_other_elements: bool,
     /// By key: the last read, if reads name keys.
@@ -48,6 +51,7 @@ impl Set {
 
     fn add(&mut self, request: &Request) -> Translation {
         let (node, element) = (self.finals.node(request.client), request.argument());
+        self.structures.write(pair(element).filter(|_| self.is_keyed).map_or(element, |(_, element)| element));
         if let Some((key, element)) = pair(element).filter(|_| self.is_keyed) {
             let key = identity(key);
             if self.last_reads.get(&key).is_none_or(|read| request.is_ok() && read.begin < request.end) {
@@ -72,7 +76,10 @@ impl Set {
         Translation { skipped: Some(why), ..Translation::of(&unsure, "add", &[("element", request.argument())], &[]) }
     }
 
-    fn read(&self, request: &Request) -> Result<Translation, String> {
+    fn read(&mut self, request: &Request) -> Result<Translation, String> {
+        let found = if self.is_keyed { Some(elements_of_key(request)) } else { elements(&request.answered) };
+        let found = found.filter(|_| request.is_ok()).unwrap_or_default();
+        found.iter().for_each(|element| self.structures.read(request.line, element));
         if self.is_keyed {
             let is_last =
                 self.last_reads.get(&key_of(request).unwrap_or_default()).is_some_and(|of| of.begin == request.begin);
@@ -129,14 +136,18 @@ impl Model for Set {
                 self.finals.take_change(request);
                 self.has_plain_adds |= pair(request.argument()).is_none();
                 self.has_other_elements |= request.argument().as_u64().is_none_or(|number| number > MAX_MESSAGE);
-                true
+                self.has_unknown_add |= request.outcome == Kind::Info && request.asked.is_null();
+                // In the test `monotonic` the system makes up a row.
+                let is_row = request.answered.is_object() && items(&request.answered).is_none();
+                let is_left_open = has_only_key(&request.asked) || request.asked.is_null() && is_row;
+                !request.is_ok() || !is_left_open || request.answered == request.asked
             }
             _ if super::transactions::is_transaction(&request.asked) => false,
             _ => {
                 self.finals.take_read(request);
                 if let Some(key) = key_of(request).filter(|_| request.is_ok()) {
-                    if pair(&request.answered).is_some_and(|(_, inner)| inner.is_number()) && self.last_reads.is_empty()
-                    {
+                    let is_single = |(of, inner): (&Value, &Value)| identity(of) == key && elements(inner).is_none();
+                    if pair(&request.answered).is_some_and(is_single) && self.last_reads.is_empty() {
                         return false;
                     }
                     if self.last_reads.get(&key).is_none_or(|last| last.begin < request.begin) {
@@ -150,6 +161,10 @@ impl Model for Set {
 
     fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         self.is_keyed = !self.has_plain_adds && !self.last_reads.is_empty();
+        if self.has_unknown_add {
+            setup.promises.retain(|name| *name != "reads-invent-nothing");
+            setup.assume("no element counts as invented, since an add without a reply does not name its own");
+        }
         if self.is_keyed {
             setup.subject = "sets";
             setup.assume("each value is a pair of a key and its value");
@@ -181,6 +196,10 @@ impl Model for Set {
             "add" | "broadcast" => Ok(self.add(request)),
             _ => self.read(request),
         }
+    }
+
+    fn structures(&self) -> Option<&Structures> {
+        Some(&self.structures)
     }
 
     fn finish(&mut self) -> Option<(u64, Vec<Line>)> {

@@ -1,16 +1,18 @@
 //! Transactions, as Elle checks them: `:txn [[:append 5 3] [:r 5 [1 3]]]` on lists, `:txn [[:w 5 3] [:r 5 3]]` on registers.
 //!
-//! Jepsen's test `long-fork` has the same values with `:write` and `:read`. No history says which level was promised.
+//! Jepsen's test `long-fork` has the same values with `:write` and `:read`. In jepsen-io/sql, `:insert` and `:update`
+//! are writes that may find nothing to do; the reply then leaves them out. No history says which level was promised.
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Context, Model, Setup, expected};
 use crate::foreign::ImportError;
 use crate::foreign::requests::Request;
-use crate::foreign::translation::Translation;
+use crate::foreign::translation::{Line, NODE, Translation};
 use crate::isolation::property_of;
+use crate::op::Kind;
 use crate::property::listed;
 
 #[derive(Default)]
@@ -31,7 +33,9 @@ pub struct Transactions {
 }
 
 /// A step of a transaction: temblor's name for it, its key and its value.
-fn step(step: &Value) -> Option<(&'static str, &Value, &Value)> {
+type Step<'a> = (&'static str, &'a Value, &'a Value);
+
+fn step(step: &Value) -> Option<Step<'_>> {
     let (f, key, value) = match step.as_array()?.as_slice() {
         [f, key, value] => (f, key, value),
         [f, key] => (f, key, &Value::Null),
@@ -39,10 +43,27 @@ fn step(step: &Value) -> Option<(&'static str, &Value, &Value)> {
     };
     match f.as_str()?.trim_start_matches(':') {
         "r" | "read" => Some(("r", key, value)),
-        "w" | "write" => Some(("w", key, value)),
+        "w" | "write" | "insert" | "update" => Some(("w", key, value)),
         "append" => Some(("append", key, value)),
         _ => None,
     }
+}
+
+/// Whether a transaction has a write that its system may leave out.
+fn has_conditions(value: &Value) -> bool {
+    let is_conditional = |step: &Value| matches!(step[0].as_str(), Some("insert" | "update" | ":insert" | ":update"));
+    value.as_array().is_some_and(|steps| steps.iter().any(is_conditional))
+}
+
+/// Nobody knows which of its writes such a transaction without a reply has made, so each is a transaction of its own.
+fn each_write(request: &Request, steps: &[Step<'_>]) -> Translation {
+    let writes = steps.iter().filter(|(f, ..)| *f != "r");
+    let each = writes.flat_map(|write| [Kind::Invoke, Kind::Info].map(|kind| line(request, kind, &[*write])));
+    Translation { opening: each.collect(), ..Translation::default() }
+}
+
+fn line(request: &Request, kind: Kind, steps: &[Step<'_>]) -> Line {
+    Line::of(request.client, kind, "txn", NODE, [("txn", &steps)])
 }
 
 /// Whether a value is a list of at least one step.
@@ -51,10 +72,10 @@ pub fn is_transaction(value: &Value) -> bool {
 }
 
 impl Transactions {
-    fn steps(&self, request: &Request, value: &Value) -> Result<Value, String> {
+    fn steps<'a>(&self, request: &Request, value: &'a Value) -> Result<Vec<Step<'a>>, String> {
         let one = |one| match step(one)? {
-            ("r", key, value) if *value == self.initial => Some(json!(["r", key, null])),
-            (f, key, value) => Some(json!([f, key, value])),
+            ("r", key, value) if *value == self.initial => Some(("r", key, &Value::Null)),
+            other => Some(other),
         };
         let steps = value.as_array().and_then(|steps| steps.iter().map(one).collect());
         steps.ok_or_else(|| expected(request, "a list of steps like [:r key value]", value))
@@ -69,7 +90,9 @@ impl Transactions {
         Ok(match setup.model {
             "long-fork" => (vec!["snapshot-isolation"], "which forbids long forks"),
             _ if !named.is_empty() => (named.iter().map(known).collect::<Result<_, _>>()?, "as in the test's log"),
-            _ if context.test.was_valid => (vec!["read-uncommitted"], "since results.edn is valid but names no level"),
+            _ if context.test.was_valid == Some(true) => {
+                (vec!["read-uncommitted"], "since results.edn is valid but names no level")
+            }
             _ if !context.has_invocations => (vec!["serializable"], "since the file shows no real time"),
             _ => (vec!["strict-serializable"], "Elle's default"),
         })
@@ -123,6 +146,9 @@ impl Model for Transactions {
             self.initial = if starts_as_zero { Value::from(0) } else { Value::Null };
             setup.subject = "transactions on registers";
         }
+        if context.settings.initial.is_none() && !self.initial.is_null() {
+            setup.guess_initial("each key starts as", &self.initial);
+        }
         self.initial = context.settings.initial.clone().unwrap_or(self.initial.take());
         setup.assume(match &self.initial {
             Value::Null => "each key starts empty (change with --initial)".to_owned(),
@@ -139,8 +165,14 @@ impl Model for Transactions {
     }
 
     fn translate(&mut self, request: &Request) -> Result<Translation, String> {
-        let asked = self.steps(request, request.argument())?;
-        let answered = if request.is_ok() { self.steps(request, &request.answered)? } else { Value::Null };
-        Ok(Translation::of(request, "txn", &[("txn", &asked)], &[("txn", &answered)]))
+        let is_conditional = has_conditions(&request.asked);
+        let asked = self
+            .steps(request, if is_conditional && request.is_ok() { &request.answered } else { request.argument() })?;
+        if is_conditional && request.outcome == Kind::Info {
+            return Ok(each_write(request, &asked));
+        }
+        let answered = request.is_ok().then(|| self.steps(request, &request.answered)).transpose()?;
+        let closing = vec![line(request, request.outcome, answered.as_ref().unwrap_or(&asked))];
+        Ok(Translation { opening: vec![line(request, Kind::Invoke, &asked)], closing, skipped: None })
     }
 }

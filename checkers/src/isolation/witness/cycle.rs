@@ -1,33 +1,20 @@
 //! Accounts of cycles: one sentence for each edge.
 
+use super::cases::Cases;
 use super::{Account, Narrator, Role};
-use crate::isolation::anomalies::Phenomenon;
 use crate::isolation::graph::{Dependency, Edge};
-use crate::isolation::levels::{Cycles, Rule, Timing};
+use crate::isolation::levels::Rule;
 use crate::isolation::search::Refutation;
 use crate::isolation::versions::Versions;
 use crate::ledger::transactions::{Access, NONE};
 
-/// The longest cycle of the other order of two writes that is spelled out.
-const SPELLED_OUT: usize = 4;
-
 /// The account of a cycle that breaks a rule, and no weaker one.
 pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) -> Account {
-    let with_ops = |edges: &[Edge]| edges.iter().map(|edge| with_ops(versions, *edge)).collect::<Vec<_>>();
-    let cycle = contracted(versions, with_ops(&refutation.cycle));
-    let otherwise: Vec<_> = refutation.otherwise.iter().map(|(edge, other)| (*edge, with_ops(other))).collect();
+    let Cases { cycle, others, phenomenon, timing } = Cases::of(versions, rule, refutation);
+    let cycle = contracted(versions, cycle);
     let mut narrator = Narrator::new(versions);
     narrator.follow(&cycle);
-    for edge in otherwise.iter().flat_map(|(_, other)| other).chain(&with_ops(&refutation.evidence)) {
-        narrator.cite_transaction(edge.from, "it rules out another order of these writes");
-        narrator.support(edge);
-    }
-    for (at, edge) in cycle.iter().enumerate().filter(|(_, edge)| edge.is_inferred) {
-        let other = otherwise.iter().find(|(inferred, _)| inferred == edge).map_or(&[][..], |(_, other)| other);
-        let why = narrator.why_inferred(edge, other);
-        narrator.parts[at].fact.push_str(&why);
-    }
-    let (phenomenon, timing) = classified(rule, &cycle);
+    narrator.rule_out(&cycle, others, refutation.grounds.is_cut);
     let sentence = match &cycle[..] {
         [first, second] => {
             let [one, other] = [first, second].map(|edge| versions.history.transaction(edge.from).client);
@@ -39,32 +26,8 @@ pub fn of_cycle(versions: &Versions<'_>, rule: Rule, refutation: &Refutation) ->
     narrator.finish(name, format!("{name} ({}): {sentence}", phenomenon.gloss(timing, cycle.len())))
 }
 
-/// The kind of a cycle, and the order in time that it needs.
-fn classified(rule: Rule, cycle: &[Edge]) -> (Phenomenon, Timing) {
-    let count = |dependency| cycle.iter().filter(|edge| edge.dependency == dependency).count();
-    let is_miss = |at: usize| cycle[at % cycle.len()].dependency == Dependency::Rw;
-    let by_edges = match count(Dependency::Rw) {
-        0 if count(Dependency::Wr) == 0 => Phenomenon::G0,
-        0 => Phenomenon::G1c,
-        1 => Phenomenon::Single,
-        _ if (0..cycle.len()).any(|at| is_miss(at) && is_miss(at + 1)) => Phenomenon::G2,
-        _ => Phenomenon::Nonadjacent,
-    };
-    // Other orders of the writes have other cycles. The name must fit all of them, so it comes from the rule.
-    let is_inferred = cycle.iter().any(|edge| edge.is_inferred);
-    let phenomenon = match (rule.cycles, is_inferred, rule.timing) {
-        (Cycles::Cursor | Cycles::Single, ..) if is_inferred || by_edges > Phenomenon::Single => Phenomenon::Single,
-        (_, false, _) => by_edges,
-        (Cycles::Any, ..) => Phenomenon::G2,
-        (Cycles::Prefix | Cycles::Nonadjacent, _, Timing::Free) => Phenomenon::Nonadjacent,
-        _ => by_edges.max(Phenomenon::Single),
-    };
-    let is_timed = is_inferred || count(Dependency::Session) + count(Dependency::RealTime) > 0;
-    (phenomenon, if is_timed { rule.timing } else { Timing::Free })
-}
-
 /// Finds the micro-operations that show an edge.
-fn with_ops(versions: &Versions<'_>, edge: Edge) -> Edge {
+pub(super) fn with_ops(versions: &Versions<'_>, edge: Edge) -> Edge {
     let Edge { from, to, dependency, .. } = edge;
     let mut bases = versions.written_by(to).filter_map(|write| Some((versions.base(write)?, write)));
     let ops = edge.ops.or_else(|| match dependency {
@@ -153,7 +116,7 @@ impl Narrator<'_> {
     }
 
     /// Adds the transactions that an edge relies on.
-    fn support(&mut self, edge: &Edge) {
+    pub(super) fn support(&mut self, edge: &Edge) {
         let Some((first, second)) = edge.ops else { return };
         self.mentioned.extend([first, second]);
         if let Some(read) = self.order_shown_by(edge) {
@@ -167,7 +130,7 @@ impl Narrator<'_> {
     }
 
     /// Why one transaction comes before the other one.
-    fn reason(&self, edge: &Edge) -> String {
+    pub(super) fn reason(&self, edge: &Edge) -> String {
         let (from, to) = (self.name(edge.from), self.name(edge.to));
         let Some((first, second)) = edge.ops else {
             return match edge.dependency {
@@ -191,20 +154,7 @@ impl Narrator<'_> {
             (_, false, _) if !edge.is_inferred => {
                 format!("{to} read {from}'s {old} in {key} and overwrote it with {new}")
             }
-            _ => format!("{from} {verb} {old} to {key} before {to} {verb} {new}"),
-        }
-    }
-
-    /// The end of the sentence of an inferred edge: why the later write can't have been the earlier one.
-    fn why_inferred(&self, edge: &Edge, otherwise: &[Edge]) -> String {
-        let later = edge.ops.map_or_else(String::new, |(_, write)| self.value(write));
-        match otherwise {
-            [first, rest @ ..] if rest.len() < SPELLED_OUT && rest.iter().all(|edge| !edge.is_inferred) => {
-                let read = first.ops.filter(|_| first.dependency == Dependency::Rw).map(|(read, _)| self.reading(read));
-                let reasons: Vec<String> = rest.iter().map(|edge| self.reason(edge)).chain(read).collect();
-                format!("; {later} can't have come first, because {}", reasons.join(", and "))
-            }
-            _ => format!("; if {later} came first, there is another cycle"),
+            _ => format!("{from} and {to} both {verb} to {key}, {old} before {new}"),
         }
     }
 }

@@ -7,7 +7,7 @@ use super::proof;
 use super::record::{Record, Reply};
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Close, Ending, Finding, listed};
+use crate::property::{Close, Ending, Finding, Remark, listed};
 use crate::tally::{Rank, Tally};
 
 /// The most final dequeues in a witness.
@@ -52,7 +52,12 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
         )),
         None => None,
     };
-    finding(tally, unknown)
+    let excused = format!(
+        "{} of {} acknowledged elements never came out, and only dequeues without a reply excuse them",
+        gone.len(),
+        returned + gone.len()
+    );
+    Finding { remark: Some(Remark::Excused(excused)), ..finding(tally, unknown) }
 }
 
 /// How many acknowledged elements were dequeued, and the others in the order of their acknowledgements.

@@ -186,15 +186,47 @@ pub fn commits_never_ahead(past: &Past) -> Vec<Option<u16>> {
     ahead
 }
 
-/// Acknowledged messages that no poll returned, though some poll returned a later offset of their log.
-pub fn no_lost_message(past: &Past) -> Vec<Option<u16>> {
+/// Acknowledged messages that no poll returned, each with whether some poll would have.
+pub fn unseen(past: &Past) -> Vec<(u16, bool)> {
     let polled: Vec<Said> = said(past).into_iter().filter(|said| !said.acknowledged).collect();
-    let is_lost = |due: &Said| {
-        let of_log = || polled.iter().filter(|said| said.key == due.key);
-        of_log().any(|said| said.offset > due.offset)
-            && !of_log().any(|said| (said.offset, &said.message) == (due.offset, &due.message))
+    let is_polled = |due: &Said| {
+        polled.iter().any(|said| (&said.key, said.offset, &said.message) == (&due.key, due.offset, &due.message))
     };
-    due(past).into_iter().filter(is_lost).map(|said| Some(said.node)).collect()
+    let mut polls = polls(past);
+    polls.sort_by_key(|poll| poll.request.ok().map(|(at, _)| at));
+    let ends_before = |due: &Said, node: u16| {
+        let is_final = |poll: &&Poll| healed(past).is_some_and(|healed| poll.request.asked > healed);
+        let last = polls.iter().filter(is_final).rfind(|poll| poll.request.node == node && poll.key == due.key);
+        last.is_some_and(|last| {
+            last.offsets.is_empty() && last.from.is_some_and(|from| from <= due.offset) && last.request.asked > due.at
+        })
+    };
+    let sends = requests(past).into_iter().filter(|request| request.f == "send");
+    let sent = sends.map(|send| send.end.map_or(send.asked, |(_, at, _)| at)).max();
+    let ends_empty = polls.last().is_some_and(|last| last.offsets.is_empty() && Some(last.request.asked) > sent);
+    let is_lost = |due: &Said| {
+        polled.iter().any(|said| said.key == due.key && said.offset > due.offset)
+            || past.nodes().into_iter().any(|node| past.correct(node) && ends_before(due, node))
+            || healed(past).is_none() && ends_empty
+    };
+    due(past).iter().filter(|due| !is_polled(due)).map(|due| (due.node, is_lost(due))).collect()
+}
+
+pub fn no_lost_message(past: &Past) -> Vec<Option<u16>> {
+    unseen(past).into_iter().filter(|(_, is_lost)| *is_lost).map(|(node, _)| Some(node)).collect()
+}
+
+pub fn sends_in_order(past: &Past) -> Vec<Option<u16>> {
+    let all = requests(past);
+    let sends = || all.iter().filter(|request| request.f == "send").filter_map(|send| Some((send, send.ok()?)));
+    let falls = |(send, (at, value)): &(&Request, (usize, &Value))| {
+        let same = sends().filter(|(other, (_, of))| {
+            (other.client, other.node, &of["key"]) == (send.client, send.node, &value["key"])
+        });
+        let previous = same.map(|(_, reply)| reply).filter(|(other, _)| other < at).max_by_key(|(at, _)| *at);
+        previous.is_some_and(|(_, previous)| previous["offset"].as_i64() > value["offset"].as_i64())
+    };
+    sends().filter(falls).map(|_| None).collect()
 }
 
 /// Lists in which a log's committed offset is lower than some commit that was acknowledged before they were asked for.

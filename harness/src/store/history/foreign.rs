@@ -23,6 +23,7 @@ const RESULTS_MAX: u64 = 16 << 20;
 pub struct Converted {
     pub file: File,
     pub imported: Imported,
+    pub settings: Settings,
 }
 
 /// The history in the folder of a run, or of the last run in a store or in the folder of a test.
@@ -82,7 +83,7 @@ pub fn convert(original: &File, settings: &Settings) -> Result<Option<Converted>
     let Some(imported) = import(|| unpacked(original), settings, &mut out).map_err(error)? else { return Ok(None) };
     out.flush().context("failed to keep a converted copy")?;
     let file = out.get_mut().file()?.try_clone()?;
-    Ok(Some(Converted { file, imported }))
+    Ok(Some(Converted { file, imported, settings: settings.clone() }))
 }
 
 /// A file without a name that is only created if it is needed.

@@ -1,6 +1,6 @@
 //! Guesses the first value of registers. Most start empty, but many tests create theirs with 0 or with an empty text.
 //!
-//! A guess must not excuse a system that invents a 0. So it needs a history in which no register was ever found empty, and in
+//! A guess turns a violation into an inconclusive verdict. So it needs a history in which no register was ever found empty, and in
 //! which the value was found before the first acknowledged write: in the only register, or by reads of at least two.
 
 use std::collections::BTreeMap;
