@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """MariaDB: registers, lists and accounts as rows of a table. It runs on the system's Python, for which Debian installs PyMySQL."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """mariadb_server.py DATA ADDRESS ADDRESSES: runs MariaDB, and does for the cluster what Galera leaves to its operator.
 
 A node can only join a primary component. If there is none, at first or after too many crashes, the operator stops all servers

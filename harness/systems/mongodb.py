@@ -1,4 +1,4 @@
-#!/opt/temblor-mongodb/bin/python3
+#!/usr/bin/env python3
 """mongodb.py HOSTS [w1]: MongoDB through PyMongo, with a document for each key.
 
 The driver finds the primary, and repeats a write after a failover. That is safe, and part of the test: MongoDB promises to

@@ -1,4 +1,4 @@
-#!/opt/temblor-mongodb/bin/python3
+#!/usr/bin/env python3
 """An operator's commands for MongoDB: `mongodb_admin.py ADDRESS ACTION [ARGUMENT]`."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """patroni.py HOSTS: PostgreSQL through psycopg, which tries the hosts in turn until one takes writes.
 
 It runs on the system's Python, for which Debian installs psycopg.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """An operator's commands for Patroni, through its REST API: `patroni_admin.py ADDRESS ACTION`."""
 
 from __future__ import annotations

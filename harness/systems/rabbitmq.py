@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """rabbitmq.py ADDRESS: one durable queue of RabbitMQ through pika, with publisher confirms and manual acknowledgements.
 
 It runs on the system's Python, for which Debian installs pika.

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """An operator's commands for RabbitMQ: `rabbitmq_admin.py ADDRESS ACTION [ARGUMENT...]`."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """The application: `server.py DATABASE_URL`. POST charges a card, and GET lists the orders of all charges."""
 
 import json

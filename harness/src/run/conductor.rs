@@ -16,7 +16,7 @@ use super::behaviours::Sightings;
 use super::clients::Clients;
 use super::first_start::FirstStart;
 use super::lateness::Samples;
-use super::nemesis::Active;
+use super::nemesis::{Active, Rollout};
 use super::node::{ClusterNode, Stage};
 use super::obligations::Obligations;
 use super::order::{Event, Lateness, Life, Misdeed, Order};
@@ -104,6 +104,9 @@ pub struct Conductor<'a> {
     pub(super) heals: bool,
     /// The upgrades and downgrades that still waited then, by their positions in the plan.
     pub(super) late_versions: BTreeSet<usize>,
+    pub(super) rollout: Rollout,
+    /// Whether a signal has ended the plan.
+    pub(super) is_interrupted: bool,
     pub(super) orders: Vec<Order>,
     /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
     pub(super) errors: BTreeMap<String, (u64, String)>,
@@ -171,6 +174,8 @@ impl<'a> Conductor<'a> {
             patience: PATIENCE,
             heals: false,
             late_versions: BTreeSet::new(),
+            rollout: Rollout::default(),
+            is_interrupted: false,
             orders: Vec::new(),
             errors: BTreeMap::new(),
             unsupported: BTreeMap::new(),
@@ -419,6 +424,7 @@ impl<'a> Conductor<'a> {
         }
         self.end_pauses_of(node);
         self.end_actions_of(node);
+        self.retry_upgrade_command_of(node);
         self.end_shutdown_of(node);
         self.end_daemon_faults_of(node, of_daemon);
         self.change_meets_exit(node, killed_by, status);

@@ -179,6 +179,8 @@ pub enum Admin {
     Add(usize),
     /// Run the command that follows its start.
     Promote(usize),
+    /// Run the command with this key in the description's `[upgrade]`.
+    Upgrade(&'static str),
     /// Run the command that shows whether the node is ready.
     CheckReady,
     /// Do something to the daemon with this name alone.

@@ -208,6 +208,7 @@ impl Conductor<'_> {
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
     pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
+        self.is_interrupted = true;
         self.drop_waits();
         self.schedule.drop_plan();
         self.waiting.clear();
@@ -343,6 +344,18 @@ impl Conductor<'_> {
         self.phase = Phase::Healing { until_ns: self.now_ns + span_ns, again: false };
     }
 
+    /// Lets a heal that is under way wait for a command until this time, in ns.
+    pub(super) fn prolong_heal(&mut self, end_ns: u64) {
+        if let Phase::Healing { until_ns, .. } = &mut self.phase {
+            *until_ns = end_ns.saturating_add(HEAL_TIMEOUT_NS).max(*until_ns);
+        }
+    }
+
+    /// Whether the run has to end without waiting for an operator's commands.
+    pub(super) fn is_in_a_hurry(&self) -> bool {
+        self.is_interrupted || self.scenes.is_cut_short
+    }
+
     /// How long a restarted node may take to get ready after the heal, in ns.
     pub(super) fn ready_ns(&self) -> u64 {
         HEAL_TIMEOUT_NS.max(self.task.init_timeout_us.saturating_mul(1_000))
@@ -353,6 +366,7 @@ impl Conductor<'_> {
     fn drain(&mut self) {
         self.unready_daemon = self.give_up_daemons();
         self.give_up_first_start();
+        self.give_up_upgrade_command();
         (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
         let kind = if self.faults.is_empty() { Type::Ok } else { Type::Info };
         self.give_up_change();

@@ -12,6 +12,9 @@ use crate::host::text::seconds;
 /// The pause between two attempts, in ns.
 pub(super) const RETRY_NS: u64 = 200_000_000;
 
+/// The highest id that no step has.
+pub(super) const BELOW_STEPS: u32 = u32::MAX - 100_000;
+
 /// The progress of the start.
 #[derive(Debug, Default)]
 pub(super) struct Startup {
@@ -41,7 +44,7 @@ fn id_of(step: usize) -> u32 {
 
 /// Whether this is the id of a step.
 pub(super) fn is_step(id: u32) -> bool {
-    id > u32::MAX - 100_000
+    id > BELOW_STEPS
 }
 
 impl Conductor<'_> {

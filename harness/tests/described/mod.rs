@@ -6,6 +6,7 @@ mod crashes;
 mod keys;
 mod membership;
 mod own;
+mod programs;
 mod recovery;
 mod requests;
 mod roles;
@@ -26,7 +27,7 @@ pub fn trials() -> Vec<Trial> {
     [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials(), own::trials()]
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
-        .chain([crashes::trials(), recovery::trials(), searches::trials()])
+        .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials()])
         .flatten()
         .collect()
 }

@@ -31,9 +31,11 @@ promises.g-set = ['reads-complete', 'reads-invent-nothing']
 ";
 
 pub fn trials() -> Vec<Trial> {
-    let cases: [(&str, fn()); 7] = [
+    let cases: [(&str, fn()); 9] = [
         ("a correct upgrade and its downgrade are OK, with mixed versions", correct),
         ("an upgrade to a version that misreads old files is caught, replayed and verified", misread),
+        ("an upgrade and a downgrade have commands before and after them", commands),
+        ("an upgrade stops when an upgraded node has failed", stops),
         ("an upgrade of a node keeps its arguments and its files", own_node),
         ("an upgrade in a campaign has its own row, and is resumed", campaign),
         ("an upgrade is for the roles that start its program, also in a campaign with aimed faults", roles),
@@ -98,6 +100,42 @@ fn correct() {
     let unused = temblor.run_in_time(&format!("run store.toml --upgrade-to bad/store --nemesis none {QUICK}"), 2);
     assert_says(&unused, "no node used bad/store");
     temblor.nothing_is_left();
+}
+
+fn commands() {
+    let temblor = project();
+    let steps = || {
+        let ops = temblor.json_lines("results/latest/history.jsonl").into_iter();
+        let step = |op: Value| match (op["f"].as_str()?, op["type"].as_str()?) {
+            ("upgrade-command", _) => Some(op["value"]["output"].as_str()?.to_owned()),
+            (f @ ("upgrade" | "downgrade"), "ok") => Some(f.to_owned()),
+            _ => None,
+        };
+        Vec::from_iter(ops.filter_map(step)).join(" ")
+    };
+    let keys = ["before", "finish", "before-downgrade", "finish-downgrade"];
+    describe(&temblor, &keys.map(|key| format!("upgrade.{key} = ['echo', '{key}']")).join("\n"));
+    let run = |faults: &str| format!("run store.toml --upgrade-to store=store-2 --nemesis {faults} {QUICK}");
+    temblor.run_in_time(&run("none"), 0);
+    assert_eq!(steps(), "before upgrade upgrade finish");
+    temblor.run_in_time(&run("downgrade").replace("--nodes 2", "--nodes 1"), 0);
+    assert_eq!(steps(), "before upgrade finish before-downgrade downgrade finish-downgrade");
+    describe(&temblor, "upgrade.limit = '1s'\nupgrade.finish = ['sh', '-c', 'echo too old; exit 7']");
+    assert_says(
+        &temblor.run(&run("none")).expect(3),
+        "upgrade.finish did not succeed within 1 s; it ended with code 7: too old",
+    );
+    describe(&temblor, "upgrade.before = ['sleep', '600']");
+    assert_says(&temblor.run(&run("none")).expect(3), "no node got the new version; upgrade.before has failed");
+    temblor.nothing_is_left();
+}
+
+fn stops() {
+    let temblor = project();
+    temblor.write("store-2", "#!/bin/sh\necho unknown format >&2; exit 1\n");
+    let ended = temblor.run(&format!("run store.toml --upgrade-to store=store-2 --nemesis none {QUICK}")).expect(1);
+    assert_eq!(starts(&temblor).iter().filter(|(_, version)| version == "new").count(), 1);
+    assert_says(&ended, "has failed since its version changed");
 }
 
 fn misread() {

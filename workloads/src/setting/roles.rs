@@ -1,6 +1,6 @@
 //! The roles of a described system. Each has a setting of its own, in which faults are drawn and checked as for a whole system.
 
-use super::{Crashes, Setting};
+use super::{Action, Crashes, Setting};
 use crate::plan::{Aim, Fault, LEADER};
 use crate::spelling::nearest;
 
@@ -22,6 +22,8 @@ pub struct RoleSetting {
     pub faulty_max: u32,
     /// The names of its actions.
     pub actions: Vec<String>,
+    /// These actions, since another role may have one of the same name. If it is empty, the names decide.
+    pub own_actions: Vec<Action>,
     /// The names of the events that its logs show.
     pub events: Vec<String>,
     /// The fewest members that it needs, if its members can change.
@@ -40,6 +42,7 @@ impl Setting {
     fn of_role(&self, role: &RoleSetting) -> Setting {
         let mut features = self.features.clone();
         features.actions.retain(|action| role.actions.contains(&action.name));
+        features.actions.retain(|action| role.own_actions.is_empty() || role.own_actions.contains(action));
         (features.events, features.roles) = (role.events.clone(), vec![role.clone()]);
         Setting {
             nodes: role.nodes.clone(),

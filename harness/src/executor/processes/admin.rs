@@ -17,6 +17,7 @@ impl Machine<'_> {
             Admin::Remove(peer) => run(AdminCommand::Remove, peer),
             Admin::Add(peer) => run(AdminCommand::Add, peer),
             Admin::Promote(peer) => run(AdminCommand::Promote, peer),
+            Admin::Upgrade(key) => run(AdminCommand::Upgrade(key), node),
             Admin::CheckReady => run(AdminCommand::Ready, node),
             Admin::Cancel => Ok(Request::Cancel { fault }),
             Admin::Terminate => Ok(Request::Terminate { fault }),

@@ -6,7 +6,7 @@ use super::Machine;
 use crate::run::order::Event;
 use crate::run::said::{Indication, Said};
 use crate::store::logs::last_error;
-use crate::systems::daemons::{Claims, Extent, Leadership, Sign};
+use crate::systems::daemons::{Claims, Extent, Leadership, Membership, Sign};
 
 /// The interval for that.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
@@ -19,8 +19,8 @@ impl Machine<'_> {
     pub(super) fn open_logs(&self, node: usize) -> Vec<Log> {
         let (folder, name) = (self.setup.folder, &self.setup.plan.nodes[node]);
         let Some(real) = &self.launch_of(node).real else { return Vec::new() };
-        let of_daemons = real.daemons_of(name).into_iter().map(Some).zip(real.claims(&folder.file("nodes"), name));
-        of_daemons.chain(real.adapter_log(folder.stderr(name), name).map(|log| (None, log))).collect()
+        let cluster = (Membership { names: &self.setup.plan.nodes, node, is_new: false }, self.conductor.view());
+        real.logs_of(cluster, &folder.data(name), folder.stderr(name))
     }
 
     /// Tells the conductor what the logs of all nodes show.

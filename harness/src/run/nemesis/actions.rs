@@ -10,7 +10,7 @@ use crate::run::order::{Admin, Order, Outcome};
 use crate::run::recorder::Type;
 use crate::run::schedule::ScheduleEntry;
 
-/// How long a command may take unless its fault says so, in ns.
+/// How long a command may take unless its fault or its description says so, in ns.
 pub(super) const LIMIT_NS: u64 = 10_000_000_000;
 
 /// A command that is running.
@@ -19,6 +19,8 @@ pub(super) struct Action {
     name: String,
     node: usize,
     begun_ns: u64,
+    /// The end of the limit in its description, in ns. The heal waits until then.
+    until_ns: Option<u64>,
 }
 
 impl Conductor<'_> {
@@ -32,11 +34,14 @@ impl Conductor<'_> {
         let (f, here, there) = (name_of(kind), self.name(node), self.name(peer));
         let value = json!({ "id": id, "class": class_of(kind), "node": here, "name": name, "peer": there });
         self.recorder.nemesis(Type::Invoke, f, &value);
-        let what = What::Action(Action { name: name.clone(), node, begun_ns: self.now_ns });
+        let limit_us = self.layout.roles[self.layout.role_of(node)].action_limits.get(name);
+        let until_ns =
+            limit_us.filter(|_| fault.for_us.is_none()).map(|us| self.now_ns.saturating_add(us.saturating_mul(1_000)));
+        let what = What::Action(Action { name: name.clone(), node, begun_ns: self.now_ns, until_ns });
         self.faults.insert(id, Active { f, value, what });
         self.orders.push(Order::Administer { fault: id, node, admin: Admin::Run { action: name.clone(), peer } });
         if fault.for_us.is_none() {
-            self.schedule.push(self.now_ns + LIMIT_NS, ScheduleEntry::Lift(id));
+            self.schedule.push(until_ns.unwrap_or(self.now_ns + LIMIT_NS), ScheduleEntry::Lift(id));
         }
         Ok(())
     }
@@ -49,6 +54,10 @@ impl Conductor<'_> {
     /// Kills a command whose time is over.
     pub(super) fn lift_action(&mut self, id: u32) {
         let Some(Active { what: What::Action(action), .. }) = self.faults.get(&id) else { return };
+        if let Some(until_ns) = action.until_ns.filter(|until_ns| self.now_ns < *until_ns && !self.is_in_a_hurry()) {
+            self.schedule.push(until_ns, ScheduleEntry::Lift(id));
+            return self.prolong_heal(until_ns);
+        }
         self.orders.push(Order::Administer { fault: id, node: action.node, admin: Admin::Cancel });
         self.give_up_action(id, "it was still running when its time was over");
     }

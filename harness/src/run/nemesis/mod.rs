@@ -12,6 +12,7 @@ mod membership;
 mod pauses;
 mod probation;
 mod reboots;
+mod upgrade_commands;
 mod versions;
 
 use serde_json::{Value, json};
@@ -33,6 +34,8 @@ use membership::Change;
 use pauses::{Pause, Stutter};
 use probation::Probation;
 use reboots::Reboot;
+use upgrade_commands::UpgradeCommand;
+pub(super) use versions::Rollout;
 
 /// A fault in force.
 #[derive(Clone, Debug)]
@@ -58,6 +61,7 @@ enum What {
     Probation(Probation),
     Daemon(DaemonFault),
     Change(Change),
+    UpgradeCommand(UpgradeCommand),
 }
 
 /// The interval at which a fault checks for a restarting node, in ns.
@@ -70,7 +74,7 @@ impl<'a> Conductor<'a> {
     pub(super) fn begin_fault(&mut self, at: usize) {
         let fault = &self.task.plan.faults[at];
         self.aim = fault.on.as_ref();
-        if self.is_queued_behind(at) || self.is_awaited(fault) {
+        if self.is_queued_behind(at) || self.is_awaited(fault) || self.prepares_for(&fault.fault) {
             self.aim = None;
             return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Fault(at));
         }
@@ -120,12 +124,15 @@ impl<'a> Conductor<'a> {
 
     /// Whether all faults in force are crashes, or wait for their moment to be one.
     pub(super) fn has_only_crashes(&self) -> bool {
-        self.faults.values().all(|active| matches!(active.what, What::Reboot(_)))
+        self.faults.values().all(|active| matches!(active.what, What::Reboot(_) | What::UpgradeCommand(_)))
     }
 
     /// Whether no fault is in force, except for crashes whose nodes have been started again.
     pub(super) fn is_undisturbed(&self) -> bool {
-        self.faults.values().all(|active| matches!(&active.what, What::Reboot(of) if of.is_lifted))
+        self.faults.values().all(|active| match &active.what {
+            What::Reboot(of) => of.is_lifted,
+            what => matches!(what, What::UpgradeCommand(_)),
+        })
     }
 
     /// Notes the faults of the plan that were impossible.
@@ -181,6 +188,7 @@ impl<'a> Conductor<'a> {
             Some(What::Probation(_)) => self.lift_probation(id),
             Some(What::Daemon(_)) => self.lift_daemon_fault(id),
             Some(What::Change(_)) => self.lift_change(id),
+            Some(What::UpgradeCommand(_)) => self.turn_upgrade_command(),
             None => {}
         }
     }
@@ -192,6 +200,7 @@ impl<'a> Conductor<'a> {
             Some(What::Reboot(_)) => self.terminated(id, outcome),
             Some(What::Daemon(_)) => self.daemon_obeyed(id, outcome),
             Some(What::Change(_)) => self.change_attempted(id, &outcome),
+            Some(What::UpgradeCommand(_)) => self.upgrade_command_ended(&outcome),
             _ => {}
         }
     }
@@ -203,6 +212,7 @@ impl<'a> Conductor<'a> {
             Some(What::Stutter(_)) => self.turn_stutter(id),
             Some(What::Reboot(_)) => self.turn_reboot(id),
             Some(What::Change(_)) => self.turn_change(id),
+            Some(What::UpgradeCommand(_)) => self.turn_upgrade_command(),
             _ => {}
         }
     }

@@ -1,5 +1,7 @@
 //! Upgrades and downgrades: one node at a time is stopped, and started with the other version.
 
+use std::collections::BTreeSet;
+
 use temblor_workloads::plan::Kind;
 
 use crate::host::text::{and_listed, counted};
@@ -11,15 +13,34 @@ use crate::run::phases::Phase;
 /// How long daemons may take to end after SIGTERM, in ns.
 const STOP_NS: u64 = 10_000_000_000;
 
+/// How far the changes of the version have got.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Rollout {
+    /// The nodes whose version has changed.
+    changed: BTreeSet<usize>,
+    /// The key of the latest command that has begun the way up or down.
+    pub(super) prepared: Option<&'static str>,
+    /// Why it has stopped, if a command has failed.
+    pub(super) failure: Option<String>,
+}
+
 impl Conductor<'_> {
     /// Begins such a fault. Whatever starts the node next starts the other version.
     pub(super) fn change_version(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
-        if self.layout.refuses_downgrades && matches!(kind, Kind::Downgrade { .. }) {
-            return Err("only a patch release can go back".to_owned());
-        }
         let node = self.next_to_change(kind)?;
         self.nodes[node].is_upgraded = matches!(kind, Kind::Upgrade { .. });
-        self.reboot_of(id, kind, Some(node), None)
+        self.rollout.changed.insert(node);
+        self.reboot_of(id, kind, Some(node), None)?;
+        self.finish_after(id, node);
+        Ok(())
+    }
+
+    /// Why an operator would not go on, if so.
+    pub(super) fn stopped_rollout(&self) -> Option<String> {
+        let has_failed = |node: &&usize| self.nodes[**node].is_troubled || self.nodes[**node].refusal.is_some();
+        let failed = self.rollout.changed.iter().find(has_failed);
+        let failed = failed.map(|node| format!("{} has failed since its version changed", self.name(*node)));
+        self.rollout.failure.clone().or(failed)
     }
 
     /// Whether such a fault has to wait: an operator goes on when the last node is back, and stops only a node that runs.
@@ -52,17 +73,25 @@ impl Conductor<'_> {
     /// Begins the next of them, once all faults are over, and lets the heal wait for it. It leaves out a node that is away for good.
     pub(in crate::run) fn change_version_late(&mut self) {
         let plan = self.task.plan;
+        self.orders.push(Order::Watch);
+        self.phase = Phase::Healing { until_ns: self.now_ns + STOP_NS + self.ready_ns(), again: false };
         if let Some(at) =
             self.late_versions.pop_first().filter(|at| !self.awaits_version_change(&plan.faults[*at].fault))
         {
-            self.begin_fault(at);
+            if self.prepares_for(&plan.faults[at].fault) {
+                self.late_versions.insert(at);
+            } else {
+                self.begin_fault(at);
+            }
         }
-        self.orders.push(Order::Watch);
-        self.phase = Phase::Healing { until_ns: self.now_ns + STOP_NS + self.ready_ns(), again: false };
     }
 
     /// The node of such a fault, or else the next member of its role that has the other version.
-    fn next_to_change(&self, kind: &Kind) -> Result<usize, String> {
+    pub(super) fn next_to_change(&self, kind: &Kind) -> Result<usize, String> {
+        if self.layout.refuses_downgrades && matches!(kind, Kind::Downgrade { .. }) {
+            return Err("only a patch release can go back".to_owned());
+        }
+        self.stopped_rollout().map_or(Ok(()), Err)?;
         let named = self.named(kind.target().expect("it names a node"))?;
         let (mut members, is_upgrade) = (self.members_beside(named), matches!(kind, Kind::Upgrade { .. }));
         members.sort_by_key(|node| *node < named);
@@ -79,7 +108,8 @@ impl Conductor<'_> {
         if new.len() < planned && planned == count(Kind::changes_version) {
             let done =
                 if new.is_empty() { "no node".to_owned() } else { format!("only {}", and_listed(new.into_iter())) };
-            self.report.notes.push(format!("{done} got the new version; the others were down or cut off"));
+            let why = self.stopped_rollout().unwrap_or("the others were down or cut off".to_owned());
+            self.report.notes.push(format!("{done} got the new version; {why}"));
         }
     }
 }

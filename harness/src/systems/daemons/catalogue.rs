@@ -11,6 +11,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::description::Description;
+use super::python::Python;
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
 
@@ -81,6 +82,8 @@ pub struct Real {
     pub(super) chosen: BTreeMap<String, PathBuf>,
     /// What exactly it is, once that was asked.
     pub(super) identity: OnceLock<Value>,
+    /// The Python that has its modules, once that was looked for.
+    pub(super) python: OnceLock<Option<Python>>,
 }
 
 impl Real {
@@ -91,13 +94,7 @@ impl Real {
     pub fn find(name: &str, variant: Option<&str>) -> Result<Option<Self>> {
         if let Some((_, text)) = bundled().find(|(bundled, _)| *bundled == name) {
             let description = Description::parse(text, variant).map_err(|mistake| usage(mistake.show(name, text)))?;
-            return Ok(Some(Self {
-                description,
-                text: text.to_owned(),
-                folder: None,
-                chosen: BTreeMap::new(),
-                identity: OnceLock::new(),
-            }));
+            return Ok(Some(Self::new(description, text.to_owned(), None)));
         }
         if !name.ends_with(".toml") {
             return Ok(None);
@@ -106,7 +103,12 @@ impl Real {
         let text = read_named(path, PLAN_MAX).map_err(|error| usage(format!("failed to read {name}: {error}")))?;
         let description = Description::parse(&text, variant).map_err(|mistake| usage(mistake.show(name, &text)))?;
         let folder = absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
-        Ok(Some(Self { description, text, folder: Some(folder), chosen: BTreeMap::new(), identity: OnceLock::new() }))
+        Ok(Some(Self::new(description, text, Some(folder))))
+    }
+
+    fn new(description: Description, text: String, folder: Option<PathBuf>) -> Self {
+        let (chosen, identity, python) = Default::default();
+        Self { description, text, folder, chosen, identity, python }
     }
 
     /// Whether its description is the user's own file.

@@ -24,6 +24,7 @@ impl Description {
             .chain(self.setup.iter().map(|step| &step.command))
             .chain(self.roles.iter().map(|role| &role.ready))
             .chain(of_members.flat_map(|of| [&of.remove, &of.add, &of.promote]))
+            .chain(self.upgrade.commands())
     }
 
     pub(super) fn check_commands(&self, text: &str) -> Result<(), Mistake> {

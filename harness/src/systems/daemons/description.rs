@@ -11,11 +11,12 @@ use temblor_workloads::setting;
 use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
-use super::downgrades::Upgrade;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Lock, Majority};
 use super::mistakes::{near, of_reader};
-use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP};
+use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};
+use super::upgrades::Upgrade;
+use super::versions::Bound;
 use super::workload::OwnWorkload;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
@@ -42,6 +43,12 @@ pub struct Description {
     /// The command that says which version is installed.
     #[serde(default)]
     pub version: Vec<String>,
+    /// The oldest version that it is for, and the newest.
+    pub(super) min_version: Option<Bound>,
+    pub(super) max_version: Option<Bound>,
+    /// What its Python scripts import.
+    #[serde(default)]
+    pub(super) python_modules: Vec<Spanned<String>>,
     /// More folders with programs, after those in `PATH`.
     #[serde(default)]
     pub path: Vec<String>,
@@ -211,6 +218,9 @@ pub(crate) struct Action {
     /// The nodes that it is for.
     #[serde(default)]
     pub on: setting::Role,
+    /// How long it may take, in us.
+    #[serde(default, deserialize_with = "some_duration")]
+    pub limit: Option<u64>,
     #[serde(skip, default = "top")]
     pub role: String,
 }
@@ -306,6 +316,13 @@ impl Description {
         }
         if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
             return refused("min-nodes", "min-nodes is larger than max-nodes");
+        }
+        if self.version.is_empty() && self.min_version.as_ref().or(self.max_version.as_ref()).is_some() {
+            return refused("m(in|ax)-version", "this needs `version`, the command that prints the version");
+        }
+        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
+            return Err(Mistake::at(module, "write the name that a script imports, up to its first dot"));
         }
         self.check_commands(text)?;
         self.check_workloads()?;

@@ -10,8 +10,8 @@ use temblor_workloads::workloads;
 use toml::{Spanned, Value};
 
 use super::Description;
-use super::downgrades::Downgrade;
 use super::mistakes::near;
+use super::upgrades::Downgrade;
 use crate::config::diagnostic::Mistake;
 use crate::host::size::parse_size;
 use crate::host::text::suggested;
@@ -68,7 +68,9 @@ impl Description {
         let mut features = Features::default();
         (features.deletes, features.large_values) = (supports(Support::Delete), supports(Support::LargeValues));
         (features.renewals, features.updates) = (supports(Support::Renew), supports(Support::Update));
-        features.actions = self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)).collect();
+        for action in self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)) {
+            features.actions.extend((!features.actions.contains(&action)).then_some(action));
+        }
         features.events = events.into_iter().cloned().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
@@ -94,6 +96,7 @@ impl Description {
         let daemons = self.process.iter().flat_map(|process| &process.command);
         let files = self.file.iter().flat_map(|file| [&file.text, &file.others]);
         let others = self.adapters().flat_map(|of| &of.command).chain(self.setup.iter().flat_map(|step| &step.command));
+        let others = others.chain(self.upgrade.commands().flatten());
         if let Some(word) = daemons.chain(files).chain(others).find(|word| word.contains(PEER)) {
             let message =
                 "only actions and changes of the members have a peer; use [each] for lists of nodes".to_owned();
@@ -105,9 +108,10 @@ impl Description {
         let faults = FAULTS.iter().filter(|fault| !fault.is_opt_in());
         let mut taken: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         taken.extend(["all", "none"]);
+        let mut of_roles = BTreeSet::new();
         for action in &self.action {
             let name = check_name(&action.name)?;
-            if !taken.insert(name) {
+            if taken.contains(name) || !of_roles.insert((&action.role, name)) {
                 return Err(Mistake::at(&action.name, format!("{name} already names a fault or an action")));
             }
             if action.on != Role::Any && self.process.iter().all(|of| of.role != action.role || of.leader.is_empty()) {

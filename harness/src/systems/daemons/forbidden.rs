@@ -2,6 +2,7 @@
 
 use toml::Spanned;
 
+use super::words::Words;
 use crate::config::diagnostic::Mistake;
 
 /// The word that stands for [`CRASHES`].
@@ -55,11 +56,16 @@ pub(crate) struct Hit {
 
 impl Forbidden {
     /// The rules of a program with these keys.
-    pub(super) fn new(process: &str, forbidden: &[Spanned<String>], allowed: &[Spanned<String>]) -> Self {
+    pub(super) fn new(
+        process: &str,
+        forbidden: &[Spanned<String>],
+        allowed: &[Spanned<String>],
+        values: &Words,
+    ) -> Self {
         let (words, own): (Vec<_>, Vec<_>) = forbidden.iter().map(Spanned::get_ref).partition(|text| *text == WORD);
-        let own = own.into_iter().map(|text| (text.clone(), false, true));
+        let own = own.into_iter().map(|text| (values.fill(text), false, true));
         let crashes = CRASHES.iter().map(|(text, is_first)| ((*text).to_owned(), *is_first, !words.is_empty()));
-        let allowed = allowed.iter().map(|text| text.get_ref().clone()).collect();
+        let allowed = allowed.iter().map(|text| values.fill(text.get_ref())).collect();
         Self { process: process.to_owned(), texts: own.chain(crashes).collect(), allowed }
     }
 

@@ -1,6 +1,6 @@
 //! What exactly was tested, for `run.json`: the version that the system names, and a hash of each file that takes part.
 
-use std::io::Read as _;
+use std::io::Read;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -9,12 +9,18 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::Real;
+use super::programs::file_name;
+use super::words::longest_plain_part;
 use crate::host::info;
 
 /// A program that has not said its version by then does something else.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// This much of its output is kept, bytes: Java's takes three lines.
-const SAID_MAX: u64 = 300;
+const PATIENCE: Duration = Duration::from_secs(15);
+/// So many characters of its output are kept: Java's takes three lines.
+const SAID_MAX: usize = 300;
+/// The most that is read of any output, in bytes.
+const OUTPUT_MAX: u64 = 16 << 10;
+/// These know the installed version, not the one that was chosen.
+const PACKAGE_MANAGERS: [&str; 9] = ["dpkg", "dpkg-query", "apt", "apt-cache", "rpm", "dnf", "apk", "pacman", "brew"];
 
 impl Real {
     /// The version, and a hash of description, adapter and programs.
@@ -38,7 +44,8 @@ impl Real {
     /// For each daemon, the texts whose lines help to explain a violation.
     fn notable(&self) -> Value {
         let texts = self.description.process.iter().map(|process| {
-            let texts: Vec<&String> = process.notable.iter().chain(process.events.values().flatten()).collect();
+            let texts = process.notable.iter().chain(process.events.values().flatten());
+            let texts = Vec::from_iter(texts.map(|text| longest_plain_part(text)).filter(|text| !text.is_empty()));
             (process.name.clone(), json!(texts))
         });
         texts.collect::<serde_json::Map<String, Value>>().into()
@@ -47,20 +54,26 @@ impl Real {
     /// What the system says of its version, if its description has a command for that.
     fn version(&self) -> Option<String> {
         let (program, arguments) = self.description.version.split_first()?;
-        let mut command = Command::new(self.located(program)?);
-        for name in self.unset() {
-            command.env_remove(name);
+        if !self.chosen.is_empty() && PACKAGE_MANAGERS.contains(&file_name(program)) {
+            return None;
         }
-        let arguments = arguments.iter().map(|word| self.with_chosen(word, &self.own_words()));
-        command.args(arguments).envs(self.environment()).stdin(Stdio::null());
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
-        await_end(&mut child);
-        let mut said = String::new();
+        let mut command = Command::new(self.located(program)?);
+        command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words())));
         // Java says it on stderr.
-        let outputs = (child.stdout.take()?.take(SAID_MAX), child.stderr.take()?.take(SAID_MAX));
-        let _ = outputs.0.chain(outputs.1).read_to_string(&mut said);
+        let said = output_of(self.prepared(command)).map(|(out, err)| out + &err)?;
+        let said = String::from_iter(said.chars().take(SAID_MAX));
         let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         (!lines.is_empty()).then(|| lines.join("; "))
+    }
+
+    /// A command with the environment of its programs.
+    pub(super) fn prepared(&self, mut command: Command) -> Command {
+        let own = Vec::from_iter(command.get_envs().map(|(name, _)| name.to_owned()));
+        for name in self.unset().iter().filter(|name| !own.contains(name)) {
+            command.env_remove(name);
+        }
+        command.envs(self.environment());
+        command
     }
 
     /// The hashes of the adapter's files: those that it and the actions name, and the parts that several share.
@@ -80,6 +93,18 @@ impl Real {
         };
         Some(info::hash(&bytes).into())
     }
+}
+
+/// What a program writes to stdout and to stderr, if it starts.
+pub(super) fn output_of(mut command: Command) -> Option<(String, String)> {
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
+    await_end(&mut child);
+    let text = |output: &mut dyn Read| {
+        let mut bytes = Vec::new();
+        let _ = output.take(OUTPUT_MAX).read_to_end(&mut bytes);
+        String::from_utf8_lossy(&bytes).into_owned()
+    };
+    Some((text(&mut child.stdout.take()?), text(&mut child.stderr.take()?)))
 }
 
 /// Waits until a process has ended, and ends it if that takes too long.

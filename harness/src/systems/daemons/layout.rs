@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use temblor_workloads::setting::RoleSetting;
+use temblor_workloads::setting::{Action, RoleSetting};
 
-use super::Description;
 use super::roles::{Role, Which};
+use super::{Description, Upgrade};
 
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
@@ -16,6 +16,8 @@ pub(crate) struct Layout {
     pub setup: Vec<StepLayout>,
     /// Whether the old version can't take over from this new one. Only a run knows that, because it has to ask both programs.
     pub refuses_downgrades: bool,
+    /// The commands around an upgrade.
+    pub upgrade: Upgrade,
 }
 
 /// The nodes of one role.
@@ -34,6 +36,8 @@ pub(crate) struct RoleLayout {
     /// Whether a join needs a command before the node starts, and one after that.
     pub adds: bool,
     pub promotes: bool,
+    /// How long its actions may take, in us, if they say so.
+    pub action_limits: BTreeMap<String, u64>,
 }
 
 /// A set-up step on one node.
@@ -70,6 +74,7 @@ impl Layout {
             roles: vec![RoleLayout { nodes: (0..nodes).collect(), serves: true, ..RoleLayout::default() }],
             setup: Vec::new(),
             refuses_downgrades: false,
+            upgrade: Upgrade::default(),
         }
     }
 
@@ -103,7 +108,8 @@ impl Description {
             (setting.serves, setting.leader) = (role.adapter.is_some(), processes().any(|of| !of.leader.is_empty()));
             setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
             let actions = self.action.iter().filter(|action| action.role == role.name);
-            setting.actions = actions.map(|action| action.name.get_ref().clone()).collect();
+            setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
+            setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
             let events: BTreeSet<&String> =
                 processes().flat_map(|of| of.events.keys()).map(|name| name.get_ref()).collect();
             setting.events = events.into_iter().cloned().collect();
@@ -124,6 +130,9 @@ impl Description {
             min_members: role.membership.as_ref().map_or(0, |commands| commands.min_members),
             adds: role.membership.as_ref().is_some_and(|commands| !commands.add.is_empty()),
             promotes: role.membership.as_ref().is_some_and(|commands| !commands.promote.is_empty()),
+            action_limits: (self.action.iter().filter(|action| action.role == role.name))
+                .filter_map(|action| Some((action.name.get_ref().clone(), action.limit?)))
+                .collect(),
         };
         let mut setup = Vec::new();
         for (step, written) in self.setup.iter().enumerate() {
@@ -133,6 +142,11 @@ impl Description {
                 nodes.enumerate().filter(|(nth, _)| which == Which::All || (*nth == 0) == (which == Which::First));
             setup.extend(meant.map(|(_, node)| StepLayout { step, role, node, limit_us: written.limit }));
         }
-        Layout { roles: self.roles.iter().enumerate().map(role).collect(), setup, refuses_downgrades: false }
+        Layout {
+            roles: self.roles.iter().enumerate().map(role).collect(),
+            setup,
+            refuses_downgrades: false,
+            upgrade: self.upgrade.clone(),
+        }
     }
 }

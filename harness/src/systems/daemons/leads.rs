@@ -1,13 +1,16 @@
 //! Finds the leader, named events and forbidden texts in the daemons' logs. Requests for their status would be late, and some daemons return an older term.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
 use serde::Serialize;
+use toml::Spanned;
 
 use super::forbidden::{Forbidden, Hit};
+use super::words::Words;
 
 /// The placeholder for the number of a term.
 const TERM: &str = "<term>";
@@ -26,7 +29,7 @@ pub struct Claims {
     path: PathBuf,
     patterns: Vec<Pattern>,
     /// The name of each event, with its texts.
-    events: Vec<(String, Vec<String>)>,
+    events: Vec<(String, Vec<Pattern>)>,
     forbidden: Option<Forbidden>,
     /// A text from whose line on nothing is forbidden.
     last: Option<&'static str>,
@@ -70,7 +73,7 @@ pub(crate) enum Extent {
     All,
 }
 
-/// A `leader` text.
+/// A text of `leader` or of an event.
 #[derive(Debug)]
 struct Pattern {
     /// Its longest plain part, which rules out most lines quickly.
@@ -81,14 +84,20 @@ struct Pattern {
 impl Claims {
     /// Begins at the current end of the log.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
+        Self::of_node(path, &patterns, &Words::default())
+    }
+
+    /// The same, with the values of a node's words.
+    pub(super) fn of_node(path: PathBuf, patterns: &[String], words: &Words) -> Self {
         let at = path.metadata().map_or(0, |facts| facts.len());
-        let patterns = patterns.iter().filter_map(|text| Pattern::new(text)).collect();
+        let patterns = patterns.iter().filter_map(|text| Pattern::new(text, words)).collect();
         Self { path, patterns, events: Vec::new(), forbidden: None, last: None, at }
     }
 
     /// Also looks for the texts of these events.
-    pub(super) fn with_events(self, events: Vec<(String, Vec<String>)>) -> Self {
-        Self { events, ..self }
+    pub(super) fn with_events(self, events: &BTreeMap<Spanned<String>, Vec<String>>, words: &Words) -> Self {
+        let patterns = |texts: &[String]| texts.iter().filter_map(|text| Pattern::new(text, words)).collect();
+        Self { events: events.iter().map(|(name, texts)| (name.get_ref().clone(), patterns(texts))).collect(), ..self }
     }
 
     /// Also looks for these texts.
@@ -150,7 +159,7 @@ impl Claims {
         let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
         for (at, line) in lines.iter().enumerate() {
             signs.extend(self.patterns.iter().find_map(|pattern| pattern.claim(line)).map(Sign::Leads));
-            let shown = self.events.iter().filter(|(_, texts)| texts.iter().any(|text| line.contains(text)));
+            let shown = self.events.iter().filter(|(_, texts)| texts.iter().any(|text| text.claim(line).is_some()));
             signs.extend(shown.map(|(name, _)| Sign::Event(name.clone())));
             self.forbidden.take_if(|_| self.last.is_some_and(|last| line.contains(last)));
             let forbidden = self.forbidden.as_ref().filter(|_| may_match);
@@ -161,7 +170,13 @@ impl Claims {
 }
 
 impl Pattern {
-    fn new(text: &str) -> Option<Self> {
+    fn new(written: &str, words: &Words) -> Option<Self> {
+        let text = &words.fill(written);
+        // n1 is not n10.
+        let before =
+            if written.starts_with('{') && text.starts_with(|c: char| c.is_ascii_alphanumeric()) { r"\b" } else { "" };
+        let after =
+            if written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()) { r"(?:\D|$)" } else { "" };
         // Between two texts a group's name may have spaces; the match then begins as late as it can, after any time stamp.
         let is_enclosed = !text.starts_with(GROUP) && !text.starts_with(TERM) && !text.ends_with(GROUP);
         let (skipped, group) = match is_enclosed && text.contains(GROUP) {
@@ -170,7 +185,7 @@ impl Pattern {
         };
         let rest = regex_lite::escape(text).replacen(TERM, r"(?<term>\d+)", 1).replacen(GROUP, group, 1);
         let literal = text.split(TERM).flat_map(|part| part.split(GROUP)).max_by_key(|part| part.len())?;
-        Some(Self { literal: literal.to_owned(), regex: Regex::new(&format!("{skipped}{rest}")).ok()? })
+        Some(Self { literal: literal.to_owned(), regex: Regex::new(&format!("{skipped}{before}{rest}{after}")).ok()? })
     }
 
     fn claim(&self, line: &str) -> Option<Leadership> {
@@ -184,7 +199,7 @@ impl Pattern {
 mod tests {
     use std::io::Write;
 
-    use super::{Claims, Pattern};
+    use super::{Claims, Pattern, Words};
 
     #[test]
     fn term_and_group_are_what_stands_in_their_places() {
@@ -196,8 +211,12 @@ mod tests {
             ("[<group>] won <term>", "[12:00] [a > b] won 3", r#"{"term":3,"group":"a > b"}"#),
             ("<group> won <term>", "12:00 shard-12 won 3", r#"{"term":3,"group":"shard-12"}"#),
             ("<term> won in <group>", "at 31 won in g7 today", r#"{"term":31,"group":"g7"}"#),
+            ("the leader is {name}", "the leader is n1", "{}"),
+            ("the leader is {name}", "the leader is n10", "null"),
+            ("{name} leads <term>", "standby-of-an1 leads 3", "null"),
         ] {
-            assert_eq!(serde_json::to_string(&Pattern::new(text).unwrap().claim(line)).unwrap(), expected);
+            let words = Words::default().with("name", "n1");
+            assert_eq!(serde_json::to_string(&Pattern::new(text, &words).unwrap().claim(line)).unwrap(), expected);
         }
     }
 

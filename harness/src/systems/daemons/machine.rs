@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::{env, fs, io};
 
 use super::description::Process;
+use super::folders::expanded;
 use super::forbidden::Forbidden;
 use super::roles::Role;
 use super::words::Words;
@@ -51,6 +52,8 @@ pub(crate) enum AdminCommand {
     Remove,
     Add,
     Promote,
+    /// The command of `[upgrade]` with this key.
+    Upgrade(&'static str),
 }
 
 impl Real {
@@ -131,12 +134,14 @@ impl Real {
         let changes = role.membership.as_ref();
         let (name, command) = match which {
             AdminCommand::Action(name) => {
-                let action = description.action.iter().find(|action| action.name.get_ref() == name);
+                let action =
+                    description.action.iter().find(|action| action.name.get_ref() == name && action.role == role.name);
                 (format!("action-{name}"), action.map(|action| &action.command))
             }
             AdminCommand::Setup(step) => {
                 (format!("setup-{}", step + 1), description.setup.get(*step).map(|step| &step.command))
             }
+            AdminCommand::Upgrade(key) => (format!("upgrade-{key}"), description.upgrade.command(key)),
             AdminCommand::Ready => ("ready".to_owned(), Some(&role.ready)),
             AdminCommand::Remove => ("member-remove".to_owned(), changes.map(|of| &of.remove)),
             AdminCommand::Add => ("member-add".to_owned(), changes.map(|of| &of.add)),
@@ -167,7 +172,9 @@ impl Real {
         words: &Words,
     ) -> Program {
         environment.extend(own.iter().map(|(name, value)| (name.clone(), self.with_chosen(value, words))));
-        Program { name: name.to_owned(), command: self.command(command, words), environment }
+        let mut command = self.command(command, words);
+        self.use_python(&mut command, &mut environment);
+        Program { name: name.to_owned(), command, environment }
     }
 
     /// The environment of its programs.
@@ -176,7 +183,7 @@ impl Real {
         let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
         folders.dedup();
         folders.extend(env::var("PATH"));
-        folders.extend(self.own_words().fill_all(&self.description.path));
+        folders.extend(self.own_words().fill_all(&self.description.path).iter().flat_map(|entry| expanded(entry)));
         folders.push(SYSTEM_PATH.to_owned());
         BTreeMap::from([("PATH".to_owned(), folders.join(":"))])
     }
@@ -212,23 +219,39 @@ impl Real {
         env::vars_os().map(|(name, _)| name).filter(|name| is_unset(&name.to_string_lossy())).collect()
     }
 
-    /// The logs of a node's daemons, from now on.
+    /// The logs of a node's daemons, from now on. Of the words in its texts, only `{name}` is known here.
     pub fn claims(&self, logs: &Path, node: &str) -> Vec<Claims> {
+        self.claims_with(logs, node, &Words::default().with("name", node))
+    }
+
+    fn claims_with(&self, logs: &Path, node: &str, words: &Words) -> Vec<Claims> {
         let claims = |process: &Process| {
-            let events = process.events.iter().map(|(name, texts)| (name.get_ref().clone(), texts.clone()));
             let log = logs.join(format!("{node}.{}.log", process.name));
-            let forbidden = Forbidden::new(&process.name, &process.forbidden, &process.allowed);
-            Claims::new(log, process.leader.clone()).with_events(events.collect()).forbidding(forbidden)
+            let forbidden = Forbidden::new(&process.name, &process.forbidden, &process.allowed, words);
+            Claims::of_node(log, &process.leader, words).with_events(&process.events, words).forbidding(forbidden)
         };
         self.description.processes_of(self.role(node)).map(|(_, process)| claims(process)).collect()
     }
 
-    /// The same for a node's stderr, if it has an adapter.
-    pub(crate) fn adapter_log(&self, stderr: PathBuf, node: &str) -> Option<Claims> {
-        let adapter = self.role(node).adapter.as_ref()?;
-        let forbidden = Forbidden::new("adapter", &adapter.forbidden, &adapter.allowed);
-        // From there on the machine quotes a daemon.
-        Some(Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED))
+    /// The logs of a node with this data directory, from now on: that of each daemon with its position in the description, and the
+    /// node's stderr if it has an adapter.
+    pub(crate) fn logs_of(
+        &self,
+        (cluster, view): (Membership<'_>, &MemberView),
+        data: &Path,
+        stderr: PathBuf,
+    ) -> Vec<(Option<usize>, Claims)> {
+        let (node, data) = (&cluster.names[cluster.node], absolute(data).unwrap_or_else(|_| data.to_owned()));
+        let logs = data.parent().unwrap_or(Path::new("/"));
+        let here = self.folder.clone().unwrap_or_default();
+        let words = self.words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &here));
+        let of_adapter = self.role(node).adapter.as_ref().map(|adapter| {
+            let forbidden = Forbidden::new("adapter", &adapter.forbidden, &adapter.allowed, &words);
+            // From there on the machine quotes a daemon.
+            (None, Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED))
+        });
+        let daemons = self.daemons_of(node).into_iter().map(Some);
+        daemons.zip(self.claims_with(logs, node, &words)).chain(of_adapter).collect()
     }
 
     /// The positions of a node's daemons in the description.

@@ -6,8 +6,8 @@
 mod catalogue;
 mod commands;
 mod description;
-mod downgrades;
 mod features;
+mod folders;
 mod forbidden;
 mod guarantees;
 mod identity;
@@ -16,9 +16,12 @@ mod leads;
 mod machine;
 mod mistakes;
 mod programs;
+mod python;
 mod roles;
+mod upgrades;
 mod values;
 mod variants;
+mod versions;
 mod words;
 mod workload;
 
@@ -31,3 +34,4 @@ pub(crate) use leads::{Extent, Leadership, Sign};
 pub(crate) use machine::AdminCommand;
 pub use machine::Membership;
 pub(crate) use roles::Role;
+pub(crate) use upgrades::Upgrade;

@@ -41,7 +41,7 @@ impl Real {
             }
             chosen.insert(program.clone(), file.clone());
         }
-        Ok(Self { chosen, identity: OnceLock::new(), ..self.clone() })
+        Ok(Self { chosen, identity: OnceLock::new(), python: OnceLock::new(), ..self.clone() })
     }
 
     /// The entry of `programs` with this file name, which an option replaces with `file`.
@@ -101,7 +101,8 @@ impl Real {
     pub fn missing(&self) -> Vec<String> {
         let missing = self.description.programs.iter().filter(|name| self.located(name).is_none());
         let missing = missing.map(|name| self.own_words().fill(name));
-        missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists())).collect()
+        let missing = missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists()));
+        missing.chain(self.missing_modules()).collect()
     }
 
     /// Why one of its commands can't start, as far as that is known beforehand. The text follows the name of the system.
@@ -126,14 +127,16 @@ impl Real {
             let commands = (adapter.map(|adapter| &adapter.command).into_iter().chain([&role.ready]))
                 .chain(actions.map(|action| &action.command))
                 .chain(steps.map(|step| &step.command))
-                .chain(role.membership.iter().flat_map(|of| [&of.remove, &of.add, &of.promote]));
+                .chain(role.membership.iter().flat_map(|of| [&of.remove, &of.add, &of.promote]))
+                .chain(description.upgrade.commands().filter(move |_| at == 0));
             let own = adapter.map_or(&none, |adapter| &adapter.environment);
             commands.map(move |command| (command, self.environment_of(role), own))
         });
-        prepared.chain(daemons).chain(clients).find_map(|(command, mut environment, own)| {
+        let unstartable = prepared.chain(daemons).chain(clients).find_map(|(command, mut environment, own)| {
             environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
             self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
-        })
+        });
+        unstartable.or_else(|| self.wrong_version())
     }
 
     fn cannot_start(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {
@@ -181,9 +184,10 @@ impl Real {
         let placed = |(at, word): (usize, &String)| {
             let is_meant = |program: &String| program == word || at == 0 && file_name(program) == file_name(word);
             let chosen = self.chosen.iter().find(|(program, _)| is_meant(program));
-            chosen.map_or_else(|| self.with_chosen(word, words), |(_, file)| file.display().to_string())
+            let filled = || words.spread(word, |words| self.with_chosen(word, words));
+            chosen.map_or_else(filled, |(_, file)| vec![file.display().to_string()])
         };
-        command.iter().enumerate().map(placed).collect()
+        command.iter().enumerate().flat_map(placed).collect()
     }
 
     /// A text with its words filled in, and with the chosen files in place of paths, as in a class path.
@@ -234,7 +238,7 @@ impl Real {
     }
 }
 
-fn file_name(program: &str) -> &str {
+pub(super) fn file_name(program: &str) -> &str {
     program.rsplit('/').next().unwrap_or(program)
 }
 

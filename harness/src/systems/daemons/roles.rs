@@ -340,6 +340,6 @@ fn some_faulty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Faul
     faulty(deserializer).map(Some)
 }
 
-fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+pub(super) fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     duration(deserializer).map(Some)
 }

@@ -58,13 +58,12 @@ impl Real {
         };
         let list = |text: &str, mut nodes: Vec<usize>| {
             nodes.sort_unstable();
-            let entries: Vec<String> = nodes.into_iter().map(|at| of_node(at).fill(text)).collect();
-            // Lines need no commas.
-            entries.join(if text.ends_with('\n') { "" } else { "," })
+            Vec::from_iter(nodes.into_iter().map(|at| of_node(at).fill(text)))
         };
         let mut words = of_node(node).with("data", data.to_string_lossy()).with("here", here.to_string_lossy());
         for (key, text) in &description.each {
-            words = words.with(key, list(text, (0..names.len()).filter(|at| !view.absent.contains(at)).collect()));
+            words =
+                words.with_list(key, &list(text, (0..names.len()).filter(|at| !view.absent.contains(at)).collect()));
         }
         // A role's own list hides one of the top level.
         let own = self.role(&names[node]);
@@ -72,10 +71,10 @@ impl Real {
             for (key, text) in &role.each {
                 let list = list(text, self.members(role, names, view, node));
                 if description.has_roles() {
-                    words = words.with(&format!("{}.{key}", role.name), &list);
+                    words = words.with_list(&format!("{}.{key}", role.name), &list);
                 }
                 if role.name == own.name || role.name == TOP {
-                    words = words.with(key, list);
+                    words = words.with_list(key, &list);
                 }
             }
         }

@@ -27,6 +27,9 @@ const KNOWN: [&str; 13] = [
     "peer.address",
 ];
 
+/// After the name of a list, this makes separate arguments of its entries: `{peers...}`.
+const SPREAD: &str = "...";
+
 /// The words of a role that other roles can use too, beside its lists: `{db.majority}`.
 const OF_ROLES: [&str; 3] = ["first.address", "first.name", "majority"];
 
@@ -47,14 +50,18 @@ impl Description {
                 );
             }
         }
-        let mut known: Vec<String> = lists.iter().map(|(_, key)| *key).chain(KNOWN).map(str::to_owned).collect();
+        let both = |list: String| [format!("{list}{SPREAD}"), list];
+        let mut known: Vec<String> =
+            lists.iter().flat_map(|(_, key)| both((*key).to_owned())).chain(KNOWN.map(str::to_owned)).collect();
         // Older descriptions may have such texts for their own purposes.
         roles.retain({
             let has_roles = roles.len() > 1 || self.has_roles();
             move |_| has_roles
         });
         known.extend(roles.iter().flat_map(|role| OF_ROLES.map(|word| format!("{role}.{word}"))));
-        known.extend(lists.iter().filter(|(role, _)| roles.contains(role)).map(|(role, key)| format!("{role}.{key}")));
+        known.extend(
+            lists.iter().filter(|(role, _)| roles.contains(role)).flat_map(|(role, key)| both(format!("{role}.{key}"))),
+        );
         known.extend((!roles.is_empty()).then(|| "role".to_owned()));
         known.extend(
             text.contains("membership")
@@ -79,10 +86,11 @@ impl Description {
                     .map(move |(_, word)| (written, word))
             });
             words.find_map(|(written, word)| {
-                let is_own = role.each.contains_key(word) || self.each.contains_key(word) || is_known(word);
+                let key = word.trim_end_matches(SPREAD);
+                let is_own = role.each.contains_key(key) || self.each.contains_key(key) || is_known(word);
                 let owner =
-                    self.roles.iter().find(|other| !is_own && other.each.contains_key(word) && other.name != TOP)?;
-                let message = format!("{} has no list {word}; did you mean {{{}.{word}}}?", role.name, owner.name);
+                    self.roles.iter().find(|other| !is_own && other.each.contains_key(key) && other.name != TOP)?;
+                let message = format!("{} has no list {key}; did you mean {{{}.{word}}}?", role.name, owner.name);
                 let word = format!("{{{word}}}");
                 let line = written.lines().find(|line| line.contains(&word))?;
                 let at = text.rfind(line).map(|at| at + line.find(&word).unwrap_or(0)).or_else(|| text.find(&word));
@@ -121,6 +129,14 @@ pub fn in_braces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.match_indices('{').filter_map(|(at, _)| Some((at, text[at + 1..].split_once('}')?.0)))
 }
 
+/// The longest part of a text that is the same on every node.
+pub fn longest_plain_part(text: &str) -> &str {
+    let words = Vec::from_iter(in_braces(text).filter(|(_, word)| is_known(word)));
+    let begins = [0].into_iter().chain(words.iter().map(|(at, word)| at + word.len() + 2));
+    let ends = words.iter().map(|(at, _)| *at).chain([text.len()]);
+    begins.zip(ends).map(|(begin, end)| &text[begin..end]).max_by_key(|part| part.len()).unwrap_or(text)
+}
+
 /// Whether temblor fills this word in somewhere.
 pub fn is_known(word: &str) -> bool {
     KNOWN.contains(&word)
@@ -128,14 +144,42 @@ pub fn is_known(word: &str) -> bool {
 
 /// The values of the words on one node.
 #[derive(Clone, Debug, Default)]
-pub struct Words(BTreeMap<String, String>);
+pub struct Words {
+    values: BTreeMap<String, String>,
+    /// The entries of each list, by its word with the dots.
+    lists: BTreeMap<String, Vec<String>>,
+}
 
 impl Words {
     /// Sets the value of the word `{name}`.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
-        self.0.insert(name.to_owned(), value.into());
+        self.values.insert(name.to_owned(), value.into());
         self
+    }
+
+    /// Sets the entries of the list `{name}`.
+    #[must_use]
+    pub fn with_list(mut self, name: &str, entries: &[String]) -> Self {
+        // Lines need no commas.
+        let joined = entries.join(if entries.iter().all(|entry| entry.ends_with('\n')) { "" } else { "," });
+        let entries = Vec::from_iter(entries.iter().map(|entry| entry.trim_end().to_owned()));
+        let (dotted, spaced) = (format!("{name}{SPREAD}"), entries.join(" "));
+        self.lists.insert(dotted.clone(), entries);
+        self.with(name, joined).with(&dotted, spaced)
+    }
+
+    /// The arguments for one of a command. `{peers...}` alone gives the words of all entries, and with more text, that text for each
+    /// entry. A text with spaces is a script, and stays one argument.
+    pub fn spread(&self, argument: &str, fill: impl Fn(&Words) -> String) -> Vec<String> {
+        let list = in_braces(argument).find_map(|(_, word)| self.lists.get_key_value(word));
+        match list.filter(|_| !argument.contains(char::is_whitespace)) {
+            None => vec![fill(self)],
+            Some((word, entries)) if argument.len() == word.len() + 2 => {
+                entries.iter().flat_map(|entry| entry.split_whitespace()).map(str::to_owned).collect()
+            }
+            Some((word, entries)) => entries.iter().map(|entry| fill(&self.clone().with(word, entry))).collect(),
+        }
     }
 
     /// Replaces the words in a text. The new values are not searched again.
@@ -144,7 +188,7 @@ impl Words {
         while let Some(begin) = rest.find('{') {
             filled.push_str(&rest[..begin]);
             rest = &rest[begin..];
-            let word = rest.find('}').and_then(|end| Some((end, self.0.get(&rest[1..end])?)));
+            let word = rest.find('}').and_then(|end| Some((end, self.values.get(&rest[1..end])?)));
             let length = match word {
                 Some((end, value)) => {
                     filled.push_str(value);
@@ -169,6 +213,16 @@ impl Words {
 #[cfg(test)]
 mod tests {
     use super::Words;
+
+    #[test]
+    fn a_list_with_dots_becomes_separate_arguments() {
+        let words = Words::default().with("name", "n1").with_list("peers", &["-p a".to_owned(), "-p b".to_owned()]);
+        let spread = |argument: &str| words.spread(argument, |words| words.fill(argument));
+        assert_eq!(spread("{peers}"), ["-p a,-p b"]);
+        assert_eq!(spread("{peers...}"), ["-p", "a", "-p", "b"]);
+        assert_eq!(spread("{name}={peers...}"), ["n1=-p a", "n1=-p b"]);
+        assert_eq!(spread("join {peers...}"), ["join -p a -p b"]);
+    }
 
     #[test]
     fn only_known_words_are_replaced_and_each_once() {

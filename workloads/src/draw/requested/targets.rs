@@ -26,7 +26,8 @@ pub(in crate::draw) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> 
     let (name, aim) = Aim::split(text);
     let aim = aim.map(|aim| completed(aim, setting)).transpose().map_err(|why| DrawError(format!("{text}: {why}")))?;
     let whole_name = aim.as_ref().map_or(name.to_owned(), |aim| format!("{name}:{aim}"));
-    if aim.is_some() && setting.features.action(name).is_some() {
+    let owners = setting.features.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
+    if aim.is_some() && setting.features.action(name).is_some() && owners.count() < 2 {
         return Err(DrawError(format!("{text}: the description says where {name} runs; write {name}")));
     }
     let (mut targets, mut refusal) = (Vec::new(), None);

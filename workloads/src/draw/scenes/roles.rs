@@ -90,7 +90,8 @@ impl<'a> Draft<'a> {
             return draw(self);
         }
         let (whole, role, first) = (self.setting, &self.roles[at], self.plan.faults.len());
-        let of_role = self.actions.iter().filter(|action| role.features.actions.contains(action)).cloned().collect();
+        let mut of_role = crate::draw::requested::selection::actions(role, self.wishes);
+        of_role.retain(|action| self.actions.contains(action));
         let actions = std::mem::replace(&mut self.actions, of_role);
         (self.setting, self.plan.nodes) = (role, role.nodes.clone());
         Spent { victims: self.victims, damaged: self.damaged } = std::mem::take(&mut self.spent[at]);

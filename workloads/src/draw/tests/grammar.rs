@@ -24,6 +24,7 @@ fn able(asks: Ask) -> Setting {
         leader: true,
         faulty_max: 3,
         actions: features.actions.iter().map(|action| action.name.clone()).collect(),
+        own_actions: Vec::new(),
         events: features.events.clone(),
         min_members: Some(2),
     };

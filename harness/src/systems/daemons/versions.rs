@@ -1,0 +1,58 @@
+//! The versions of a system that a description is for.
+
+use regex_lite::Regex;
+use serde::{Deserialize, Deserializer};
+
+use super::Real;
+
+/// `min-version` or `max-version`. Only as many numbers are compared as it has, so at most 3 includes 3.13.
+#[derive(Clone, Debug)]
+pub(super) struct Bound(Vec<u64>);
+
+impl Real {
+    /// Why the installed version won't do, if it is known. The text follows the name of the system.
+    pub(super) fn wrong_version(&self) -> Option<String> {
+        let (least, most) = (&self.description.min_version, &self.description.max_version);
+        least.as_ref().or(most.as_ref())?;
+        let found = Some(numbers(self.identity()["version"].as_str()?)).filter(|found| !found.is_empty())?;
+        let compared = |Bound(bound): &Bound| found.iter().chain(std::iter::repeat(&0)).take(bound.len()).cmp(bound);
+        let needed = match (least, most) {
+            (Some(least), _) if compared(least).is_lt() => format!("{} or later", dotted(&least.0)),
+            (_, Some(most)) if compared(most).is_gt() => format!("{}.x or earlier", dotted(&most.0)),
+            _ => return None,
+        };
+        Some(format!("needs version {needed} with these settings, not {}; --bin chooses another", dotted(&found)))
+    }
+}
+
+/// The numbers of the version in a text: the first ones with a dot between them, or else the first one.
+pub(super) fn numbers(text: &str) -> Vec<u64> {
+    let first = |pattern: &str| Some(Regex::new(pattern).expect("it is a pattern").find(text)?.as_str());
+    let found = first(r"\d+(\.\d+)+").or_else(|| first(r"\d+"));
+    found.into_iter().flat_map(|found| found.split('.')).map_while(|number| number.parse().ok()).collect()
+}
+
+fn dotted(numbers: &[u64]) -> String {
+    Vec::from_iter(numbers.iter().map(u64::to_string)).join(".")
+}
+
+impl<'de> Deserialize<'de> for Bound {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer).ok();
+        let numbers = text.and_then(|text| text.split('.').map(|number| number.parse().ok()).collect());
+        numbers.map(Self).ok_or_else(|| serde::de::Error::custom("this is not a version; write \"3\" or \"10.6.18\""))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::numbers;
+
+    #[test]
+    fn a_version_is_found_among_other_words() {
+        assert_eq!(numbers("etcd Version: 3.4.16; Go Version: go1.12"), [3, 4, 16]);
+        assert_eq!(numbers("s3-store v10.11"), [10, 11]);
+        assert_eq!(numbers("postgres (PostgreSQL) 19beta1"), [19]);
+        assert!(numbers("nightly").is_empty());
+    }
+}
