@@ -202,7 +202,7 @@ impl Judge {
         }
     }
 
-    /// Does what is the same for all ops. Returns whether this one is judged.
+    /// Does what is the same for all ops. Returns whether there is more to do with this one.
     #[inline]
     fn count(&mut self, op: &Op, names: &Names) -> bool {
         self.counts.ops += 1;
@@ -212,6 +212,9 @@ impl Judge {
         self.last = Moment::of(op);
         self.ledger.faults.calm.tick(op.time, self.ledger.messages.len());
         if let Process::Client(client) = op.process {
+            if self.execution(op, client, names) {
+                return false;
+            }
             let reply = self.ledger.service.take(op, client, names);
             if self.follows {
                 self.follow(op, client, reply, names);

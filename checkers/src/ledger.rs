@@ -11,6 +11,7 @@ pub mod changes;
 pub mod counters;
 pub mod delivery_log;
 pub mod elements;
+pub mod executions;
 pub mod faults;
 pub mod locks;
 pub mod majority;
@@ -104,6 +105,8 @@ pub struct Ledger {
     pub requests: RequestLedger,
     /// Which requests were answered.
     pub service: Service,
+    /// What became of the system's own tests.
+    pub executions: executions::Executions,
     /// What a real system guarantees.
     pub guarantees: Option<Guarantees>,
     /// The open requests, if the system has to come back.
@@ -170,6 +173,7 @@ impl Ledger {
             registers: RegisterLedger::default(),
             requests: RequestLedger::default(),
             service: Service::default(),
+            executions: Default::default(),
             guarantees: None,
             attempts: Attempts::new(),
             parts: Parts::default(),

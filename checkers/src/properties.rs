@@ -1,6 +1,7 @@
 //! The checkers: one file per property, or per group of closely related ones.
 
 pub mod agreement;
+pub mod assertions;
 pub mod availability;
 pub mod bank;
 pub mod causal_order;
@@ -30,6 +31,7 @@ pub mod single_value;
 pub mod stable_log;
 pub mod survives;
 pub mod terms;
+pub mod test_commands;
 pub mod total_order;
 pub mod updates;
 pub mod validity;

@@ -7,9 +7,9 @@ mod of_nodes;
 use crate::isolation::levels::{LEVELS, Level};
 use crate::options::FifoGaps;
 use crate::properties::{
-    availability, bank, counter_bounds, counter_sums, durability, isolation_levels, leases, linearizable, locks,
-    majority, offsets, payments, polls, queue, reads, recovers, replies, survives, updates, watch_contents,
-    watch_streams,
+    assertions, availability, bank, counter_bounds, counter_sums, durability, isolation_levels, leases, linearizable,
+    locks, majority, offsets, payments, polls, queue, reads, recovers, replies, survives, test_commands, updates,
+    watch_contents, watch_streams,
 };
 use crate::property::Property;
 use of_nodes::OF_NODES;
@@ -392,6 +392,22 @@ const OF_CLIENTS: &[Checker] = &[
     level::<19>(),
     level::<20>(),
     level::<21>(),
+    Checker {
+        name: "tests-pass",
+        kind: PropertyKind::Safety,
+        definition: "no test that judges fails, and no test that has passed fails before the first fault",
+        source: "the system's own tests",
+        exercise: "executions that judge and ran to their ends, after the first fault if there was one",
+        start: |_| test_commands::tests_pass(),
+    },
+    Checker {
+        name: "assertions-hold",
+        kind: PropertyKind::Safety,
+        definition: "no assertion that must always hold is false, and nothing unreachable is reached",
+        source: "the assertions of the Antithesis SDK",
+        exercise: "such assertions that were evaluated",
+        start: |_| assertions::assertions_hold(),
+    },
     Checker {
         name: "availability",
         kind: PropertyKind::Safety,

@@ -1,5 +1,8 @@
 //! Values and texts of a history, shortened for a sentence.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use serde_json::Value;
 
 /// A value as JSON, shortened for a sentence.
@@ -27,4 +30,16 @@ pub fn quoted(text: &str) -> String {
 /// A length of time: `4.4 s`.
 pub fn seconds(ns: u64) -> String {
     format!("{:.1} s", ns as f64 / 1e9)
+}
+
+/// A text of a history as the shape of a violation. A system has few of them, and they live as long as the process does.
+pub fn interned(text: &str) -> &'static str {
+    static KNOWN: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let text: String = text.chars().take(200).collect();
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    known.get(text.as_str()).copied().unwrap_or_else(|| {
+        let text = &*text.leak();
+        known.insert(text);
+        text
+    })
 }

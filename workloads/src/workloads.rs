@@ -30,7 +30,7 @@ pub use crate::setting::Transactions;
 pub use asked::{Asked, RequestContext};
 pub use locks::{LEASE_MS, LEASES_MS};
 pub use logs::Positions;
-pub use own::{FINALS_MAX, own};
+pub use own::{FINALS_MAX, TESTS, own};
 
 /// What clients do.
 #[derive(Debug)]
@@ -160,7 +160,7 @@ pub fn find(name: &str) -> Option<&'static Workload> {
 
 /// The workload of a plan, by its requests. If they fit several, or clients only look at something, its name decides.
 pub fn of_plan(plan: &Plan) -> &'static Workload {
-    let named = if plan.requests.is_empty() { find(&plan.workload) } else { Some(&own::OWN) };
+    let named = if plan.requests.is_empty() && plan.workload != TESTS { find(&plan.workload) } else { Some(&own::OWN) };
     let asks = plan.operations.iter().map(|operation| operation.ask).find(|ask| *ask != Ask::Look);
     let named = named.filter(|workload| asks.is_none_or(|ask| ask.principal() == workload.asks));
     named.or_else(|| of(asks.unwrap_or_default().principal()).next()).expect("every request has a workload")

@@ -8,6 +8,7 @@ use super::{Close, Judge};
 use crate::budgets::Census;
 use crate::isolation;
 use crate::latencies::statistics;
+use crate::ledger::Ledger;
 use crate::ledger::faults::RecordedFault;
 use crate::ledger::members::Members;
 use crate::ledger::nodes::MAX_NODES;
@@ -73,8 +74,15 @@ impl Findings {
     }
 }
 
-fn never_started(why: &str) -> String {
-    format!("{NEVER_STARTED}: {why}")
+/// The outcome with a mistake in the set-up, if the history shows one.
+fn with_set_up(outcome: Outcome, ledger: &Ledger) -> Outcome {
+    match (outcome, &ledger.executions.mistake, &ledger.service.unstarted) {
+        (Outcome::Violation, ..) => Outcome::Violation,
+        (Outcome::Nothing(_), _, Some(why)) => Outcome::Nothing(format!("{NEVER_STARTED}: {why}")),
+        (_, _, Some(why)) if !ledger.executions.spans.is_empty() => Outcome::Nothing(format!("{NEVER_STARTED}: {why}")),
+        (_, Some(mistake), _) => Outcome::Nothing(mistake.clone()),
+        (outcome, ..) => outcome,
+    }
 }
 
 /// Asks every checker for its finding, and weighs it.
@@ -139,8 +147,7 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
     let classification = if levels.is_empty() { classification } else { levels };
     let outcome = match outcome(&properties, &counts, reasons.clone(), conducted) {
         Outcome::Nothing(_) if starved => Outcome::Inconclusive(reasons),
-        Outcome::Nothing(why) => Outcome::Nothing(ledger.service.unstarted.as_deref().map_or(why, never_started)),
-        outcome => outcome,
+        outcome => with_set_up(outcome, &ledger),
     };
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();

@@ -44,7 +44,7 @@ impl Judge {
                 }
             }
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
-            ("upgrade-command", Kind::Info) => return,
+            ("upgrade-command" | "quiet", Kind::Info) => return,
             ("part", _) => return self.part(other),
             (_, Kind::Invoke) => self.ledger.service.disturbed(),
             _ => {}
@@ -85,6 +85,9 @@ impl Judge {
         self.ledger.reads.healed(self.last.index);
         self.ledger.requests.heal(self.last.index);
         self.ledger.service.heal(self.last);
+        if value["unasked"] == true {
+            self.ledger.service.unread.clear();
+        }
         let unsupported = value["unsupported"].as_array().into_iter().flatten().filter_map(Value::as_str);
         self.ledger.service.unsupported = unsupported.map(str::to_owned).collect();
     }

@@ -7,6 +7,7 @@
 use crate::header::{Condition, Header};
 use crate::op::Node;
 use crate::proof::Proof;
+use crate::properties::test_commands;
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::spread::{Spread, spread};
 use crate::table::PropertyKind;
@@ -120,7 +121,9 @@ pub fn outcome(properties: &[PropertyVerdict], counts: &Counts, reasons: Vec<Str
     // A system that promises nothing about messages, such as a leader election, may have none.
     let speaks_of_messages = counted().any(|p| p.property == "no-creation");
     let elected = properties.iter().any(|p| OF_LEADERS.contains(&p.property.as_str()) && p.exercised > 0);
-    if counts.acknowledged == 0 && counts.deliveries == 0 && (speaks_of_messages || !elected) {
+    let has_tests =
+        counted().any(|p| p.property == test_commands::NAME && (p.exercised > 0 || p.judgement == Judgement::Unknown));
+    if counts.acknowledged == 0 && counts.deliveries == 0 && (speaks_of_messages || !elected) && !has_tests {
         return Outcome::Nothing("no request was acknowledged and nothing was delivered".to_owned());
     }
     let unknown = counted().filter(|p| p.judgement == Judgement::Unknown);

@@ -16,6 +16,7 @@ impl Judge {
         let what = match other.f.as_str() {
             "exit" => return self.exit(node, &other.value, names),
             "forbidden-line" => self.forbidden_line(node, &other.value),
+            "assertion" => Some(ReportContent::Asserted(other.value.clone())),
             "installed" if self.ledger.members.serves(node) => {
                 let hash = text("hash").and_then(|digits| u64::from_str_radix(digits, 16).ok());
                 if let Some(through) = other.value.get("through").and_then(Value::as_u64) {

@@ -8,10 +8,13 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::Judge;
+use crate::ledger::executions::is_execution;
 use crate::ledger::faults::Moment;
+use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::objects;
 use crate::ledger::requests::{Counting, Number};
 use crate::op::{Event, Kind, Names, Node, Op, Other};
+use crate::properties::test_commands;
 use crate::property::{Property, RecordedRequest};
 
 /// By the `f` of a request: the checkers that want it.
@@ -36,6 +39,22 @@ pub(super) fn wanted(checkers: &[Box<dyn Property>]) -> Wanted {
 }
 
 impl Judge {
+    /// Takes a client's op if it is part of the execution of a test, which is no request. Returns whether it is.
+    #[inline]
+    pub(super) fn execution(&mut self, op: &Op, client: u32, names: &Names) -> bool {
+        let Event::Other(other) = &op.event else { return false };
+        // A description's own requests may have any name and any fields.
+        let has_tests = || self.header.iter().any(|header| header.promises.contains_key(test_commands::NAME));
+        if !is_execution(other) || self.own.is_some() && !has_tests() {
+            return false;
+        }
+        let (node, faults) = (node_of(&other.value, names), self.ledger.faults.all().next());
+        if node.at() < MAX_NODES {
+            self.ledger.executions.take((client, node), (op.kind, self.last), &other.value, faults.is_some());
+        }
+        node.at() < MAX_NODES
+    }
+
     /// Passes a client's op to the checkers that want it. Returns whether any does.
     pub(super) fn wanted_request(&mut self, op: &Op, client: u32, names: &Names) -> bool {
         let Event::Other(other) = &op.event else { return false };

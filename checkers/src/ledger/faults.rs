@@ -199,6 +199,11 @@ impl FaultLedger {
         }
     }
 
+    /// All faults so far.
+    pub fn all(&self) -> impl Iterator<Item = &RecordedFault> {
+        self.past.iter().chain(self.open.values())
+    }
+
     /// All faults in the order of their requests, including those that were never lifted.
     pub fn into_all(self) -> Vec<RecordedFault> {
         let mut all = self.past;

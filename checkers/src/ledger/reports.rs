@@ -19,6 +19,8 @@ pub struct NodeReport {
 /// The content of a report.
 #[derive(Clone, Debug)]
 pub enum ReportContent {
+    /// One of its processes has evaluated an assertion; the value of the op.
+    Asserted(serde_json::Value),
     /// It leads this term.
     Leads(u64),
     /// It leads one of several groups, or a term that it does not name.

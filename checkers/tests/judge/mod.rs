@@ -13,6 +13,7 @@ mod members;
 mod mutations;
 mod outcome;
 mod own;
+mod own_tests;
 mod payments;
 mod queue;
 mod random;

@@ -123,6 +123,7 @@ fn op(line: &str) -> Option<(Process, Kind, Event)> {
             let pos = words.get(3).and_then(|pos| pos.strip_prefix('@')?.parse().ok());
             Event::Deliver { message: number(words[2], 'm')?, pos }
         }
+        "asserts" => other("assertion", serde_json::from_str(&words[2..].join(" ")).ok()?),
         "claims" => other("leader", serde_json::from_str(words[2]).ok()?),
         "leads" => Event::Leader { term: words[2].parse().ok()? },
         "follows" => {

@@ -16,6 +16,7 @@ mod locks;
 mod log;
 pub mod majority;
 mod members;
+pub mod own_tests;
 pub mod parts;
 mod past;
 mod payments;

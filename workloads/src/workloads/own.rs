@@ -17,6 +17,9 @@ use crate::setting::Setting;
 pub(super) const REQUEST: RequestType =
     RequestType { record: Record::Reply, fields, ..RequestType::new("request", "request_ok", "") };
 
+/// The name of the workload without requests, in which only the tests of a description run.
+pub const TESTS: &str = "tests";
+
 /// The most different requests that a final template stands for. Of more, so many are sent, evenly spread.
 pub const FINALS_MAX: u64 = 1_000;
 /// The key of a final request has its position among them, from 1, above so many bits.

@@ -1,0 +1,70 @@
+//! Assertions hold: no condition that must always hold is false, and no place that must be unreachable is reached.
+//!
+//! That an assertion is never reached says something about many runs, not about one. So it is no violation.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::ledger::Ledger;
+use crate::ledger::faults::Moment;
+use crate::op::Node;
+use crate::proof::{Point, Proof};
+use crate::property::{Ending, Finding, NodeReport, Property, ReportContent};
+use crate::tally::{Rank, Tally};
+use crate::text::{interned, quoted, shortened};
+
+struct Assertions {
+    tally: Tally<(Node, Moment, Value)>,
+    /// The messages of those that could have failed.
+    checked: BTreeSet<String>,
+}
+
+/// A checker of `assertions-hold`.
+pub fn assertions_hold() -> Box<dyn Property> {
+    Box::new(Assertions { tally: Tally::new(), checked: BTreeSet::new() })
+}
+
+impl Property for Assertions {
+    fn reported(&mut self, _: &Ledger, report: &NodeReport) {
+        let ReportContent::Asserted(value) = &report.what else { return };
+        let has_failed = match value["kind"].as_str() {
+            Some("always") => value["condition"] == false,
+            Some("unreachable") => true,
+            _ => return,
+        };
+        self.checked.insert(value["message"].as_str().unwrap_or_default().to_owned());
+        if has_failed {
+            self.tally.add(None, Rank::First, report.at.index, || (report.node, report.at, value.clone()));
+        }
+    }
+
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        Finding::of_safety(self.tally.map(|(node, at, value)| proof(node, at, &value, end)), self.checked.len() as u64)
+    }
+}
+
+fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
+    let text = |key: &str| value[key].as_str().unwrap_or_default();
+    let (name, message) = (end.name(node), quoted(text("message")));
+    let what = match text("kind") {
+        "always" => format!("found {message} to be false"),
+        _ => format!("reached {message}, which must be unreachable"),
+    };
+    let place = Some(text("place")).filter(|place| !place.is_empty()).map(|place| format!(" at {place}"));
+    let details = Some(value["details"].to_string()).filter(|details| !["null", "{}"].contains(&details.as_str()));
+    let brief = details.as_ref().map(|details| match details.char_indices().nth(200) {
+        Some((end, _)) => format!("; details: {}...", &details[..end]),
+        None => format!("; details: {details}"),
+    });
+    let fact = details.map_or("it has no details".to_owned(), |details| details.chars().take(2_000).collect());
+    let (process, place) = (shortened(text("process")), place.unwrap_or_default());
+    Proof {
+        sentence: format!("{process} on {name} {what}{place}{}", brief.unwrap_or_default()),
+        points: vec![Point::known(at, name, format!("fails an assertion in {process}"), fact)],
+        nodes: [node].into_iter().chain(end.processes.iter().copied().filter(|other| *other != node)).collect(),
+        messages: Vec::new(),
+        shape: interned(text("message")),
+        consequence_of: None,
+    }
+}
