@@ -29,6 +29,9 @@ pub struct Reached {
     /// How often each named event happened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub events: BTreeMap<String, u64>,
+    /// How often each assertion was reached that some run should reach.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub assertions: BTreeMap<String, u64>,
     /// The planned faults that were skipped.
     pub skipped_faults: u64,
     /// In a search: the behaviours that no run had shown before.
@@ -48,7 +51,7 @@ pub struct Reached {
 pub struct Unreached {
     /// The system, with all its workloads.
     pub system: String,
-    /// `action` or `event`.
+    /// `action`, `event` or `assertion`.
     pub kind: String,
     /// Its name in the description.
     pub name: String,
@@ -71,8 +74,9 @@ impl Reached {
         self.restarts = self.restarts.saturating_add(other.restarts);
         self.skipped_faults = self.skipped_faults.saturating_add(other.skipped_faults);
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
-        let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected];
-        for (sums, counts) in sums.into_iter().zip([&other.actions, &other.events, &other.faults, &other.expected]) {
+        let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
+        let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];
+        for (sums, counts) in sums.into_iter().zip(counts) {
             for (name, count) in counts {
                 let sum = sums.entry(name.clone()).or_default();
                 *sum = sum.saturating_add(*count);
@@ -82,7 +86,7 @@ impl Reached {
     }
 
     fn has_names(&self) -> bool {
-        !self.actions.is_empty() || !self.events.is_empty()
+        !self.actions.is_empty() || !self.events.is_empty() || !self.assertions.is_empty()
     }
 
     /// Whether there is more to say than zeros.
@@ -98,6 +102,10 @@ impl Reached {
         parts.extend(
             named.filter(|(_, counts)| !counts.is_empty()).map(|(kind, counts)| format!("{kind}: {}", listed(counts))),
         );
+        if !self.assertions.is_empty() {
+            let reached = self.assertions.values().filter(|count| **count > 0).count();
+            parts.push(format!("{reached} of {}", counted(self.assertions.len(), "assertion", "assertions")));
+        }
         if self.skipped_faults > 0 {
             parts.push(counted(self.skipped_faults, "planned fault skipped", "planned faults skipped"));
         }
@@ -129,7 +137,9 @@ pub(super) fn unreached(runs: &[&RunLine]) -> Vec<Unreached> {
     let mut is_reached: BTreeMap<(&str, &str, &str), bool> = BTreeMap::new();
     for (run, reached) in runs.iter().filter_map(|run| Some((run, run.reached.as_ref()?))) {
         let system = run.system.strip_suffix(&format!(" ({})", run.workload)).unwrap_or(&run.system);
-        for (kind, counts) in [("action", &reached.actions), ("event", &reached.events)] {
+        for (kind, counts) in
+            [("action", &reached.actions), ("event", &reached.events), ("assertion", &reached.assertions)]
+        {
             counts.iter().for_each(|(name, count)| *is_reached.entry((system, kind, name)).or_default() |= *count > 0);
         }
     }
@@ -155,7 +165,13 @@ pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
 /// A line for each system with actions or events that it never reached.
 pub(super) fn never(summary: &Summary) -> Vec<String> {
     let line = |all: &[Unreached]| {
-        let names: Vec<String> = all.iter().map(|one| format!("{} {}", one.kind, one.name)).collect();
+        let names: Vec<String> = all
+            .iter()
+            .map(|one| match &*one.kind {
+                "assertion" => format!("assertion {:?}", one.name),
+                kind => format!("{kind} {}", one.name),
+            })
+            .collect();
         format!("never reached by {}: {}", all[0].system, names.join(", "))
     };
     summary.unreached.chunk_by(|one, next| one.system == next.system).map(line).collect()

@@ -3,6 +3,7 @@
 pub mod commands;
 pub mod doctor;
 mod of_campaigns;
+mod of_clusters;
 mod of_histories;
 mod of_lectures;
 mod of_maelstrom;
@@ -17,10 +18,11 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Args as _, CommandFactory, FromArgMatches, Parser};
+use clap::{Args as _, CommandFactory, FromArgMatches, Parser, Subcommand as _};
 use temblor_node::NodeArgs;
 
 use crate::systems::System;
+use of_clusters::ClusterVerb;
 use of_searches::SearchArgs;
 
 pub use crate::config::durations::parse_us;
@@ -123,22 +125,42 @@ pub enum Verb {
     Machine(MachineArgs),
 }
 
+/// The flags that [`Cli`] lacks.
+#[derive(Debug, Default)]
+struct Flags {
+    search: SearchArgs,
+    /// That of `new system`.
+    test: Option<String>,
+}
+
+/// What a command line asks for.
+enum Asked {
+    Verb(Box<Cli>, Flags),
+    OnCluster(Box<ClusterVerb>),
+}
+
 /// The verbs that people need, in the order in which they need them.
-const FIRST: &[&str] = &["run", "explain", "report", "replay", "shrink", "new", "campaign"];
+const FIRST: &[&str] = &["run", "explain", "report", "replay", "shrink", "new", "campaign", "up", "ctl"];
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
     ordered(extended())
 }
 
-/// The command line with the flags that [`Cli`] lacks.
+/// The command line with the verbs and flags that [`Cli`] lacks.
 fn extended() -> clap::Command {
     let extend = |verb: clap::Command| {
         let about = verb.get_about().cloned().unwrap_or_default();
         SearchArgs::augment_args(verb).about(about)
     };
-    Cli::command()
-        .mut_subcommands(|verb| if of_searches::VERBS.contains(&verb.get_name()) { extend(verb) } else { verb })
+    let command = Cli::command();
+    let about = command.get_about().cloned().unwrap_or_default();
+    ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
+        name if of_searches::VERBS.contains(&name) => extend(verb),
+        "new" => verb
+            .mut_subcommands(|what| if what.get_name() == "system" { what.arg(of_nodes::test_flag()) } else { what }),
+        _ => verb,
+    })
 }
 
 fn ordered(command: clap::Command) -> clap::Command {
@@ -158,25 +180,31 @@ fn ordered(command: clap::Command) -> clap::Command {
 /// Does what this process's command line asks for. To be called before there is any other thread.
 pub fn main() -> ExitCode {
     match read_by(command) {
-        Ok((Cli { verb: Verb::Node(node) }, _)) => temblor_node::main(&node),
-        Ok((cli, search)) => ExitCode::from(commands::begin_with(cli, &search)),
+        Ok(Asked::Verb(cli, flags)) => match *cli {
+            Cli { verb: Verb::Node(node) } => temblor_node::main(&node),
+            cli => ExitCode::from(commands::begin_with(cli, &flags)),
+        },
+        Ok(Asked::OnCluster(verb)) => ExitCode::from(commands::begin_on_cluster(&verb)),
         Err(answer) => ExitCode::from(commands::print_notice(&answer)),
     }
 }
 
-/// Reads this process's command line, without the flags of searches.
+/// Reads this process's command line, without the verbs and flags that [`Cli`] lacks.
 ///
 /// # Errors
 /// Something is wrong with it; or it asks for help or the version, which is then the text of the error.
 pub fn read() -> Result<Cli, clap::Error> {
-    Ok(read_by(|| ordered(Cli::command()))?.0)
+    match read_by(|| ordered(Cli::command()))? {
+        Asked::Verb(cli, _) => Ok(*cli),
+        Asked::OnCluster(_) => unreachable!("this command line has no such verb"),
+    }
 }
 
-fn read_by(command: fn() -> clap::Command) -> Result<(Cli, SearchArgs), clap::Error> {
+fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     crate::host::info::play_temblor();
     let words: Vec<OsString> = std::env::args_os().collect();
     if let Some(node) = node(&words) {
-        return Ok((Cli { verb: Verb::Node(node) }, SearchArgs::default()));
+        return Ok(Asked::Verb(Box::new(Cli { verb: Verb::Node(node) }), Flags::default()));
     }
     let words = ["--bin", "--upgrade-to"].into_iter().fold(words, joined);
     let mut command = command();
@@ -184,6 +212,9 @@ fn read_by(command: fn() -> clap::Command) -> Result<(Cli, SearchArgs), clap::Er
         Some(text) if error.kind() == ErrorKind::UnknownArgument => clap::Error::raw(ErrorKind::InvalidValue, text),
         _ => error,
     })?;
+    if matches.subcommand_name().is_some_and(ClusterVerb::has_subcommand) {
+        return Ok(Asked::OnCluster(Box::new(ClusterVerb::from_arg_matches(&matches)?)));
+    }
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     if let (Verb::Run(RunArgs { system, wishes, .. }) | Verb::Plan(PlanArgs { system, wishes, .. }), Some((_, flags))) =
         (&mut cli.verb, matches.subcommand())
@@ -195,10 +226,13 @@ fn read_by(command: fn() -> clap::Command) -> Result<(Cli, SearchArgs), clap::Er
         command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
     };
     let Some((_, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
-        return Ok((cli, SearchArgs::default()));
+        let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
+        let test = system.and_then(|flags| flags.try_get_one::<String>("test").ok()?).cloned();
+        return Ok(Asked::Verb(Box::new(cli), Flags { test, ..Flags::default() }));
     };
     let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
-    Ok((cli, SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? }))
+    let search = SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? };
+    Ok(Asked::Verb(Box::new(cli), Flags { search, test: None }))
 }
 
 /// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
@@ -247,6 +281,7 @@ Examples:
   temblor new node --lang go my-broadcast
   temblor new node --lang rust -w lin-kv my-store
   temblor new system my-store -- ./my-store --listen={address}:8080
+  temblor new system my-store --test 'pytest tests' -- ./my-store {address}:80
   temblor new system my-store --lang go -- python3 store.py --peers={peers}
 
 Each node of a system has its own {address} and its own folder, {data}. {peers}

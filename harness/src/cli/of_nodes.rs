@@ -53,6 +53,13 @@ pub struct NewSystemArgs {
     pub command: Vec<String>,
 }
 
+/// The flag of `new system` that [`NewSystemArgs`] lacks.
+pub(super) fn test_flag() -> clap::Arg {
+    let help = "Write no adapter: this command makes the load, and its exit code judges";
+    let flag = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
+    flag.value_parser(clap::builder::NonEmptyStringValueParser::new())
+}
+
 /// A name that is also valid as a file name everywhere.
 fn parse_name(text: &str) -> Result<String, String> {
     if ["adapter", "campaign"].contains(&text) {

@@ -159,6 +159,15 @@ fn irregular(what: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidInput, what)
 }
 
+/// Calls `open` with a path to a socket that is short enough for one, however deep its folder is.
+pub(crate) fn by_short_path<T>(socket: &Path, open: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+    use std::os::fd::AsRawFd as _;
+    let parts = socket.parent().zip(socket.file_name()).filter(|_| socket.as_os_str().len() > 100);
+    let Some((folder, name)) = parts else { return open(socket) };
+    let folder = std::fs::File::open(folder)?;
+    open(&Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name))
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;

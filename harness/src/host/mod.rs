@@ -8,6 +8,7 @@ pub mod info;
 pub(crate) mod load;
 pub mod paths;
 pub(crate) mod pattern;
+pub(crate) mod relay;
 pub(crate) mod size;
 pub(crate) mod stop_signals;
 pub mod terminal;

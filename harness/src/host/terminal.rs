@@ -54,6 +54,31 @@ const ERASE: &str = "\r\u{1b}[K";
 /// Whether the last line of the terminal is a status.
 static HAS_STATUS: AtomicBool = AtomicBool::new(false);
 
+/// Whether this process makes one run, which tells what happens in it.
+static FOLLOWS_RUNS: AtomicBool = AtomicBool::new(false);
+
+/// Lets [`news`] be printed.
+pub(crate) fn follow_runs() {
+    FOLLOWS_RUNS.store(true, Ordering::Relaxed);
+}
+
+/// Prints what has just happened in a run, unless it is one of many.
+pub(crate) fn news(text: &str) {
+    if FOLLOWS_RUNS.load(Ordering::Relaxed) {
+        progress(text);
+    }
+}
+
+/// Whether a person types the input and reads the output.
+pub(crate) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && is_watched()
+}
+
+/// stdout and stderr for a command that the user has typed. It may control the terminal, as it may anywhere.
+pub(super) fn unfiltered() -> (Box<dyn Write + Send>, Box<dyn Write + Send>) {
+    (Box::new(io::stdout()), Box::new(io::stderr()))
+}
+
 /// Prints a result on stdout. A reader that has gone away (`| head`) is not an error.
 pub fn answer(text: &str) -> Result<()> {
     print(&escaped(text))

@@ -93,7 +93,9 @@ fn steps(witness: &Witness, diagram: &Diagram, style: Style) -> String {
         text.push_str(&format!("  {number:>2} {time:>13}  {who}  {first}  {}\n", diagram.file_line(at, step)));
         done.iter().skip(1).for_each(|line| text.push_str(&format!("{indent}{line}\n")));
         if !cycle.as_ref().is_some_and(|cycle| cycle.explains(step)) {
-            text.push_str(&lines(&step.fact, &indent, style, Paint::Faint));
+            // The output of a program needs the whole width.
+            let indent = if step.fact.contains('\n') { "     | " } else { &indent };
+            text.extend(step.fact.lines().map(|line| lines(line, indent, style, Paint::Faint)));
         }
     }
     text

@@ -11,6 +11,7 @@ use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::store::ranking::{broken, names};
+use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// With fewer requests, the time to recover is mostly the wait for the next one.
 const REQUESTS_MIN: u64 = 20;
@@ -43,11 +44,12 @@ pub fn figures(verdict: &Verdict) -> Vec<String> {
 /// The same with the outages of a real system.
 pub(crate) fn figures_with(verdict: &Verdict, outages: Option<&[Outage]>) -> Vec<String> {
     let outages = outages.filter(|_| verdict.counts.invoked > 0);
-    let always = [happened(&verdict.counts), faults(&verdict.counts)];
+    let has_tests = verdict.properties.iter().any(|of| of.property == TESTS_PASS && of.promised.is_some());
+    let always = (verdict.counts.invoked > 0 || !has_tests).then(|| happened(&verdict.counts));
+    let always = always.into_iter().chain([faults(&verdict.counts)]);
     let disks =
         verdict.disk_profile().map(|profile| format!("disks: served by temblor, with the guarantees of {profile}"));
     always
-        .into_iter()
         .chain(disks)
         .chain(outages.map_or_else(|| Vec::from_iter(recoveries(&verdict.counts)), super::outages::figures))
         .chain(visibility(verdict))

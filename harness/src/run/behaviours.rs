@@ -13,6 +13,7 @@ use temblor_workloads::plan::{Behaviour, Call};
 use super::conductor::Conductor;
 use super::node;
 use crate::host::pattern::{contains, template};
+use crate::systems::daemons::test_commands::When;
 
 /// The most behaviours of a run. A log of random words has no end of them.
 const BEHAVIOURS_MAX: usize = 3_000;
@@ -99,7 +100,9 @@ impl Conductor<'_> {
 
     /// What a real system has shown, for [`OBSERVED`].
     pub(crate) fn observed(&self) -> serde_json::Value {
-        let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0;
+        // Without the time of a start, a search puts no faults into it. Tests have to come before them.
+        let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
+        let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
         json!(Observed {
             sightings: self.sightings.values().cloned().collect(),
             effective: self.recorder.effective.iter().flatten().copied().collect(),

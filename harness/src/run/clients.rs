@@ -59,7 +59,8 @@ impl Clients {
         }
     }
 
-    fn make(&mut self) -> u32 {
+    /// A client that has never been used.
+    pub(super) fn make(&mut self) -> u32 {
         self.made += 1;
         self.made
     }

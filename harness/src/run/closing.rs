@@ -57,13 +57,19 @@ impl Conductor<'_> {
             self.orders.push(Order::Watch);
             self.phase = Phase::Rewriting(self.now_ns, conclusion);
         } else {
-            self.drained(conclusion);
+            self.conclude_run(conclusion);
         }
+    }
+
+    /// Ends the run after its last tests, if it has any.
+    pub(super) fn conclude_run(&mut self, conclusion: Conclusion) {
+        if self.layout.tests.is_empty() { self.drained(conclusion) } else { self.look_at_final_tests(conclusion, None) }
     }
 
     /// Ends the run, with notes about everything that is still open.
     pub(super) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
         self.abandon(None, ("timeout", "no answer by the end of the drain"));
+        self.end_executions(None, "the run ended");
         self.note_skipped_faults();
         self.note_forced_scenes();
         self.note_versions();

@@ -56,6 +56,11 @@ impl Conductor<'_> {
         self.is_member(node) && self.layout.roles[self.layout.role_of(node)].serves
     }
 
+    /// Whether tests make all the load.
+    pub(super) fn has_only_tests(&self) -> bool {
+        !self.layout.tests.is_empty() && self.layout.roles.iter().all(|role| !role.serves)
+    }
+
     /// All such nodes.
     pub(super) fn serving(&self) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.serves(*node)).collect()

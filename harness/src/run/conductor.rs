@@ -12,8 +12,10 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Aim, Plan, STARTS};
 use temblor_workloads::workloads::{self, Workload};
 
+use super::assertions::Assertions;
 use super::behaviours::Sightings;
 use super::clients::Clients;
+use super::executions::Executions;
 use super::first_start::FirstStart;
 use super::lateness::Samples;
 use super::nemesis::{Active, Rollout};
@@ -23,13 +25,16 @@ use super::order::{Event, Lateness, Life, Misdeed, Order};
 use super::overtime::Overtime;
 use super::phases::{PATIENCE, Phase};
 use super::reached::Reached;
+use super::readiness::Readiness;
 use super::reads::FinalReads;
 use super::recorder::{Recorder, Type};
 use super::recovery::{Extent, Recovery};
 use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
+use super::scripts::Scripts;
 use super::setup::{Startup, is_step};
+use super::test_turns::Turns;
 use super::triggers::Triggers;
 use super::waiting::Waiting;
 use crate::run::client_op::Asked;
@@ -76,6 +81,13 @@ pub struct Conductor<'a> {
     pub(super) sightings: Sightings,
     pub(super) first_start: FirstStart,
     pub(super) overtime: Overtime,
+    pub(super) executions: Executions,
+    pub(super) turns: Turns,
+    pub(super) readiness: Readiness,
+    pub(super) scripts: Scripts,
+    pub(super) assertions: Assertions,
+    /// What a person who follows the run should learn at once.
+    pub(crate) news: Vec<String>,
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
     /// The lateness that excuses a restarted node that is not ready, if any does.
@@ -158,6 +170,12 @@ impl<'a> Conductor<'a> {
             sightings: Sightings::new(),
             first_start: FirstStart::default(),
             overtime: Overtime::default(),
+            executions: Executions::default(),
+            turns: Turns::default(),
+            readiness: Readiness::default(),
+            scripts: Scripts::default(),
+            assertions: Assertions::default(),
+            news: Vec::new(),
             probe_rounds: 0,
             restart_lateness: None,
             skipped: BTreeMap::new(),
@@ -220,6 +238,8 @@ impl<'a> Conductor<'a> {
             Event::Overflowed { node, what } => self.overflowed(node, &what),
             Event::Forgotten(fault) => self.forgotten(fault),
             Event::Administered { fault, outcome, .. } if self.attempted(fault, &outcome) => {}
+            Event::Administered { fault, outcome, .. } if self.executed(fault, &outcome) => {}
+            Event::Administered { fault, outcome, .. } if self.checked_readiness(fault, &outcome) => {}
             Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
             Event::Weighed(lateness) => self.weighed(lateness),
@@ -266,6 +286,10 @@ impl<'a> Conductor<'a> {
         self.set_time(now_ns);
         self.end_overdue_waits();
         self.sample_lateness();
+        if !self.layout.tests.is_empty() {
+            self.advance_scripts();
+            self.advance_tests();
+        }
         let due = self.schedule.pop(now_ns);
         if let Some(due) = due {
             self.act(due);
@@ -276,11 +300,13 @@ impl<'a> Conductor<'a> {
 
     /// When the next entry is due, in ns.
     pub fn next_ns(&self) -> Option<u64> {
-        self.schedule.next_ns().into_iter().chain(self.triggers.next_ns()).chain(self.samples.next_ns).min()
+        let of_tests = self.layout.tests.first().and_then(|_| self.next_test_ns());
+        [self.schedule.next_ns(), self.triggers.next_ns(), self.samples.next_ns, of_tests].into_iter().flatten().min()
     }
 
     /// The orders for the ground. Their causes have already been written.
     pub fn orders(&mut self) -> Vec<Order> {
+        self.excuse_executions();
         self.recorder.write();
         std::mem::take(&mut self.orders)
     }
@@ -372,6 +398,7 @@ impl<'a> Conductor<'a> {
     /// Records a node's misbehaviour. The user sees only the first one.
     pub(super) fn explain(&mut self, node: usize, what: String) {
         if !std::mem::replace(&mut self.nodes[node].is_troubled, true) {
+            self.news.extend(self.is_scripted().then(|| format!("{} {what}", self.name(node))));
             self.orders.push(Order::Explain { node, what });
         }
     }
@@ -424,6 +451,7 @@ impl<'a> Conductor<'a> {
         }
         self.end_pauses_of(node);
         self.end_actions_of(node);
+        self.end_executions(Some(node), "its own machine ended");
         self.retry_upgrade_command_of(node);
         self.end_shutdown_of(node);
         self.end_daemon_faults_of(node, of_daemon);

@@ -6,7 +6,10 @@ use super::conductor::Conductor;
 use super::order::{Lateness, Order};
 use super::recorder::Type;
 
-/// The samples of a run whose system promises to serve within a bound. Each covers a quarter of it.
+/// How long a sample is in a run with tests, which have limits, in ns.
+const OF_TESTS_NS: u64 = 5_000_000_000;
+
+/// The samples of such a run, or of one whose system promises to serve within a bound. Then each covers a quarter of it.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
     /// When the next one is due, in ns.
@@ -51,6 +54,7 @@ impl Conductor<'_> {
     }
 
     fn sample_ns(&self) -> Option<u64> {
-        self.guarantees.serves_within_us.map(|us| us.saturating_mul(250))
+        let of_tests = self.layout.tests.first().filter(|_| !self.is_scripted()).map(|_| OF_TESTS_NS);
+        self.guarantees.serves_within_us.map(|us| us.saturating_mul(250)).or(of_tests)
     }
 }

@@ -183,6 +183,17 @@ pub enum Admin {
     Upgrade(&'static str),
     /// Run the command that shows whether the node is ready.
     CheckReady,
+    /// Run a test of the description.
+    Test {
+        /// Its position.
+        test: usize,
+        /// The node whose words it gets.
+        server: usize,
+        /// Its seed.
+        seed: u32,
+    },
+    /// Run this command for a script.
+    Execute(Vec<String>),
     /// Do something to the daemon with this name alone.
     Daemon(String, DaemonOrder),
 }

@@ -29,10 +29,15 @@ pub(super) struct Overtime {
 }
 
 impl<'a> Conductor<'a> {
-    /// The fault of the plan that has this id, or that was repeated under it.
+    /// The fault of the plan or of a script that has this id, or that was repeated under it.
     pub(super) fn planned(&self, id: u32) -> Option<&'a Fault> {
         let faults = &self.task.plan.faults;
-        self.overtime.repeated.get(&id).map(|at| &faults[*at]).or_else(|| faults.iter().find(|fault| fault.id == id))
+        self.overtime
+            .repeated
+            .get(&id)
+            .map(|at| &faults[*at])
+            .or_else(|| faults.iter().find(|fault| fault.id == id))
+            .or_else(|| self.scripts.faults.get(&id).copied())
     }
 
     /// The aim of the fault with this id.

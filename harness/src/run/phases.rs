@@ -34,6 +34,13 @@ pub(super) enum Phase {
     Starting(u64),
     /// Some are late. The ground was asked whether they had enough processor time.
     Excusing,
+    /// The tests before the faults are running.
+    Preparing {
+        /// The time of the next check, in ns.
+        look_ns: u64,
+        /// When the nodes were ready, in ns.
+        since_ns: u64,
+    },
     /// The main phase. It, or its current scene, ends then, in ns.
     Main(u64),
     /// The main phase waits for the system before a scene.
@@ -67,6 +74,17 @@ pub(super) enum Phase {
     Rewriting(u64, Conclusion),
     /// That is over. The ground was asked whether harness or nodes were late.
     Rewritten(Conclusion),
+    /// The tests of the main phase are ending, or those after the heal are running.
+    Judging {
+        /// The time of the next check, in ns.
+        look_ns: u64,
+        /// When the latter began, in ns.
+        since_ns: Option<u64>,
+        /// What the drain has shown.
+        conclusion: Conclusion,
+    },
+    /// They are over. The ground was asked whether harness or nodes were late since they began.
+    Judged(u64, Conclusion),
     /// The run is over.
     Over,
 }
@@ -123,7 +141,9 @@ impl Conductor<'_> {
             Phase::Main(until_ns) => return *until_ns,
             Phase::Waiting(wait) => return wait.look_ns,
             Phase::Draining(drain) => return drain.look_ns,
-            Phase::Rewriting(look_ns, _) => return *look_ns,
+            Phase::Rewriting(look_ns, _) | Phase::Preparing { look_ns, .. } | Phase::Judging { look_ns, .. } => {
+                return *look_ns;
+            }
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
@@ -138,6 +158,7 @@ impl Conductor<'_> {
             | Phase::Weighing { .. }
             | Phase::Closing(_)
             | Phase::Rewritten(_)
+            | Phase::Judged(..)
             | Phase::Over => return u64::MAX,
         };
         let is_idle = self.schedule.next_ns().is_none_or(|next_ns| next_ns > self.now_ns);
@@ -152,6 +173,8 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         match std::mem::replace(&mut self.phase, Phase::Over) {
             Phase::Starting(_) => self.end_start(),
+            Phase::Preparing { since_ns, .. } => self.look_at_preparation(since_ns),
+            Phase::Judging { since_ns, conclusion, .. } => self.look_at_final_tests(conclusion, since_ns),
             Phase::Main(_) => match self.next_scene() {
                 Some(wait) => self.look_at_scene(wait),
                 None => self.end_main_phase(),
@@ -167,7 +190,7 @@ impl Conductor<'_> {
             Phase::Healing { .. } => self.drain(),
             Phase::Draining(drain) => self.look_at_drain(drain),
             Phase::Reading(_, met) if self.read_next_finals() => {
-                self.phase = Phase::Reading(self.now_ns + READ_TIMEOUT_NS, met)
+                self.phase = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met)
             }
             Phase::Reading(_, met) => {
                 self.orders.push(Order::Weigh);
@@ -183,12 +206,16 @@ impl Conductor<'_> {
             | Phase::Weighing { .. }
             | Phase::Closing(_)
             | Phase::Rewritten(_)
+            | Phase::Judged(..)
             | Phase::Over) => self.phase = phase,
         }
         true
     }
 
     fn end_main_phase(&mut self) {
+        if self.close_tests() {
+            return;
+        }
         if self.overtime.until_ns.is_none() {
             self.drop_waits();
             self.keep_version_changes();
@@ -216,7 +243,7 @@ impl Conductor<'_> {
         self.report.notes.push(format!("interrupted by {reason}; temblor judges the history so far"));
         match self.phase {
             // Nothing has been asked of it, so there is nothing to wait for.
-            Phase::Starting(_) | Phase::Excusing if self.task.is_real => {
+            Phase::Starting(_) | Phase::Excusing | Phase::Preparing { .. } if self.task.is_real => {
                 self.recorder.nemesis(Type::Ok, "drained", &json!({}));
                 self.phase = Phase::Over;
             }
@@ -257,7 +284,7 @@ impl Conductor<'_> {
                 self.report.lateness = lateness;
                 self.orders.push(Order::Watch);
                 self.read_in_the_end();
-                self.phase = Phase::Reading(self.now_ns + READ_TIMEOUT_NS, met);
+                self.phase = Phase::Reading(self.now_ns + self.longest_timeout_ns(), met);
             }
             Phase::Closing(met) => {
                 let is_met = met && self.obligations.met();
@@ -273,6 +300,14 @@ impl Conductor<'_> {
                     self.record_lateness(lateness, self.rewrite.begun_ns, self.task.bound_ms * 1_000_000);
                 }
                 if let Phase::Rewritten(conclusion) = std::mem::replace(&mut self.phase, Phase::Over) {
+                    self.conclude_run(conclusion);
+                }
+            }
+            Phase::Judged(since_ns, _) => {
+                if let Some(limit_us) = self.executions.missed_limit_us {
+                    self.record_lateness(lateness, since_ns, limit_us * 1_000);
+                }
+                if let Phase::Judged(_, conclusion) = std::mem::replace(&mut self.phase, Phase::Over) {
                     self.drained(conclusion);
                 }
             }
@@ -326,6 +361,7 @@ impl Conductor<'_> {
     /// Lifts all faults, so that all nodes run again.
     pub(super) fn heal(&mut self) {
         self.leave_faulty();
+        self.heal_tests();
         self.sample_lateness();
         for id in self.faults.keys() {
             self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
@@ -333,7 +369,8 @@ impl Conductor<'_> {
         let mut span_ns = HEAL_TIMEOUT_NS;
         let may_restart =
             |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
-        if self.awaits_recovery() && self.task.plan.faults.iter().any(may_restart) || self.is_in_first_start() {
+        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().copied());
+        if self.awaits_recovery() && faults.any(may_restart) || self.is_in_first_start() {
             self.orders.push(Order::Watch);
             span_ns = self.ready_ns();
         }
@@ -379,6 +416,9 @@ impl Conductor<'_> {
         if self.needs_an_effect() && !self.recorder.has_effect {
             value["planned_faults"] = json!(self.task.plan.faults.len());
         }
+        if self.has_only_tests() {
+            value["unasked"] = true.into();
+        }
         self.recorder.nemesis(kind, "heal", &value);
         self.orders.push(Order::Watch);
         self.obligations.recount();
@@ -407,6 +447,7 @@ impl Conductor<'_> {
         let is_unseen = self.workload.settles_unseen && !self.follows_polls();
         let is_hidden = self.task.is_real && (is_unseen || !self.obligations.is_exact());
         let calm_ns = match self.task.plan.settle_us {
+            _ if self.has_only_tests() && !self.awaits_settling() => CALM_NS.min(bound_ns),
             None if !is_hidden => bound_ns / 10 + 50_000_000,
             Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
             _ => bound_ns,
@@ -422,6 +463,8 @@ impl Conductor<'_> {
             self.task.is_real && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         // Nothing shows when a daemon is ready that was started alone, so it gets as much time as a node.
         let waited_ns = now_ns.saturating_sub(drain.begun_ns.max(self.daemons_ready_ns));
+        let waited_ns =
+            if is_answered { waited_ns } else { waited_ns.saturating_sub(self.longest_timeout_ns() - TIMEOUT_NS) };
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
         if drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || waited_ns >= bound_ns || is_gone {
             self.orders.push(Order::Weigh);

@@ -73,6 +73,9 @@ impl Conductor<'_> {
             declared.actions.iter().map(|of| (&of.name, succeeded(&of.name))).collect();
         let events: BTreeMap<&String, &u64> = declared.events.iter().map(|name| (name, &0)).chain(events).collect();
         facts["reached"] = json!({ "restarts": restarts, "actions": actions, "events": events });
+        if !self.assertions.reached.is_empty() {
+            facts["reached"]["assertions"] = json!(self.assertions.reached);
+        }
         if !self.leaders.is_empty() {
             facts["reached"]["elections"] = json!(elections);
         }

@@ -88,7 +88,9 @@ impl Conductor<'_> {
 
     fn read_each(&mut self, all: Vec<(usize, Asked)>) {
         let mut sent = vec![0; self.nodes.len()];
-        for (node, asked) in all {
+        for (node, asked) in
+            Vec::from_iter(all.into_iter().filter(|(node, asked)| self.of_its_role(*node, *asked) == *node))
+        {
             self.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
             sent[node] += 1;
             match asked.part_read().is_some() && sent[node] > FINALS_AT_ONCE {

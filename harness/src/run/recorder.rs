@@ -139,6 +139,18 @@ impl Recorder {
         self.end_client();
     }
 
+    /// Records an op of a client that sends none of the plan's requests. Its value fits in a line.
+    pub(super) fn any_client(&mut self, client: u32, kind: Type, f: &str, value: &Value, error: Option<(&str, &str)>) {
+        self.begin_op();
+        self.number(client.into());
+        self.line(kind, f, value);
+        if let Some((code, text)) = error {
+            self.buffer.truncate(self.buffer.len() - "}\n".len());
+            self.entry("error", &serde_json::json!([code, truncate::text(text)]));
+            self.text("}\n");
+        }
+    }
+
     /// Records a reply with a named value. The first parts of a long list have their own lines.
     pub fn returned(&mut self, request: ClientOp<'_>, name: &str, value: &Value) {
         self.returned_in(&Plan::default(), request, Some(name), value);

@@ -13,6 +13,7 @@ use super::replies::{result_in, server};
 use super::said::{Answer, Reply};
 use super::schedule::ScheduleEntry;
 use super::{large_values, truncate};
+use crate::host::text::seconds;
 use crate::run::client_op::Asked;
 
 /// The time-out of a request, in ns; then it ends as `info`.
@@ -68,6 +69,7 @@ impl Conductor<'_> {
 
     /// Sends a request of a taken client to `node`.
     pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
+        let (node, timeout_ns) = (self.of_its_role(node, asked), self.timeout_ns(asked));
         let pending = self.clients.ask(client, node, asked);
         let request = recorder::ClientOp { client, node: self.name(node), asked };
         self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
@@ -75,12 +77,29 @@ impl Conductor<'_> {
             return self.unsent(client, "the node is down");
         }
         let msg_id = pending.msg_id;
-        self.schedule.push(self.now_ns + TIMEOUT_NS, ScheduleEntry::Timeout(client, msg_id));
+        self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
             self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
         }
         let msg_id = if self.task.plan.surroundings.strict { self.clients.count(client, msg_id) } else { msg_id };
         self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
+    }
+
+    /// The node that gets a request that was meant for this one, if the description names a role for it.
+    pub(super) fn of_its_role(&self, node: usize, asked: Asked) -> usize {
+        let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
+        let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
+        let members = self.members_beside(self.layout.roles[role].nodes[0]);
+        members.get(self.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
+    }
+
+    fn timeout_ns(&self, asked: Asked) -> u64 {
+        self.layout.requests.get(asked.f()).and_then(|request| request.timeout_us).map_or(TIMEOUT_NS, |us| us * 1_000)
+    }
+
+    /// The longest time that any request may take, in ns.
+    pub(super) fn longest_timeout_ns(&self) -> u64 {
+        self.layout.requests.values().filter_map(|request| Some(request.timeout_us? * 1_000)).fold(TIMEOUT_NS, u64::max)
     }
 
     /// Handles a reply to a client. Only the fact that a late reply came matters, and a duplicate does not matter at all.
@@ -149,7 +168,8 @@ impl Conductor<'_> {
             if self.is_missed(&pending) {
                 self.nodes[pending.node].ignored.insert(msg_id);
             }
-            self.complete(client, pending, Type::Info, Some(("timeout", "no answer within 5 s")));
+            let text = format!("no answer within {} s", seconds(self.timeout_ns(pending.asked) / 1_000));
+            self.complete(client, pending, Type::Info, Some(("timeout", &text)));
             self.after_request(client, pending, Outcome::Unanswered);
         }
     }

@@ -83,7 +83,7 @@ impl Conductor<'_> {
     }
 
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
-    fn cut_short(&mut self, why: &str) {
+    pub(super) fn cut_short(&mut self, why: &str) {
         self.scenes.is_cut_short = true;
         self.report.notes.push(format!("the rest of the plan was left out, because {why}"));
         self.phase = Phase::Main(self.now_ns);
@@ -107,14 +107,27 @@ impl Conductor<'_> {
     /// Begins the next scene if the system works, or has had its time.
     pub(super) fn look_at_scene(&mut self, mut wait: Wait) {
         let plan = self.task.plan;
-        let is_calm =
-            !self.is_rebooting() && !self.is_acting() && !self.is_changing() && self.triggers.are_over(self.now_ns);
+        if self.is_quiet() {
+            wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.scenes.begun].wait_us * 1_000);
+        }
+        let is_calm = !self.is_quiet()
+            && !self.is_rebooting()
+            && !self.is_acting()
+            && !self.is_changing()
+            && self.triggers.are_over(self.now_ns);
         let is_ready =
             is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.is_in_first_start();
         if !is_ready {
             (wait.since, wait.was_ready) = (self.clients.latest(), false);
         }
-        let works = is_ready && (self.recovery.last_write > wait.since || plan.operations.is_empty());
+        let works = is_ready
+            && match self.has_only_tests() {
+                true => self.are_all_ready(),
+                false => self.recovery.last_write > wait.since || plan.operations.is_empty(),
+            };
+        if works || !is_ready || self.now_ns >= wait.until_ns {
+            self.forget_readiness();
+        }
         let is_gone = is_calm && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
             let scene = &plan.scenes[self.scenes.begun];

@@ -12,6 +12,9 @@ use crate::host::text::seconds;
 /// The pause between two attempts, in ns.
 pub(super) const RETRY_NS: u64 = 200_000_000;
 
+/// After failing for so long, a step shows why, in ns.
+const TOLD_NS: u64 = 3_000_000_000;
+
 /// The highest id that no step has.
 pub(super) const BELOW_STEPS: u32 = u32::MAX - 100_000;
 
@@ -35,6 +38,7 @@ struct Trial {
     retry_ns: Option<u64>,
     /// How the last one ended.
     failure: Option<String>,
+    is_told: bool,
 }
 
 /// The id under which a step runs. Those of faults count up from 1.
@@ -97,7 +101,11 @@ impl Conductor<'_> {
         let step = (u32::MAX - id) as usize;
         let Some(trial) = self.startup.tried.get_mut(&step) else { return false };
         trial.failure = failure(outcome);
-        if trial.failure.is_some() {
+        if let Some(why) = &trial.failure {
+            if self.now_ns - trial.begun_ns > TOLD_NS && !std::mem::replace(&mut trial.is_told, true) {
+                let (number, node) = (self.layout.setup[step].step + 1, self.layout.setup[step].node);
+                self.news.push(format!("set-up step {number} on {} still ends with {why}", self.task.plan.nodes[node]));
+            }
             trial.retry_ns = Some(self.now_ns + RETRY_NS);
             self.schedule.push(self.now_ns + RETRY_NS, ScheduleEntry::Turn(id));
         } else {
@@ -144,8 +152,12 @@ impl Conductor<'_> {
     fn try_next_step(&mut self, role: usize) {
         let Some(at) = self.next_step(role) else { return };
         let (now_ns, step) = (self.now_ns, &self.layout.setup[at]);
-        let trial =
-            self.startup.tried.entry(at).or_insert(Trial { begun_ns: now_ns, retry_ns: Some(0), failure: None });
+        let trial = self.startup.tried.entry(at).or_insert(Trial {
+            begun_ns: now_ns,
+            retry_ns: Some(0),
+            failure: None,
+            is_told: false,
+        });
         if trial.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
             self.orders.push(Order::Administer { fault: id_of(at), node: step.node, admin: Admin::SetUp(step.step) });
         }

@@ -18,7 +18,7 @@ impl Conductor<'_> {
     /// Ends the start, because all nodes are ready or have ended, or because the deadline has passed.
     pub(super) fn end_start(&mut self) {
         if self.has_started() {
-            return self.begin_main_phase();
+            return self.begin_tests();
         }
         if self.is_setting_up() || self.missing().any(|node| self.nodes[node].refusal.is_none()) {
             self.orders.push(Order::Weigh);
@@ -91,15 +91,22 @@ impl Conductor<'_> {
             && !self.recorder.has_effect
             && self.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
-        (matches!(self.phase, Phase::Starting(_) | Phase::Excusing) || is_untouched)
+        let is_untested = matches!(self.phase, Phase::Preparing { .. }) && self.turns.passed.is_empty();
+        (matches!(self.phase, Phase::Starting(_) | Phase::Excusing) || is_untouched || is_untested)
             && is_early
             && !self.nodes[node].is_expelled
     }
 
-    /// Ends the run at once. Nothing was tested, and the cause is more often the set-up than the system.
+    /// Ends the run at once, unless a script can look for the cause. That is more often the set-up than the system.
     pub(super) fn never_started(&mut self, node: usize, what: &str) {
         let value = json!({ "reason": format!("{} {what}", self.name(node)), "unstarted": true });
         self.recorder.nemesis(Type::Info, "interrupted", &value);
+        if self.is_scripted() {
+            self.scripts.has_failed_start = true;
+            self.news.push(format!("the cluster failed to start: {} {what}", self.name(node)));
+            return self.begin_main_phase();
+        }
+        self.end_executions(None, "the system never started");
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
         self.phase = Phase::Over;
     }

@@ -151,7 +151,9 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
     let ended = match executor {
-        Executor::Processes => executor::processes::run(&setup).await,
+        Executor::Processes => {
+            executor::processes::run_in(&setup, system.real().map(|_| system.setting(plan.nodes.clone()))).await
+        }
         Executor::Lockstep => virtual_time::carry_out(&setup, lockstep(&setup)),
         Executor::Sim => virtual_time::carry_out(&setup, system.simulated(&plan.nodes)?),
     };
@@ -235,6 +237,9 @@ fn record(order: &RunSpec<'_>) -> Result<Value> {
         "system": order.launch.real.as_deref().map(Real::identity),
         "machine": info::describe(),
     });
+    if let Some(script) = order.system.script() {
+        record["script"] = json!(script);
+    }
     if let Some(new) = &order.launch.upgrade {
         record["upgrade"] = json!({
             "bin": foreign.upgrade_to,

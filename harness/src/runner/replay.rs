@@ -21,6 +21,7 @@ use crate::host::info;
 use crate::host::text::{quoted, quoted_path};
 use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, unpacked, unzipped};
+use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_checker};
 use crate::systems::{System, upgrade};
@@ -56,6 +57,8 @@ pub struct PastRun {
     entered: Option<PathBuf>,
     /// How long a node could take to answer `init`, in us, if that was recorded.
     pub(crate) init_timeout_us: Option<u64>,
+    /// The command that has asked for its faults, if it is a run of `temblor up` with one.
+    pub(crate) script: Option<Script>,
     /// Whether the user has chosen other programs, and allowed them.
     is_admitted: bool,
     /// The unpacked files of an archive.
@@ -80,6 +83,7 @@ struct Record {
     node: Option<Program>,
     upgrade: Option<Upgrade>,
     run: Option<RunFacts>,
+    script: Option<Script>,
 }
 
 #[derive(Deserialize)]
@@ -139,6 +143,7 @@ impl PastRun {
             started_in: read.folder,
             entered: None,
             init_timeout_us: read.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
+            script: read.script.filter(|script| !script.command.is_empty()),
             is_admitted: false,
             _unpacked: None,
         })
@@ -148,7 +153,7 @@ impl PastRun {
     pub(crate) fn enter_its_folder(&mut self, out: &mut PathBuf) -> Result<()> {
         let (here, run) = (std::env::current_dir()?, self.origin.canonicalize()?);
         let description = Some(PathBuf::from(&self.plan.algorithm)).filter(|_| self.plan.algorithm.ends_with(".toml"));
-        if description.is_none() && self.foreign.is_none() {
+        if description.is_none() && self.foreign.is_none() && self.script.is_none() {
             return Ok(());
         }
         let programs = self.foreign.iter().flat_map(NodeCommand::all_files);
@@ -177,6 +182,12 @@ impl PastRun {
         let found = found.and_then(|system| system.serving(&self.plan.workload));
         let found = found.map(|system| system.played_by(self.foreign.as_ref()));
         found.map_err(|error| usage(format!("{} can't run again: {error}", self.origin.display())))
+    }
+
+    /// Checks that its plan is what has made its faults.
+    pub(crate) fn check_planned(&self) -> Result<()> {
+        let why = "its command has asked for the faults, so no plan stands for it; `temblor replay` starts that command again";
+        self.script.as_ref().map_or(Ok(()), |_| Err(usage(format!("{}: {why}", self.origin.display()))))
     }
 
     /// The arguments that select the system.
@@ -225,6 +236,7 @@ impl PastRun {
         if !self.is_admitted && (self.foreign.is_some() || launch.is_described()) {
             admit([&launch], &self.origin, consent)?;
         }
+        admit(&self.script.as_ref().and_then(Script::launch), &self.origin, consent)?;
         if let (true, Ok(history)) = (!self.plan.requests.is_empty(), History::open(&self.folder)) {
             admit_checker(&history, consent);
         }

@@ -27,6 +27,8 @@ use crate::host::trusted;
 pub(crate) const HERE: &str = "{here}";
 /// The word for the file with the history.
 pub(crate) const HISTORY: &str = "{history}";
+/// The variable with the folder of the logs.
+const LOGS: &str = "TEMBLOR_LOGS";
 /// The longest time limit of a checker, in us.
 pub(crate) const LIMIT_MAX_US: u64 = 3_600_000_000;
 /// The most characters of a command that a message shows.
@@ -85,12 +87,17 @@ impl<'a> Program<'a> {
         trusted::insert(&self.identity());
     }
 
-    /// Its answer about the first `ops` lines of a history.
-    pub(crate) fn ask<R: Read>(&self, history: impl FnOnce() -> Result<R>, ops: u64) -> Answer {
-        self.answer(history, ops).unwrap_or_else(Answer::unknown)
+    /// Its answer about the first `ops` lines of a history, which may have a folder of logs.
+    pub(crate) fn ask<R: Read>(&self, history: impl FnOnce() -> Result<R>, ops: u64, logs: Option<&Path>) -> Answer {
+        self.answer(history, ops, logs).unwrap_or_else(Answer::unknown)
     }
 
-    fn answer<R: Read>(&self, history: impl FnOnce() -> Result<R>, ops: u64) -> Result<Answer, String> {
+    fn answer<R: Read>(
+        &self,
+        history: impl FnOnce() -> Result<R>,
+        ops: u64,
+        logs: Option<&Path>,
+    ) -> Result<Answer, String> {
         let (program, arguments) = self.checker.command.split_first().ok_or("its checker has no command")?;
         if !self.is_trusted() {
             let command = abridged(&self.to_string(), SHOWN_MAX);
@@ -108,6 +115,7 @@ impl<'a> Program<'a> {
         let filled = |word: &String| word.split(HISTORY).map(|part| self.filled(part)).collect::<Vec<_>>();
         command.args(arguments.iter().map(|word| filled(word).join(&copy.path().to_string_lossy())));
         command.current_dir(&self.folder).stdin(copy.reopen().map_err(|error| failed(error.into()))?);
+        command.env_remove(LOGS).envs(logs.map(|logs| (LOGS, logs)));
         let limit = Duration::from_micros(self.checker.limit_us.min(LIMIT_MAX_US));
         process::answer(command, limit, ops).map_err(|what| format!("its checker {what}"))
     }

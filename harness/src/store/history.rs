@@ -55,6 +55,8 @@ pub struct History {
     /// Its name, for errors.
     name: String,
     trace: Option<PathBuf>,
+    /// The folder of the logs beside it.
+    logs: Option<PathBuf>,
     /// The unpacked archive, if it was one.
     _unpacked: Option<TempDir>,
     /// Its latest verdict, for the typed steps.
@@ -88,7 +90,8 @@ impl History {
         };
         let converted = foreign::convert(&file, &settings).with_context(|| format!("failed to read {name}"))?;
         let (judged, roster, dissent) = Default::default();
-        Ok(Self { file, converted, name, trace, _unpacked: None, judged, roster, dissent })
+        let logs = locate(path).with_file_name("nodes").canonicalize().ok().filter(|_| path != Path::new("-"));
+        Ok(Self { file, converted, name, trace, logs, _unpacked: None, judged, roster, dissent })
     }
 
     /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
@@ -99,7 +102,8 @@ impl History {
             }
             (error, _) => error.into(),
         };
-        let ask = |checker: &OwnChecker, ops| Some(Program::of(checker).ask(|| self.bytes(), ops));
+        let ask =
+            |checker: &OwnChecker, ops| Some(Program::of(checker).ask(|| self.bytes(), ops, self.logs.as_deref()));
         let typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));

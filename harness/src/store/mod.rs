@@ -9,3 +9,4 @@ pub mod logs;
 pub mod ranking;
 pub(crate) mod roster;
 pub(crate) mod sparse;
+pub(crate) mod test_cases;

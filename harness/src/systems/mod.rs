@@ -20,7 +20,7 @@ use temblor_checkers::header::{self, Acknowledges, Condition, Header, Refusals};
 use temblor_node::algorithms::{self, ALGORITHMS};
 use temblor_node::layer::Layer;
 use temblor_node::model;
-use temblor_workloads::faults::{class_of, is_within};
+use temblor_workloads::faults::{FAULTS, class_of, is_within};
 use temblor_workloads::lectures;
 use temblor_workloads::plan::{Ask, Kind, Plan};
 use temblor_workloads::setting::{Crashes, Links, Setting};
@@ -191,7 +191,8 @@ impl System {
             durable: model.crashes == model::Crashes::Recover && self.real().is_none(),
             leader,
             consensus: model.timing == model::Timing::PartiallySynchronous
-                && self.real().is_none_or(|real| !real.description.needs_all_nodes),
+                // An ordinary test may ask any node.
+                && self.real().is_none_or(|real| !real.description.needs_all_nodes && !real.description.has_tests()),
             reads: self.promises.keys().any(|name| name.starts_with("reads-")) || self.asks() == Ask::Add,
             silent: self.is_silent(),
             foreign: self.is_foreign(),
@@ -218,6 +219,10 @@ impl System {
             let faults: Vec<&Kind> = faults.collect();
             beyond.extend(faults.iter().filter(|kind| !is_within(kind, role)).map(|kind| class_of(kind).to_owned()));
             beyond.extend(self.loses_all(plan, &faults, role).then(|| "kill".to_owned()));
+        }
+        if self.script().is_some() && plan.beyond_model {
+            // Nobody knows yet which faults it will ask for.
+            beyond.extend(FAULTS.iter().map(|fault| fault.class.to_owned()));
         }
         beyond.sort_unstable();
         beyond.dedup();

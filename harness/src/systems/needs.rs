@@ -13,6 +13,7 @@ use crate::host::exit::usage;
 use crate::host::info::is_temblor;
 use crate::host::terminal::note;
 use crate::host::text::{and_listed, wrap};
+use crate::systems::daemons::test_commands::{Test, When};
 use crate::testbed::clock;
 use crate::testbed::disk::served;
 
@@ -45,6 +46,13 @@ impl System {
 
     /// Checks that this executor, on this host, can give a plan what it needs.
     pub(crate) fn check_needs(&self, plan: &Plan, executor: Executor) -> Result<()> {
+        let has_tests_before = |tests: Vec<Test>| tests.iter().any(|test| test.when == When::Before);
+        let tests = || self.real().and_then(|real| real.tests(plan.seed).ok());
+        if plan.surroundings.from_first_start && tests().is_some_and(has_tests_before) {
+            return Err(usage(
+                "the plan has faults during the first start, so no test could run before them".to_owned(),
+            ));
+        }
         let named = |is_meant: fn(&Kind) -> bool| {
             plan.faults.iter().find(|fault| is_meant(&fault.fault)).map(|fault| name_of(&fault.fault))
         };
@@ -83,6 +91,11 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
 /// Whether this host can serve disks.
 pub(crate) fn can_serve_disks() -> bool {
     obstacle("disk").is_none()
+}
+
+/// Whether it can give machines clocks of their own.
+pub(crate) fn can_give_clocks() -> bool {
+    obstacle("clock").is_none()
 }
 
 /// Why this host can't inject the faults of a class, with the remedy. Only temblor itself can try that.

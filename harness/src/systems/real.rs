@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use temblor_checkers::header::{Condition, NodeRole};
+use temblor_checkers::isolation::is_level;
 use temblor_checkers::own::OwnChecker;
 use temblor_node::model;
 use temblor_workloads::plan::RequestTemplate;
@@ -19,7 +20,8 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::terminal::TRY;
 use crate::host::text::counted;
-use crate::systems::daemons::{Model, Real};
+use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
+use crate::systems::daemons::{ASSERTIONS_HOLD, Model, Real};
 use crate::systems::launch::Launch;
 
 impl System {
@@ -44,12 +46,15 @@ impl System {
         }
         let description = &real.description;
         let known: Vec<&str> = description.adapter.asks.iter().map(|asked| asked.get_ref().as_str()).collect();
-        let own = description.own_workload(workload).map(|_| workloads::own(workload));
+        let is_own = description.own_workload(workload).is_some() || description.is_of_tests(workload);
+        let own = is_own.then(|| workloads::own(workload));
         let Some(served) = own.or_else(|| workloads::find(workload)).filter(|_| known.contains(&workload)) else {
             return Err(usage(format!("{name} does not support the workload {workload}, only {}", known.join(", "))));
         };
         let keeps_all = description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete"));
         let implied = ["survives", "recovers"].into_iter().chain(keeps_all.then_some("acknowledged-survives"));
+        let implied = implied.chain(description.has_tests().then_some(TESTS_PASS));
+        let implied = implied.chain(description.antithesis.as_ref().map(|_| ASSERTIONS_HOLD));
         let promises = description.promised(workload).chain(implied).map(|name| (name.to_owned(), Condition::Always));
         let (links, timing) = (model::Links::FairLoss, model::Timing::PartiallySynchronous);
         let Model { crashes, faulty, settle, .. } = description.model;
@@ -79,6 +84,26 @@ impl System {
         }
     }
 
+    /// The same with a script in place of its workload and its tests. It still promises what judges the ops that a script records.
+    pub(crate) fn with_script(&self, script: Script, test: Test) -> Result<Self> {
+        let Some(real) = self.real() else {
+            return Err(usage(format!("{} is no real system; `temblor list systems` has those", self.name)));
+        };
+        let workloads = || real.description.adapter.asks.iter().map(|name| real.description.promised(name.get_ref()));
+        let levels = workloads().map(|names| Vec::from_iter(names.filter(|name| is_level(name))));
+        let levels = levels.into_iter().find(|levels| !levels.is_empty()).unwrap_or_default();
+        let kept = workloads().flatten().filter(|name| *name == "linearizable").chain(levels);
+        let scripted = Arc::new(real.with_script(script, test));
+        let mut system = Self::described(self.name, self.over.clone(), scripted, workloads::TESTS)?;
+        system.promises.extend(kept.map(|name| (name.to_owned(), Condition::Always)));
+        Ok(system)
+    }
+
+    /// What runs in place of its tests, if anything does.
+    pub(crate) fn script(&self) -> Option<&Script> {
+        self.real()?.description.script.as_ref()
+    }
+
     /// The real system, if it is one.
     pub fn real(&self) -> Option<&Real> {
         match &self.nodes {
@@ -102,7 +127,8 @@ impl System {
     /// The templates of the requests, if the description defines the workload.
     pub(super) fn own_requests(&self) -> Vec<RequestTemplate> {
         let Nodes::Daemons(real, workload) = &self.nodes else { return Vec::new() };
-        real.description.own_workload(workload.name).map(|own| own.templates()).unwrap_or_default()
+        let own = real.description.own_workload(workload.name).filter(|_| !real.description.is_of_tests(workload.name));
+        own.map(|own| own.templates()).unwrap_or_default()
     }
 
     /// The program that judges these requests, if the description defines the workload.
@@ -162,7 +188,10 @@ impl System {
 
     /// How long its nodes may take until they are ready, in us, if known.
     pub fn ready_us(&self) -> u64 {
-        self.real().and_then(|real| real.description.adapters().map(|adapter| adapter.ready).max()).unwrap_or(0)
+        let of = |Real { description, .. }: &Real| {
+            description.adapters().map(|adapter| adapter.ready).fold(description.adapter.ready, u64::max)
+        };
+        self.real().map_or(0, of)
     }
 
     /// Whether this executor can run it: daemons know nothing of a virtual clock.

@@ -127,7 +127,8 @@ impl Launch {
 
     /// The same for a plan: with a new version only if the plan needs it, on the same kind of machine.
     pub(crate) fn for_plan(&self, plan: &Plan) -> Self {
-        let new = self.upgrade.as_deref().filter(|_| upgrades(plan)).cloned();
+        let is_scripted = self.real.as_ref().is_some_and(|real| real.description.script.is_some());
+        let new = self.upgrade.as_deref().filter(|_| upgrades(plan) || is_scripted).cloned();
         let new = new.map(|new| Box::new(Self { in_machines: self.in_machines, log_stderr: self.log_stderr, ..new }));
         Self { upgrade: new, ..self.clone() }
     }

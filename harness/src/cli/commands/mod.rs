@@ -2,6 +2,7 @@
 
 mod campaign;
 mod check;
+mod ctl;
 mod demo;
 mod diff;
 mod doctor;
@@ -27,7 +28,8 @@ mod shell;
 mod shrink;
 mod test;
 
-use crate::cli::{Cli, SearchArgs, Verb};
+use crate::cli::of_clusters::ClusterVerb;
+use crate::cli::{Cli, Flags, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::terminal::show_panics;
@@ -37,11 +39,11 @@ use crate::testbed::machines;
 
 /// Does what was asked, in the processes that it takes, and gives the exit code. To be called before there is any other thread.
 pub fn begin(cli: Cli) -> u8 {
-    begin_with(cli, &SearchArgs::default())
+    begin_with(cli, &Flags::default())
 }
 
-/// The same with the flags of searches.
-pub(super) fn begin_with(cli: Cli, search: &SearchArgs) -> u8 {
+/// The same with the flags that [`Cli`] lacks.
+pub(super) fn begin_with(cli: Cli, flags: &Flags) -> u8 {
     match cli.verb {
         Verb::Machine(machine) => machines::run(machine.blueprint.as_deref()),
         // Verbs that start processes are contained.
@@ -53,28 +55,41 @@ pub(super) fn begin_with(cli: Cli, search: &SearchArgs) -> u8 {
         | Verb::Lectures(_)
         | Verb::Hunt(_)
         | Verb::Replay(_)
-        | Verb::Shrink(_) => match ContainmentMode::from_environment() {
-            Ok(mode) => contain(mode, || execute_with(cli, search).code()),
-            Err(text) => {
-                note(&format!("error: {text}"));
-                Exit::Usage.code()
-            }
-        },
-        _ => execute(cli).code(),
+        | Verb::Shrink(_) => contained(|| execute_with(cli, flags)),
+        _ => execute_with(cli, flags).code(),
+    }
+}
+
+/// The same for the verbs that it lacks.
+pub(super) fn begin_on_cluster(verb: &ClusterVerb) -> u8 {
+    show_panics();
+    match verb {
+        ClusterVerb::Up(args) => contained(|| exit_of(run::up::up(args))),
+        ClusterVerb::Ctl(args) => ctl::ctl(args),
+    }
+}
+
+fn contained(work: impl FnOnce() -> Exit) -> u8 {
+    match ContainmentMode::from_environment() {
+        Ok(mode) => contain(mode, || work().code()),
+        Err(text) => {
+            note(&format!("error: {text}"));
+            Exit::Usage.code()
+        }
     }
 }
 
 /// Runs the command and returns the exit code. It has already printed all errors.
 pub fn execute(cli: Cli) -> Exit {
-    execute_with(cli, &SearchArgs::default())
+    execute_with(cli, &Flags::default())
 }
 
-fn execute_with(cli: Cli, search: &SearchArgs) -> Exit {
+fn execute_with(cli: Cli, flags: &Flags) -> Exit {
     show_panics();
     let done = match cli.verb {
-        Verb::Run(args) => run::run(&args, search),
-        Verb::Test(args) => test::test(&args, search),
-        Verb::New(args) => new::new(&args),
+        Verb::Run(args) => run::run(&args, &flags.search),
+        Verb::Test(args) => test::test(&args, &flags.search),
+        Verb::New(args) => new::new(&args, flags.test.as_deref()),
         Verb::Check(args) => check::check(&args),
         Verb::Explain(args) => explain::explain(&args),
         Verb::Report(args) => report::report(&args),
@@ -98,6 +113,10 @@ fn execute_with(cli: Cli, search: &SearchArgs) -> Exit {
         Verb::Schema(args) => schema::schema(&args),
         Verb::Node(_) | Verb::Machine(_) => unreachable!("a node is started before the harness begins"),
     };
+    exit_of(done)
+}
+
+fn exit_of(done: anyhow::Result<Exit>) -> Exit {
     done.unwrap_or_else(|error| {
         complain(&error);
         if error.is::<UsageError>() { Exit::Usage } else { Exit::Failed }

@@ -79,10 +79,10 @@ fn lin_kv(language: Language) -> Template {
 }
 
 /// Creates the files, and prints how to run them and what to do next.
-pub fn new(args: &NewArgs) -> Result<Exit> {
+pub fn new(args: &NewArgs, test: Option<&str>) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => node(args),
-        NewWhat::System(args) => system::system(args),
+        NewWhat::System(args) => system::system(args, test),
     }
 }
 

@@ -47,6 +47,7 @@ pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
 fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     die_of_panics();
     let past = PastRun::open(run)?;
+    past.check_planned()?;
     let history = History::open(run)?;
     admit_checker(&history, consent);
     let options = history.options()?;

@@ -160,7 +160,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
     let (mut first_alike, mut first_other) = (None, None);
     let mut made = Vec::new();
-    let exit = repeat(&again(args, past), args.times, |_, run| {
+    let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
         ran += 1;
         output.verdict(&run.verdict);
         made.push(json!({ "folder": run.folder.path().to_string_lossy(), "exit": run.exit.code() }));

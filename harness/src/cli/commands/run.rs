@@ -4,6 +4,7 @@ mod cost;
 mod search;
 mod series;
 mod several;
+pub(super) mod up;
 
 use std::path::Path;
 
@@ -23,10 +24,11 @@ use super::{answer, answer_json, complain, note, scene};
 use crate::campaign::reached::Reached;
 use crate::cli::{RunArgs, SearchArgs};
 use crate::config::node_command::NodeCommand;
-use crate::config::options::Executor;
+use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::{Interrupts, RunEnd};
 use crate::host::exit::{Exit, usage};
 use crate::host::info;
+use crate::host::terminal::follow_runs;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{outages, roster, summary};
@@ -37,6 +39,7 @@ use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::{History, options};
 use crate::store::ranking::broken;
+use crate::systems::daemons::test_commands::{Script, TESTS_PASS};
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System, upgrade};
 use cost::{Cost, available};
@@ -71,6 +74,9 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     launch.in_machines |= args.machines;
     let plans = Plans::new(args, &system)?;
     die_of_panics();
+    if args.runs == 1 {
+        follow_runs();
+    }
     several::run_all(args, Subject { system: &system, launch: &launch }, &plans, many.jobs.unwrap_or(1) as usize)
 }
 
@@ -165,7 +171,11 @@ fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &FinishedRun) -> Str
     let text = match &verdict.outcome {
         Outcome::Clean => {
             let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
-            format!("OK, {}, {}", counted(requests, "request", "requests"), counted(faults, "fault", "faults"))
+            let done = match verdict.properties.iter().find(|of| of.property == TESTS_PASS).filter(|_| requests == 0) {
+                Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
+                _ => counted(requests, "request", "requests"),
+            };
+            format!("OK, {done}, {}", counted(faults, "fault", "faults"))
         }
         _ => summary::closing(verdict),
     };
@@ -174,8 +184,13 @@ fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &FinishedRun) -> Str
     format!("{}\n{outage}", wrap(&format!("seed {}: {text}", plan.seed), 2))
 }
 
-/// Runs the plan of `args` repeatedly without output on stdout; an interrupt ends this.
-pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &FinishedRun)) -> Result<Exit> {
+/// Runs the plan of `args` repeatedly without output on stdout, or a script in its place; an interrupt ends this.
+pub fn repeat(
+    args: &RunArgs,
+    script: Option<&Script>,
+    times: u64,
+    mut each: impl FnMut(u64, &FinishedRun),
+) -> Result<Exit> {
     let system = system(args)?;
     let launch = Launch { in_machines: args.machines, ..system.launch(args.foreign().as_ref())? };
     let plans = Plans::new(args, &system)?;
@@ -186,7 +201,13 @@ pub fn repeat(args: &RunArgs, times: u64, mut each: impl FnMut(u64, &FinishedRun
         let interrupts = Interrupts::listen().context("failed to listen for signals")?;
         let mut exit = Exit::Clean;
         for nth in 1..=times {
-            let run = run_one(args, subject, &program, &plans.plan(&system, 0)?, &interrupts, true).await?;
+            let plan = plans.plan(&system, 0)?;
+            let wishes =
+                WishArgs { nodes: Some(system.main_size(&plan.nodes)), seed: Some(plan.seed), ..args.wishes.clone() };
+            let run = match script {
+                Some(script) => up::run_script(&RunArgs { wishes, ..args.clone() }, script, &interrupts).await?,
+                None => run_one(args, subject, &program, &plan, &interrupts, true).await?,
+            };
             run.notes.iter().for_each(|text| note(text));
             exit = exit.worst(run.exit);
             each(nth, &run);
@@ -314,7 +335,10 @@ fn announce(args: &RunArgs, system: &System, plan: &Plan) {
         "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
         system.name(),
         counted(plan.nodes.len(), "node", "nodes"),
-        counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
+        match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
+            Some(_) => "its own tests".to_owned(),
+            None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
+        },
         counted(plan.faults.len(), "fault", "faults"),
         seconds(plan.length_us / 1_000 * 1_000),
         plan.seed

@@ -51,6 +51,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
         return Err(usage(format!("{run} is a file; unpack it (unzip {run} -d run) and shrink the folder")));
     }
     let (mut past, mut args) = (PastRun::open(&args.run)?, args.clone());
+    past.check_planned()?;
     let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
     past.enter_its_folder(&mut args.out)?;
     if let Some(version) = version {
@@ -196,7 +197,7 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, executor: Execu
     let (plan, mut folder) = (past.folder.join(SHRUNK), None);
     keep(&plan, smallest)?;
     let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
-    let exit = repeat(&run, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
+    let exit = repeat(&run, None, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
     folder.map_or(Ok(()), |folder| show(past, &folder))?;
     Ok(exit)
 }

@@ -4,8 +4,14 @@ use std::io;
 
 use super::Machine;
 use crate::run::order::{Admin, Event, Outcome};
+use crate::store::logs::last_lines;
+use crate::store::test_cases::failed_in;
+use crate::systems::daemons::test_commands::{Execution, Test, When, junit};
 use crate::systems::daemons::{AdminCommand, Extent, Membership};
 use crate::testbed::machines::control::{Request, Response};
+
+/// How many lines of a script's output the history gets.
+const LINES: usize = 20;
 
 impl Machine<'_> {
     /// Sends a node's machine the request of a fault.
@@ -19,6 +25,13 @@ impl Machine<'_> {
             Admin::Promote(peer) => run(AdminCommand::Promote, peer),
             Admin::Upgrade(key) => run(AdminCommand::Upgrade(key), node),
             Admin::CheckReady => run(AdminCommand::Ready, node),
+            Admin::Test { test, server, seed } => {
+                self.test_command(Execution { id: fault, test: &self.tests[test], server, seed }, node)
+            }
+            Admin::Execute(command) => {
+                let test = &Test::new("exec", command, When::Script);
+                self.test_command(Execution { id: fault, test, server: node, seed: 0 }, node)
+            }
             Admin::Cancel => Ok(Request::Cancel { fault }),
             Admin::Terminate => Ok(Request::Terminate { fault }),
             Admin::Daemon(daemon, order) => Ok(Request::Order { fault, daemon, order }),
@@ -39,6 +52,32 @@ impl Machine<'_> {
         Ok(Request::Run { fault, program })
     }
 
+    fn test_command(&self, execution: Execution<'_>, node: usize) -> io::Result<Request> {
+        let (folder, plan) = (self.setup.folder, self.setup.plan);
+        let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
+        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
+        let (program, folder) = real.test_command(execution, cluster, &folder.data(&plan.nodes[node]))?;
+        Ok(Request::Test { fault: execution.id, program, folder })
+    }
+
+    /// Takes what a command has left in files, in case it was a test. Returns the end of its output.
+    fn collect(&mut self, id: u32, node: usize, output: String) -> String {
+        let Some(test) = self.conductor.test_of(id) else { return output };
+        let logs = self.setup.folder.file("nodes");
+        // The output of a script goes to the user, and from there to its log.
+        let log = logs.join(format!("{}.test-{}.log", self.setup.plan.nodes[node], test.name));
+        let output = if test.judges && test.when == When::Script { last_lines(&log, LINES).join("\n") } else { output };
+        self.read_sdk(node, Extent::All);
+        self.forget_sdk(node, id);
+        let junit = junit(&logs, id);
+        let cases = failed_in(&junit);
+        if cases.is_empty() {
+            let _ = std::fs::remove_file(&junit).or_else(|_| std::fs::remove_dir_all(&junit));
+        }
+        self.conductor.add_cases(id, cases);
+        output
+    }
+
     /// Passes a machine's response on to the conductor.
     pub(super) fn responded(&mut self, node: usize, response: Response) {
         // What was logged until now belongs to the time of the fault.
@@ -48,7 +87,9 @@ impl Machine<'_> {
                 return self.conductor.add_status(node, &daemon, &status);
             }
             Response::Ended { daemon, status, .. } => return self.seats[node].ended_daemon = Some((daemon, status)),
-            Response::Ran { fault, status: Some(status), output } => (fault, Outcome::Ran { status, output }),
+            Response::Ran { fault, status: Some(status), output } => {
+                (fault, Outcome::Ran { status, output: self.collect(fault, node, output) })
+            }
             Response::Ran { fault, status: None, output } => (fault, Outcome::Refused(output)),
             Response::Done { fault, effect } => (fault, effect.map_or_else(Outcome::Refused, Outcome::Done)),
             Response::Terminated { fault, statuses, is_complete } => {

@@ -19,8 +19,8 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    pub fn open(plan: &Plan) -> io::Result<Self> {
-        let count = if plan.has_clock_faults() { plan.nodes.len() } else { 0 };
+    pub fn open(plan: &Plan, are_needed: bool) -> io::Result<Self> {
+        let count = if are_needed { plan.nodes.len() } else { 0 };
         let all = (0..count).map(|_| WallClock::new()).collect::<io::Result<_>>()?;
         Ok(Self { all, faults: BTreeMap::new(), disturbed: BTreeSet::new() })
     }

@@ -26,10 +26,10 @@ pub(super) struct Disks {
 
 impl Disks {
     /// Call this within a `LocalSet`.
-    pub fn open(plan: &Plan, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
+    pub fn open(plan: &Plan, is_scripted: bool, events: &mpsc::Sender<ControllerEvent>) -> io::Result<Self> {
         let Some(disk) = plan.surroundings.disk else { return Ok(Self { all: Vec::new(), awaited: BTreeMap::new() }) };
         let (woken, events) = (Arc::new(Notify::new()), events.clone());
-        let revalidates = plan.faults.iter().any(|fault| matches!(fault.fault, Kind::ReadError { .. }));
+        let revalidates = is_scripted || plan.faults.iter().any(|fault| matches!(fault.fault, Kind::ReadError { .. }));
         let open = |node: usize| {
             let (sync, limit) = (Duration::from_micros(disk.sync_us), disk.limit_bytes.unwrap_or(LIMIT));
             let (seed, woken) = (mix(plan.seed, &[node as u64]), Arc::clone(&woken));

@@ -75,6 +75,13 @@ impl Machine<'_> {
                 }
             }
             ControllerEvent::Responded { node, response } => self.responded(node, response),
+            ControllerEvent::Requested { connection, request, reply } => {
+                if let Some(socket) = &mut self.socket {
+                    socket.waiting.insert(connection, reply);
+                }
+                self.conductor.requested(self.clock.now_ns(), connection, &request);
+            }
+            ControllerEvent::Disconnected(connection) => self.conductor.disconnected(self.clock.now_ns(), connection),
             ControllerEvent::Disk => self.heed_disks(),
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),

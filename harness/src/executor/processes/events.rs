@@ -62,6 +62,17 @@ pub enum ControllerEvent {
         /// Its response.
         response: crate::testbed::machines::control::Response,
     },
+    /// A script has sent a line.
+    Requested {
+        /// Its connection.
+        connection: u64,
+        /// The line.
+        request: Vec<u8>,
+        /// Takes the reply.
+        reply: tokio::sync::oneshot::Sender<serde_json::Value>,
+    },
+    /// That connection has ended.
+    Disconnected(u64),
     /// A served disk has something to report.
     Disk,
     /// Something has suspended the harness, and it continues.

@@ -31,6 +31,7 @@ impl Machine<'_> {
     /// The same for one node.
     pub(super) fn read_logs(&mut self, node: usize, extent: Extent) {
         self.read_calls(node);
+        self.read_sdk(node, extent);
         let each = self.seats[node].logs.iter_mut();
         let signs = each.flat_map(|(daemon, log)| log.signs(extent).into_iter().map(|sign| (*daemon, sign)));
         for (daemon, sign) in Vec::from_iter(signs) {

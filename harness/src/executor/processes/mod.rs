@@ -20,9 +20,11 @@ mod output;
 mod processor;
 mod pulse;
 mod rehearsal;
+mod sdk;
 mod seat;
 mod shim;
 mod signals;
+mod socket;
 mod traps;
 mod wakes;
 mod writes;
@@ -34,6 +36,7 @@ use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
+use temblor_workloads::setting::Setting;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
@@ -44,9 +47,11 @@ pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
 pub use rehearsal::{Rehearsal, rehearse};
+pub(crate) use socket::control_folder;
 
 use super::create;
 use crate::host::clock::RunClock;
+use crate::host::terminal::news;
 use crate::host::text::listed;
 use crate::run::behaviours::OBSERVED;
 use crate::run::conductor::{Conductor, Task};
@@ -55,7 +60,9 @@ use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::logs::{first_error, last_lines};
+use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
+use crate::systems::needs::can_give_clocks;
 use crate::testbed::machines::ended_daemon;
 use clocks::Clocks;
 use disks::Disks;
@@ -64,6 +71,7 @@ use network::Network;
 use output::Still;
 use pulse::Pulse;
 use seat::Seat;
+use socket::Socket;
 use traps::Traps;
 
 /// The most events that may wait for the controller; the pipe slows down a node that writes faster.
@@ -72,6 +80,9 @@ const EVENTS_MAX: usize = 64;
 const END_TIMEOUT_NS: u64 = 5_000_000_000;
 /// The number of lines to show from the log of a misbehaving node.
 const LOG_LINES: usize = 5;
+
+/// The key of the faults that scripts got, in the facts of a run.
+pub(crate) const SCRIPTED_FAULTS: &str = "scripted";
 
 /// The settings of a run.
 pub struct Setup<'a> {
@@ -133,6 +144,10 @@ struct Machine<'a> {
     services: Calls,
     /// The daemons that have claimed to lead on some node, by their positions in the description.
     claiming: BTreeSet<usize>,
+    /// The tests of a real system, the socket over which they ask for faults, and the files of their assertions.
+    tests: Vec<Test>,
+    socket: Option<Socket>,
+    sdk: sdk::SdkFiles,
 }
 
 /// Runs a plan. The run folder has the history afterwards, in any case.
@@ -140,6 +155,11 @@ struct Machine<'a> {
 /// # Errors
 /// The run could not be begun.
 pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
+    run_in(setup, None).await
+}
+
+/// The same. With the setting of the system, its tests may ask for faults.
+pub(crate) async fn run_in(setup: &Setup<'_>, setting: Option<Setting>) -> Result<RunEnd> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let path = setup.folder.file("history.jsonl");
     let unwritten = || format!("failed to write {}", path.display());
@@ -155,21 +175,34 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     wakes::listen(sender.clone()).context("failed to listen for signals")?;
+    let tests = launch
+        .real
+        .as_ref()
+        .map_or(Ok(Vec::new()), |real| real.tests(plan.seed))
+        .map_err(|why| anyhow!("the system {why}"))?;
+    let script = launch.real.as_ref().and_then(|real| real.description.script.as_ref());
+    let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
     let layout = launch.real.as_ref().map(|real| Layout {
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
-        ..real.description.layout(&plan.nodes, &header.spares)
+        ..real.description.layout(plan, &header.spares, &tests)
     });
-    let conductor =
+    let mut conductor =
         Conductor::new(Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() }, recorder)
             .with_guarantees(guarantees.unwrap_or_default());
+    let mut socket = None;
+    if let Some(setting) = setting.filter(|_| !tests.is_empty()) {
+        conductor = conductor.with_scripts(setting, has_clocks);
+        let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
+        socket = Some(opened.context("failed to open the control socket (--out DIR puts it elsewhere)")?);
+    }
     let mut machine = Machine {
         setup,
         clock,
         conductor: conductor.with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))),
         traps: Traps::new(network.clone()),
         network,
-        disks: Disks::open(plan, &sender).context("failed to make the disks")?,
-        clocks: Clocks::open(plan).context("failed to make the clocks")?,
+        disks: Disks::open(plan, script.is_some(), &sender).context("failed to make the disks")?,
+        clocks: Clocks::open(plan, has_clocks).context("failed to make the clocks")?,
         seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
         sender,
         events,
@@ -180,6 +213,9 @@ pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
         troubles: Vec::new(),
         services: Calls::new(plan),
         claiming: BTreeSet::new(),
+        tests,
+        socket,
+        sdk: BTreeMap::new(),
     };
     let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
     machine.go_through().await;
@@ -198,6 +234,7 @@ impl Machine<'_> {
         loop {
             self.serve();
             self.catch_up().await;
+            self.answer_people();
             if self.conductor.is_over() {
                 return;
             }
@@ -239,6 +276,15 @@ impl Machine<'_> {
         }
     }
 
+    /// Sends scripts their replies, and prints the news.
+    fn answer_people(&mut self) {
+        std::mem::take(&mut self.conductor.news).iter().for_each(|text| news(text));
+        for (connection, reply) in self.conductor.replies() {
+            // It may have gone meanwhile.
+            let _ = self.socket.as_mut().and_then(|socket| socket.waiting.remove(&connection)).map(|to| to.send(reply));
+        }
+    }
+
     /// Handles an event and all waiting ones.
     fn handle_all(&mut self, event: Option<ControllerEvent>) {
         let waiting = std::iter::from_fn(|| self.events.try_recv().ok()).take(EVENTS_MAX);
@@ -254,6 +300,7 @@ impl Machine<'_> {
         let unmatched = self.unmatched_leader_texts();
         let mut troubles =
             [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), self.keep_files()].concat();
+        troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
@@ -359,6 +406,9 @@ impl Machine<'_> {
         }
         if let Some(nodes) = self.clocks.facts(self.setup.plan) {
             facts["wrong_clocks"] = nodes;
+        }
+        if self.socket.is_some() {
+            facts[SCRIPTED_FAULTS] = self.conductor.scripted_facts();
         }
         self.conductor.add_reached(&features, &mut facts);
         if self.setup.launch.real.is_some() {

@@ -166,11 +166,13 @@ impl<'a> Machine<'a> {
                 framing: plan.http.then_some("http"),
             },
         };
+        let is_added = |name: &&String| self.setup.launch.real.as_ref().is_some_and(|real| real.is_added(name));
+        let node_ids = Vec::from_iter(plan.nodes.iter().filter(|name| !is_added(name)).cloned());
         let init = Init {
             r#type: "init",
             msg_id: 1,
             node_id: &plan.nodes[node],
-            node_ids: &plan.nodes,
+            node_ids: &node_ids,
             extensions: (!plan.maelstrom).then_some(extensions),
         };
         envelope::line(CONTROLLER, &plan.nodes[node], &init)

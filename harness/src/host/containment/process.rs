@@ -52,6 +52,13 @@ pub fn begin_in_network(command: &mut Command, namespace: OwnedFd) {
     unsafe { command.pre_exec(enter) };
 }
 
+/// Makes a new process the leader of a session, so that it can have a terminal of its own.
+pub(crate) fn begin_session(command: &mut Command) {
+    let begin = || Ok(nix::unistd::setsid().map(drop)?);
+    // SAFETY: the closure only makes the system call setsid, and allocates nothing.
+    unsafe { command.pre_exec(begin) };
+}
+
 /// Lets a new process inherit a descriptor, and no other child of this process.
 pub(crate) fn pass_on(command: &mut Command, descriptor: OwnedFd) {
     let keep = move || Ok(fcntl(&descriptor, FcntlArg::F_SETFD(FdFlag::empty())).map(drop)?);

@@ -28,7 +28,7 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
                         td class="n" { (time_ms(step.time)) }
                         td { (safe_text(&step.process)) }
                         td { (safe_text(&step.what)) (safe_text(evidence(diagram, at + 1))) }
-                        td { (safe_text(&step.fact)) }
+                        td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
                         td class="n" { a href=(format!("#e={}", step.index + 1)) { (diagram.file_line(at, step)) } }
                     }
                 }

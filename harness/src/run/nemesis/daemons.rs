@@ -28,6 +28,13 @@ pub(super) struct DaemonFault {
     is_restarted: bool,
 }
 
+impl DaemonFault {
+    /// Whether the daemon is hit, and stays so.
+    pub(super) fn is_in_force(&self) -> bool {
+        self.hit_ns.is_some() && !self.is_lifted
+    }
+}
+
 impl Conductor<'_> {
     /// Begins such a fault.
     pub(super) fn hit_daemon(&mut self, fault: &Fault) -> Result<(), String> {

@@ -74,7 +74,11 @@ impl<'a> Conductor<'a> {
     pub(super) fn begin_fault(&mut self, at: usize) {
         let fault = &self.task.plan.faults[at];
         self.aim = fault.on.as_ref();
-        if self.is_queued_behind(at) || self.is_awaited(fault) || self.prepares_for(&fault.fault) {
+        if self.is_queued_behind(at)
+            || self.is_awaited(fault)
+            || self.is_put_off(&fault.fault)
+            || self.prepares_for(&fault.fault)
+        {
             self.aim = None;
             return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Fault(at));
         }
@@ -82,8 +86,55 @@ impl<'a> Conductor<'a> {
         self.inject(fault, fault.on.as_ref());
     }
 
-    /// Begins a fault, with its aim from the plan.
+    /// Whether a fault waits for the end of a pause that a test has asked for. Later faults depend on a change.
+    fn is_put_off(&self, kind: &Kind) -> bool {
+        self.is_quiet() && (kind.changes_members() || kind.changes_version())
+    }
+
+    /// Whether a script's fault need not wait for an earlier change, or for the command before it.
+    pub(super) fn is_next_in_line(&mut self, fault: &Fault) -> bool {
+        let is_change = fault.fault.changes_members() || fault.fault.changes_version();
+        !is_change || !self.is_awaited(fault) && !self.prepares_for(&fault.fault)
+    }
+
+    /// Whether a fault that has begun acts now, or is ready to. One that ends by itself is awaited to its end.
+    pub(super) fn is_in_force(&self, id: u32) -> bool {
+        match self.faults.get(&id).map(|active| (&active.what, active.f)) {
+            Some((What::Pause(pause), _)) => pause.has_stopped(),
+            Some((What::Daemon(fault), _)) => fault.is_in_force(),
+            Some((What::Reboot(of), _)) if of.awaits_since_ns.is_some() => of.kind.needs_disk(),
+            Some((What::Reboot(of), _)) => !of.is_under_way(),
+            Some((What::Action(_) | What::Change(_), _) | (_, "reset-connections")) => false,
+            _ => true,
+        }
+    }
+
+    /// Begins a fault, with its aim from the plan. The history says so if that is impossible.
     pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) {
+        let (id, kind) = (fault.id, &fault.fault);
+        let begun = match self.is_quiet() {
+            true => Err("a test has asked for a pause of the faults".to_owned()),
+            false => self.try_to_inject(fault, aim),
+        };
+        let Err(why) = begun else { return };
+        self.aim = aim;
+        let mut value = json!({ "id": id, "class": class_of(kind) });
+        if let Some(node) = kind.target().and_then(|name| self.named(name).ok()) {
+            value["node"] = json!(self.name(node));
+        }
+        if let Kind::Action { name, .. } = kind {
+            value["name"] = json!(name);
+        }
+        self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
+        value["reason"] = json!(why);
+        self.recorder.nemesis(Type::Fail, name_of(kind), &value);
+        *self.skipped.entry((name_of(kind), why)).or_default() += 1;
+        self.schedule.fault_ended(self.now_ns, id);
+        self.aim = None;
+    }
+
+    /// Begins a fault, or says why that is impossible.
+    pub(super) fn try_to_inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) -> Result<(), String> {
         let (id, kind) = (fault.id, &fault.fault);
         self.aim = aim;
         aim.filter(|aim| !aim.role.is_empty()).inspect(|aim| self.recorder.aim(id, aim.to_string()));
@@ -101,25 +152,11 @@ impl<'a> Conductor<'a> {
                 self.disturb(id, kind)
             }
         };
-        match (begun, fault.for_us) {
-            (Ok(()), Some(for_us)) => self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id)),
-            (Ok(()), None) => {}
-            (Err(why), _) => {
-                let mut value = json!({ "id": id, "class": class_of(kind) });
-                if let Some(node) = kind.target().and_then(|name| self.named(name).ok()) {
-                    value["node"] = json!(self.name(node));
-                }
-                if let Kind::Action { name, .. } = kind {
-                    value["name"] = json!(name);
-                }
-                self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
-                value["reason"] = json!(why);
-                self.recorder.nemesis(Type::Fail, name_of(kind), &value);
-                *self.skipped.entry((name_of(kind), why)).or_default() += 1;
-                self.schedule.fault_ended(self.now_ns, id);
-            }
+        if let (Ok(()), Some(for_us)) = (&begun, fault.for_us) {
+            self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id));
         }
         self.aim = None;
+        begun
     }
 
     /// Whether all faults in force are crashes, or wait for their moment to be one.
@@ -235,7 +272,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// The position of the role with this name.
-    fn role_named(&self, name: &str) -> usize {
+    pub(super) fn role_named(&self, name: &str) -> usize {
         self.layout.roles.iter().position(|role| role.name == name).unwrap_or(0)
     }
 

@@ -57,6 +57,12 @@ enum State {
     Running,
 }
 
+impl Pause {
+    pub(super) fn has_stopped(&self) -> bool {
+        !matches!(self.state, State::Stopping)
+    }
+}
+
 impl Conductor<'_> {
     /// Stops a node until the fault ends.
     pub(super) fn pause(&mut self, id: u32, target: &str) -> Result<(), String> {

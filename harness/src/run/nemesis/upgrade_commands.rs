@@ -48,7 +48,7 @@ impl Conductor<'_> {
     /// Begins the last command, if this fault has changed the last node. It waits for that node.
     pub(super) fn finish_after(&mut self, id: u32, node: usize) {
         let (faults, is_upgrade) = (&self.task.plan.faults, self.nodes[node].is_upgraded);
-        let changes = || faults.iter().filter(|fault| fault.fault.changes_version());
+        let changes = || faults.iter().chain(self.scripted_faults()).filter(|fault| fault.fault.changes_version());
         let named = changes().filter_map(|fault| self.named(fault.fault.target()?).ok());
         let mut members = named.flat_map(|named| self.members_beside(named));
         let is_complete = members.all(|member| self.nodes[member].is_upgraded == is_upgrade);

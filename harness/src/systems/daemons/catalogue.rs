@@ -39,6 +39,7 @@ const FILES: &[(&str, &str)] = files!(
     "patroni.py",
     "patroni.toml",
     "patroni_admin.py",
+    "pgbench_balances.sql",
     "postgresql.py",
     "postgresql.sh",
     "postgresql.toml",

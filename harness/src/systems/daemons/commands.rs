@@ -13,7 +13,11 @@ impl Description {
     /// The commands that it starts, besides its checkers. Some may be empty.
     pub(super) fn commands(&self) -> impl Iterator<Item = &Vec<String>> {
         let prepared = self.prepare.iter().flat_map(|prepare| [&prepare.all, &prepare.first, &prepare.others]);
-        prepared.chain(self.process.iter().map(|process| &process.command)).chain(self.commands_of_clients())
+        let tests = self.test.iter().map(|test| &test.command);
+        prepared
+            .chain(self.process.iter().map(|process| &process.command))
+            .chain(self.commands_of_clients())
+            .chain(tests)
     }
 
     /// Those of them that get an adapter's environment.

@@ -11,10 +11,12 @@ use temblor_workloads::setting;
 use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
+use super::antithesis::Antithesis;
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Lock, Majority};
 use super::mistakes::{near, of_reader};
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};
+use super::test_commands::{Script, Test};
 use super::upgrades::Upgrade;
 use super::versions::Bound;
 use super::workload::OwnWorkload;
@@ -108,6 +110,15 @@ pub struct Description {
     /// Commands that run once, after the daemons have started.
     #[serde(default)]
     pub(crate) setup: Vec<SetupStep>,
+    /// Programs that make load, or judge it.
+    #[serde(default)]
+    pub(crate) test: Vec<Test>,
+    /// Whether it is instrumented for Antithesis, and its test commands.
+    #[serde(default, deserialize_with = "super::antithesis::key")]
+    pub(crate) antithesis: Option<Antithesis>,
+    /// What runs in place of its tests.
+    #[serde(skip)]
+    pub(crate) script: Option<Script>,
     /// What holds between its versions.
     #[serde(default)]
     pub(crate) upgrade: Upgrade,
@@ -252,7 +263,7 @@ pub struct Adapter {
     pub(super) allowed: Vec<Spanned<String>>,
     /// Whether the description has it.
     #[serde(skip, default = "yes")]
-    pub(super) is_given: bool,
+    pub(crate) is_given: bool,
 }
 
 /// A system's model.
@@ -324,10 +335,12 @@ impl Description {
         if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
             return Err(Mistake::at(module, "write the name that a script imports, up to its first dot"));
         }
+        self.check_tests()?;
         self.check_commands(text)?;
         self.check_workloads()?;
         let is_bundled = |name: &&Spanned<String>| self.own_workload(name.get_ref()).is_none();
-        for asked in self.adapter.asks.iter().chain(self.promises.keys()).filter(is_bundled) {
+        let names = self.adapter.asks.iter().chain(self.promises.keys());
+        for asked in names.filter(is_bundled).filter(|name| !self.is_of_tests(name.get_ref())) {
             if workloads::find(asked.get_ref()).is_none() {
                 let own = self.workload.keys().map(|name| name.get_ref().as_str());
                 let known: Vec<&str> = own.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::{Action, RoleSetting};
 
-use super::roles::{Role, Which};
+use super::antithesis::Antithesis;
+use super::roles::Role;
+use super::test_commands::{Test, TestLayout};
 use super::{Description, Upgrade};
 
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
@@ -18,6 +21,19 @@ pub(crate) struct Layout {
     pub refuses_downgrades: bool,
     /// The commands around an upgrade.
     pub upgrade: Upgrade,
+    pub tests: Vec<TestLayout>,
+    /// Whether tests wait until the SDK says that the set-up is complete.
+    pub awaits_setup: bool,
+    /// What the description says about requests of its own, by their names.
+    pub requests: BTreeMap<String, RequestLayout>,
+}
+
+/// One type of a description's own requests.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RequestLayout {
+    /// The only role that gets it.
+    pub role: Option<usize>,
+    pub timeout_us: Option<u64>,
 }
 
 /// The nodes of one role.
@@ -27,6 +43,7 @@ pub(crate) struct RoleLayout {
     pub nodes: Vec<usize>,
     /// Whether they take requests.
     pub serves: bool,
+    pub has_daemons: bool,
     /// Whether a command shows that they are ready.
     pub has_ready: bool,
     /// The positions of the roles that have to be ready and set up before it starts.
@@ -75,6 +92,9 @@ impl Layout {
             setup: Vec::new(),
             refuses_downgrades: false,
             upgrade: Upgrade::default(),
+            tests: Vec::new(),
+            awaits_setup: false,
+            requests: BTreeMap::new(),
         }
     }
 
@@ -105,7 +125,9 @@ impl Description {
             setting.name.clone_from(&role.name);
             setting.nodes = self.nodes_of(at, names).into_iter().map(|node| names[node].clone()).collect();
             setting.processes = processes().map(|process| process.name.clone()).collect();
-            (setting.serves, setting.leader) = (role.adapter.is_some(), processes().any(|of| !of.leader.is_empty()));
+            // Without an adapter, tests send their requests to the main role.
+            setting.serves = role.adapter.is_some() || at == 0 && !self.adapter.is_given;
+            setting.leader = processes().any(|of| !of.leader.is_empty());
             setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
             let actions = self.action.iter().filter(|action| action.role == role.name);
             setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
@@ -119,12 +141,14 @@ impl Description {
         self.roles.iter().enumerate().map(setting).collect()
     }
 
-    /// The cluster of these nodes, of which the spares are not started at first.
-    pub(crate) fn layout(&self, names: &[String], spares: &[String]) -> Layout {
+    /// The cluster of a plan with these tests. The spares are not started at first.
+    pub(crate) fn layout(&self, plan: &Plan, spares: &[String], tests: &[Test]) -> Layout {
+        let names = &plan.nodes;
         let role = |(at, role): (usize, &Role)| RoleLayout {
             name: role.name.clone(),
             nodes: self.nodes_of(at, names),
-            serves: role.adapter.is_some(),
+            serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
+            has_daemons: self.processes_of(role).next().is_some(),
             has_ready: !role.ready.is_empty(),
             after: (0..self.roles.len()).filter(|other| role.after.contains(&self.roles[*other].name)).collect(),
             min_members: role.membership.as_ref().map_or(0, |commands| commands.min_members),
@@ -138,8 +162,7 @@ impl Description {
         for (step, written) in self.setup.iter().enumerate() {
             let (role, which) = self.place_of(written).expect("the description was checked");
             let nodes = self.nodes_of(role, names).into_iter().filter(|node| !spares.contains(&names[*node]));
-            let meant =
-                nodes.enumerate().filter(|(nth, _)| which == Which::All || (*nth == 0) == (which == Which::First));
+            let meant = nodes.enumerate().filter(|(nth, _)| which.has(*nth));
             setup.extend(meant.map(|(_, node)| StepLayout { step, role, node, limit_us: written.limit }));
         }
         Layout {
@@ -147,6 +170,9 @@ impl Description {
             setup,
             refuses_downgrades: false,
             upgrade: self.upgrade.clone(),
+            tests: tests.iter().map(|test| self.test_layout(test)).collect(),
+            awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
+            requests: self.request_layouts(&plan.workload),
         }
     }
 }

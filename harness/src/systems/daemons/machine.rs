@@ -22,6 +22,8 @@ const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 
 /// The variable with the folder of the description.
 const HERE: &str = "TEMBLOR_HERE";
+/// The variable with the paths that tests name, so that their machine sees them.
+const PATHS: &str = "TEMBLOR_PATHS";
 /// The script of a node without an adapter. Its arguments are the command that shows whether the node is ready.
 const STAND_IN: &str = r#"read -r init
 until [ $# = 0 ] || (cd "$TEMBLOR_DATA_DIR" && exec "$@") >&2 </dev/null; do sleep 0.2; done
@@ -99,9 +101,11 @@ impl Real {
         };
         let daemon = |(_, of): (usize, &Process)| {
             let joined = if view.joined.contains_key(&node) { &of.joined[..] } else { &[] };
-            program(&of.name, &[&of.command[..], joined].concat(), self.environment(), &of.environment)
+            let mut environment = self.environment();
+            environment.extend(self.sdk_environment(&logs, &names[node], &of.name));
+            program(&of.name, &[&of.command[..], joined].concat(), environment, &of.environment)
         };
-        let adapter = match &role.adapter {
+        let mut adapter = match &role.adapter {
             Some(adapter) => program("adapter", &adapter.command, self.environment_of(role), &adapter.environment),
             // A machine sees only those folders of /tmp that it names, and its actions may need the description's.
             None => stand_in(program(
@@ -111,6 +115,7 @@ impl Real {
                 &[(HERE.to_owned(), "{here}".to_owned())].into(),
             )),
         };
+        adapter.environment.extend(self.paths_of_tests().map(|paths| (PATHS.to_owned(), words.fill(&paths))));
         Ok(Blueprint {
             name: names[node].clone(),
             hosts: names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect(),
@@ -158,12 +163,20 @@ impl Real {
         if changes.is_some() {
             words = words.with("peer.generation", view.generation(peer).to_string());
         }
-        let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
-        let (base, none) = (with_first(self.environment_of(role), renamed.as_deref()), BTreeMap::new());
+        let (mut base, none) = (self.client_environment(role, logs)?, BTreeMap::new());
+        if matches!(which, AdminCommand::Setup(_)) {
+            base.extend(self.sdk_environment(logs, &cluster.names[cluster.node], &name));
+        }
         Ok(self.program(&name, command, base, role.adapter.as_ref().map_or(&none, |of| &of.environment), &words))
     }
 
-    fn program(
+    /// The environment of an operator or a test on a node of this role.
+    pub(super) fn client_environment(&self, role: &Role, logs: &Path) -> io::Result<BTreeMap<String, String>> {
+        let renamed = self.link_renamed(logs)?.map(|folder| seen_inside(logs, &folder));
+        Ok(with_first(self.environment_of(role), renamed.as_deref()))
+    }
+
+    pub(super) fn program(
         &self,
         name: &str,
         command: &[String],

@@ -3,6 +3,7 @@
 //! A system is a description, which says how its nodes start and what it promises, and an adapter, which turns requests into
 //! calls (`harness/docs/systems.md`). Some are bundled; any other comes from a file.
 
+mod antithesis;
 mod catalogue;
 mod commands;
 mod description;
@@ -18,6 +19,7 @@ mod mistakes;
 mod programs;
 mod python;
 mod roles;
+pub(crate) mod test_commands;
 mod upgrades;
 mod values;
 mod variants;
@@ -25,6 +27,7 @@ mod versions;
 mod words;
 mod workload;
 
+pub(crate) use antithesis::{ASSERTIONS_HOLD, sdk_folder};
 pub use catalogue::{Real, bundled};
 pub use description::{Description, Model};
 pub(crate) use forbidden::Hit;
@@ -33,5 +36,5 @@ pub use leads::Claims;
 pub(crate) use leads::{Extent, Leadership, Sign};
 pub(crate) use machine::AdminCommand;
 pub use machine::Membership;
-pub(crate) use roles::Role;
+pub(crate) use roles::{Role, Which};
 pub(crate) use upgrades::Upgrade;

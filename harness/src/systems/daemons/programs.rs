@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 
+use super::commands::is_relative;
 use super::roles::Role;
 use super::words::Words;
 use super::{Real, catalogue};
@@ -132,11 +133,15 @@ impl Real {
             let own = adapter.map_or(&none, |adapter| &adapter.environment);
             commands.map(move |command| (command, self.environment_of(role), own))
         });
-        let unstartable = prepared.chain(daemons).chain(clients).find_map(|(command, mut environment, own)| {
-            environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
-            self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
-        });
-        unstartable.or_else(|| self.wrong_version())
+        // A relative path counts from the folder of its test.
+        let tests = description.test.iter().filter(|test| !is_relative(&test.command[0]));
+        let tests = tests.map(|test| (&test.command, self.adapter_environment(), &test.environment));
+        let unstartable =
+            prepared.chain(daemons).chain(clients).chain(tests).find_map(|(command, mut environment, own)| {
+                environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
+                self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
+            });
+        unstartable.or_else(|| self.tests(0).err()).or_else(|| self.wrong_version())
     }
 
     fn cannot_start(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer};
 use temblor_node::model::Faulty;
 use temblor_workloads::draw::nearest;
+use temblor_workloads::workloads::TESTS;
 use toml::{Spanned, Value};
 
 use super::Description;
@@ -70,12 +71,19 @@ pub(crate) struct SetupStep {
     pub limit: Option<u64>,
 }
 
-/// The nodes of a role on which a set-up step runs.
+/// The nodes of a role on which a set-up step or a test runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Which {
     First,
     Others,
     All,
+}
+
+impl Which {
+    /// Whether it means the node at this position within its role.
+    pub fn has(self, nth: usize) -> bool {
+        self == Which::All || (nth == 0) == (self == Which::First)
+    }
 }
 
 /// The nodes of one kind.
@@ -96,6 +104,8 @@ pub(crate) struct Role {
     pub membership: Option<MemberCommands>,
     /// The length of the longest chain of roles that start before it.
     pub depth: usize,
+    /// Whether it is the machine that temblor adds for tests. The system does not know it.
+    pub is_added: bool,
 }
 
 impl RoleTable {
@@ -155,7 +165,12 @@ impl Description {
 
     /// The position of a set-up step's role, and its nodes.
     pub(crate) fn place_of(&self, step: &SetupStep) -> Result<(usize, Which), Mistake> {
-        let Some(on) = &step.on else { return Ok((0, Which::First)) };
+        self.place(step.on.as_ref())
+    }
+
+    /// The same for the value of `on`.
+    pub(super) fn place(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
+        let Some(on) = on else { return Ok((0, Which::First)) };
         let which = |word: &str| match word {
             "first" => Some(Which::First),
             "others" => Some(Which::Others),
@@ -171,7 +186,7 @@ impl Description {
         Ok((self.find_role(role).map_err(|what| Mistake::at(on, what))?, which(word).ok_or_else(unknown)?))
     }
 
-    fn find_role(&self, name: &str) -> Result<usize, String> {
+    pub(super) fn find_role(&self, name: &str) -> Result<usize, String> {
         self.roles.iter().position(|role| role.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.roles.iter().map(|role| &*role.name).collect();
             format!("unknown role {name}{} (known: {})", suggested(name, known.iter().copied()), known.join(", "))
@@ -188,7 +203,7 @@ impl Description {
         let has_top = top.is_some();
         self.roles.extend(top);
         for (name, table) in tables.clone() {
-            check_table(&name, &table, has_top)?;
+            check_table(&name, &table, has_top, self.has_tests())?;
             // A misspelt header, `[[role.stor.process]]`, would add a machine.
             let sized = tables.iter().filter(|(_, other)| other.is_deliberate()).map(|(name, _)| &**name.get_ref());
             let is_typo =
@@ -200,9 +215,13 @@ impl Description {
             }
             self.add_role(name.into_inner(), table);
         }
+        let has_clients = self.roles.iter().any(|role| self.processes_of(role).next().is_none());
+        if !has_clients && self.places_of_tests().any(|on| on.is_none()) {
+            self.add_clients();
+        }
         self.order_roles(&tables)?;
-        let first = self.adapters().next().cloned();
-        let missing = "the description needs an [adapter], at the top level or in a role";
+        let first = self.adapters().next().cloned().or_else(|| self.has_tests().then(|| self.adapter.clone()));
+        let missing = "the description needs an [adapter], at the top level or in a role, or a [[test]]";
         self.adapter = first
             .ok_or_else(|| Mistake { message: missing.to_owned(), span: tables.keys().next().map(Spanned::span) })?;
         let asks = |adapter: &Adapter| Vec::from_iter(adapter.asks.iter().map(|asked| asked.get_ref().clone()));
@@ -210,6 +229,7 @@ impl Description {
             let message = format!("all adapters need the same `asks`; another one has {:?}", asks(&self.adapter));
             return Err(Mistake { message, span: other.asks.first().map(Spanned::span) });
         }
+        self.add_workload_of_tests();
         self.setup.iter().try_for_each(|step| self.place_of(step).map(drop))
     }
 
@@ -242,6 +262,7 @@ impl Description {
             ready: self.ready.take().map(Spanned::into_inner).unwrap_or_default(),
             membership: self.membership.take().map(Spanned::into_inner),
             depth: 0,
+            is_added: false,
         }))
     }
 
@@ -263,7 +284,24 @@ impl Description {
             ready: table.ready.map(Spanned::into_inner).unwrap_or_default(),
             membership: table.membership.map(Spanned::into_inner),
             depth: 0,
+            is_added: false,
         });
+    }
+
+    /// Adds a machine for tests, unless that has been done.
+    pub(super) fn add_clients(&mut self) {
+        if self.roles.iter().all(|role| !role.is_added) {
+            let mut names = ["client".to_owned()].into_iter().chain((1..).map(|count| "tester".repeat(count)));
+            let name = names.find(|name| self.find_role(name).is_err()).expect("there are few roles");
+            self.add_role(name, RoleTable::default());
+            self.roles.last_mut().expect("it has been added").is_added = true;
+        }
+    }
+
+    /// Offers the workload in which only the tests run.
+    pub(super) fn add_workload_of_tests(&mut self) {
+        let is_missing = self.has_tests() && self.adapter.asks.iter().all(|name| name.get_ref() != TESTS);
+        self.adapter.asks.extend(is_missing.then(|| Spanned::new(0..0, TESTS.to_owned())));
     }
 
     /// Finds the order of the start, and puts the main role first: the top level, or else the servers that start last.
@@ -295,14 +333,14 @@ impl Description {
     }
 }
 
-fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool) -> Result<(), Mistake> {
+fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tests: bool) -> Result<(), Mistake> {
     let text = check_name(name)?;
     let refused = |what: String| Err(Mistake::at(name, what));
     if RESERVED.contains(&text) || text == TOP && has_top || text.len() > 48 || text.contains('_') {
         let rule = "it begins host names, so use at most 48 letters, digits and -";
         return refused(format!("{text} can't name a role: {rule}; {}, {TOP} are taken", RESERVED.join(", ")));
     }
-    if table.process.is_empty() && table.adapter.is_none() {
+    if table.process.is_empty() && table.adapter.is_none() && !has_tests {
         return refused(format!("nothing would run on {text}; give it a [[role.{text}.process]] or an adapter"));
     }
     let sizes = table.min_nodes.unwrap_or(1).max(1)..=table.max_nodes.unwrap_or(NODES_MAX).min(NODES_MAX);

@@ -13,6 +13,11 @@ impl Real {
         &self.description.roles[self.description.role_of(node).unwrap_or(0)]
     }
 
+    /// Whether temblor has added this node for tests.
+    pub(crate) fn is_added(&self, node: &str) -> bool {
+        self.role(node).is_added
+    }
+
     /// The number of a node within its role, from 1.
     pub(super) fn number(&self, names: &[String], node: usize) -> usize {
         names[..=node].iter().filter(|other| self.role(other).name == self.role(&names[node]).name).count()
@@ -62,8 +67,8 @@ impl Real {
         };
         let mut words = of_node(node).with("data", data.to_string_lossy()).with("here", here.to_string_lossy());
         for (key, text) in &description.each {
-            words =
-                words.with_list(key, &list(text, (0..names.len()).filter(|at| !view.absent.contains(at)).collect()));
+            let nodes = (0..names.len()).filter(|at| !view.absent.contains(at) && !self.role(&names[*at]).is_added);
+            words = words.with_list(key, &list(text, nodes.collect()));
         }
         // A role's own list hides one of the top level.
         let own = self.role(&names[node]);

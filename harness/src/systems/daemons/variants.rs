@@ -25,15 +25,16 @@ impl Description {
 }
 
 /// Applies a variant to a description: its values replace the old ones, but commands are appended to those of the process or action
-/// with the same name, and texts to the file with the same path.
+/// with the same name, texts to the file with the same path, and tests to the others.
 fn merge(table: &mut Table, changes: &Table) {
     for (key, change) in changes {
         match (table.get_mut(key), change) {
             (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new),
             (Some(Value::Table(old)), Value::Table(new)) => old.extend(new.clone()),
-            (Some(Value::Array(old)), Value::Array(new)) if key == "process" || key == "action" => {
+            (Some(Value::Array(old)), Value::Array(new)) if ["process", "action"].contains(&&**key) => {
                 add(old, new, "name", "command")
             }
+            (Some(Value::Array(old)), Value::Array(new)) if key == "test" => old.extend(new.clone()),
             (Some(Value::Array(old)), Value::Array(new)) if key == "file" => add(old, new, "path", "text"),
             _ => drop(table.insert(key.clone(), change.clone())),
         }

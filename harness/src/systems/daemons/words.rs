@@ -69,6 +69,8 @@ impl Description {
                 .into_iter()
                 .flatten(),
         );
+        let has_tests = self.has_tests() || self.variant.values().any(|changes| changes.contains_key("test"));
+        known.extend(["seed", "junit"].map(str::to_owned).into_iter().filter(|_| has_tests));
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
         misspelt(text, &known, &roles).or_else(|| self.misplaced(text)).map_or(Ok(()), Err)
     }

@@ -2,6 +2,7 @@
 
 mod request;
 
+use std::collections::BTreeMap;
 use std::env;
 
 use serde::Deserialize;
@@ -13,6 +14,7 @@ use toml::Spanned;
 use super::commands::is_relative;
 use super::description::duration;
 use super::features::check_name;
+use super::layout::RequestLayout;
 use super::words::{in_braces, is_known};
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
@@ -39,7 +41,17 @@ pub(crate) struct OwnWorkload {
     /// How long the checker may take, in us.
     #[serde(default = "check_limit", deserialize_with = "limit")]
     check_limit: u64,
+    /// The only role that gets a type of request.
+    #[serde(default)]
+    on: BTreeMap<Spanned<String>, Spanned<String>>,
+    /// How long a client waits for the reply to a type of request.
+    #[serde(default)]
+    timeout: BTreeMap<Spanned<String>, Limit>,
 }
+
+/// A limit of at most an hour, in us.
+#[derive(Clone, Copy, Debug, Deserialize)]
+struct Limit(#[serde(deserialize_with = "limit")] u64);
 
 impl OwnWorkload {
     /// The templates of its requests.
@@ -115,6 +127,38 @@ impl Description {
         }
     }
 
+    /// The roles and time-outs of the requests of this workload.
+    pub(super) fn request_layouts(&self, workload: &str) -> BTreeMap<String, RequestLayout> {
+        let mut all: BTreeMap<String, RequestLayout> = BTreeMap::new();
+        let Some(own) = self.own_workload(workload) else { return all };
+        for (name, role) in &own.on {
+            all.entry(name.get_ref().clone()).or_default().role = self.find_role(role.get_ref()).ok();
+        }
+        for (name, Limit(us)) in &own.timeout {
+            all.entry(name.get_ref().clone()).or_default().timeout_us = Some(*us);
+        }
+        all
+    }
+
+    /// Checks the requests and the roles that `on` and `timeout` name.
+    fn check_request_keys(&self, workload: &OwnWorkload) -> Result<(), Mistake> {
+        let known = types(&workload.templates(), |_| true);
+        if let Some(name) =
+            workload.on.keys().chain(workload.timeout.keys()).find(|name| !known.contains(name.get_ref()))
+        {
+            let meant = suggested(name.get_ref(), known.iter().map(String::as_str));
+            return Err(Mistake::at(
+                name,
+                format!("no request has the type {name}{meant} (known: {})", known.join(", ")),
+            ));
+        }
+        workload.on.values().try_for_each(|role| match self.find_role(role.get_ref()) {
+            Ok(at) if self.roles[at].adapter.is_some() => Ok(()),
+            Ok(_) => Err(Mistake::at(role, format!("{role} has no adapter, so it takes no requests"))),
+            Err(why) => Err(Mistake::at(role, why)),
+        })
+    }
+
     /// The commands of its checkers.
     pub(super) fn checks(&self) -> impl Iterator<Item = &[String]> {
         self.workload.values().map(|workload| workload.check.get_ref().as_slice())
@@ -132,6 +176,7 @@ impl Description {
             }
             workload.check_requests()?;
             workload.check_command()?;
+            self.check_request_keys(workload)?;
             let known = || [property].into_iter().chain(GENERAL);
             let mut promised = self.promises.get(name).into_iter().flatten();
             if let Some(other) = promised.find(|promised| known().all(|known| known != promised.get_ref())) {

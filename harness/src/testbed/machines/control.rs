@@ -18,12 +18,26 @@ use crate::host::containment::pass_on;
 /// The variable with the numbers of the machine's two descriptors.
 pub(super) const VARIABLE: &str = "TEMBLOR_CONTROL";
 
+/// The folder beside the logs that has the socket for scripts, and the name under which each machine sees it.
+pub(crate) const CONTROL_FOLDER: &str = "control.d";
+pub(crate) const CONTROL_INSIDE: &str = "/tmp/temblor-control";
+/// That socket, the variable with its path, and the program beside it that asks for a pause of the faults.
+pub(crate) const SOCKET: &str = "socket";
+pub(crate) const SOCKET_VARIABLE: &str = "TEMBLOR_SOCKET";
+pub(crate) const STOP_FAULTS: &str = "stop-faults";
+/// The variable with the beginning of the name of a program's folder for the Antithesis SDK.
+pub(crate) const SDK_VARIABLE: &str = "TEMBLOR_SDK";
+/// The status of a command that was ended for its output.
+pub(crate) const FLOODED: &str = "more than 64 MB of output";
+
 /// A message to the machine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Run the command of an action.
     Run { fault: u32, program: Program },
-    /// Kill that command.
+    /// Run a test, in this folder and a session of its own. Its end is that of all its processes.
+    Test { fault: u32, program: Program, folder: std::path::PathBuf },
+    /// Kill such a command.
     Cancel { fault: u32 },
     /// Send SIGTERM to the daemons. The machine then waits to be killed.
     Terminate { fault: u32 },

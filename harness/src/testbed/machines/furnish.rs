@@ -10,6 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid, sethostname};
 
 use super::blueprint::Blueprint;
+use super::control::{CONTROL_FOLDER, CONTROL_INSIDE};
 use super::refusal::Refusal;
 
 /// The user in a machine, because many daemons refuse to run as root.
@@ -110,6 +111,9 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     let plain = seen_inside(&blueprint.logs, &blueprint.logs);
     if plain != blueprint.logs {
         File::open(&blueprint.logs).and_then(|logs| bind_again(&plain, &logs)).map_err(|error| (plain, error))?;
+    }
+    if let Ok(control) = File::open(blueprint.logs.join(CONTROL_FOLDER)) {
+        bind_again(Path::new(CONTROL_INSIDE), &control).map_err(|error| (CONTROL_INSIDE.into(), error))?;
     }
     for (path, text) in [("/etc/hosts", hosts(blueprint)), ("/etc/passwd", passwd(blueprint)), ("/etc/group", group())]
     {

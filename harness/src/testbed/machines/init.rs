@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio, exit};
 
 use nix::fcntl::OFlag;
@@ -23,7 +23,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
 
 use super::blueprint::{Blueprint, Program};
-use super::control::{Channel, VARIABLE};
+use super::control::{Channel, SDK_VARIABLE, VARIABLE};
 use super::furnish::{BOOT_VARIABLE, furnish, part, seen_inside};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::refusal::Refusal;
@@ -146,10 +146,22 @@ pub(super) fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, Str
 
 /// The command of a program that runs in the data directory, and writes to this file.
 pub(super) fn daemon(blueprint: &Blueprint, program: &Program, output: &File) -> io::Result<Command> {
+    let (mut command, data) = (logged(program, output)?, seen_inside(&blueprint.logs, &blueprint.data));
+    command.current_dir(&data).env("HOME", program.environment.get("HOME").map_or(&*data, Path::new));
+    Ok(command)
+}
+
+/// The command of a program that writes to this file.
+pub(super) fn logged(program: &Program, output: &File) -> io::Result<Command> {
     let mut command = command(program);
-    let data = seen_inside(&blueprint.logs, &blueprint.data);
-    command.current_dir(&data).env("HOME", &data).envs(&program.environment);
     command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
+    if let Some(prefix) = program.environment.get(SDK_VARIABLE) {
+        // Some SDKs empty their file at each start.
+        let mut folders = (1..).map(|life| PathBuf::from(format!("{prefix}@{life}")));
+        let folder = folders.find(|folder| !folder.exists()).expect("there is a number for each start");
+        std::fs::create_dir_all(&folder)?;
+        command.env("ANTITHESIS_SDK_LOCAL_OUTPUT", folder.join("local.jsonl")).env("ANTITHESIS_OUTPUT_DIR", folder);
+    }
     Ok(command)
 }
 

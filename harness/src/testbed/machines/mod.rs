@@ -12,6 +12,7 @@
 //! free. Until then the old network stays: a machine with a crashed daemon refuses connections, and only one without power is
 //! silent.
 
+mod actions;
 mod blueprint;
 mod cable;
 mod connections;

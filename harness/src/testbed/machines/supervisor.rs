@@ -2,33 +2,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd;
-use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal, killpg};
+use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 use temblor_checkers::status::crash_signal;
 
+use super::actions::Action;
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, DaemonOrder, Request, Response, line};
 use super::daemons::{Daemons, parents, send};
-use super::init::{daemon, spawn, start};
+use super::init::start;
 use crate::host::containment::{ANY, Wait, reap, status_text};
-use crate::testbed::clock::keep_true_clock;
 
 /// How long daemons may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(10);
 /// How often the rest of them is looked for meanwhile, in ms.
 const LOOK_MS: u8 = 10;
-/// The end of an action's output that counts as its evidence, in bytes.
-const OUTPUT_MAX: u64 = 400;
 
 /// A running machine.
 pub(super) struct Supervisor<'a> {
@@ -40,15 +37,6 @@ pub(super) struct Supervisor<'a> {
     /// The ends of the control channel, while the harness has the others.
     channel: Option<(File, File)>,
     unread: Vec<u8>,
-}
-
-/// The command of an action.
-struct Action {
-    fault: u32,
-    pid: Pid,
-    log: PathBuf,
-    /// Its output, which goes to the log when it has ended: another run of the action may write at the same time.
-    output: File,
 }
 
 /// The time after SIGTERM.
@@ -94,8 +82,10 @@ impl<'a> Supervisor<'a> {
             }
             self.look_at_shutdown();
             self.daemons.confirmed().iter().for_each(|response| self.respond(response));
-            let is_waiting =
-                self.daemons.is_waiting() || self.shutdown.as_ref().is_some_and(|shutdown| shutdown.fault.is_some());
+            self.actions.iter_mut().for_each(Action::limit_output);
+            let is_waiting = !self.actions.is_empty()
+                || self.daemons.is_waiting()
+                || self.shutdown.as_ref().is_some_and(|shutdown| shutdown.fault.is_some());
             let inputs = [Some(ends.as_fd()), self.channel.as_ref().map(|(requests, _)| requests.as_fd())];
             let mut polled: Vec<PollFd<'_>> =
                 inputs.into_iter().flatten().map(|input| PollFd::new(input, PollFlags::POLLIN)).collect();
@@ -133,11 +123,10 @@ impl<'a> Supervisor<'a> {
         while let Some(end) = memchr::memchr(b'\n', &self.unread) {
             let request: Vec<u8> = self.unread.drain(..=end).collect();
             match serde_json::from_slice(&request)? {
-                Request::Run { fault, program } => self.begin(fault, &program)?,
+                Request::Run { fault, program } => self.begin(fault, &program, None)?,
+                Request::Test { fault, program, folder } => self.begin(fault, &program, Some(&folder))?,
                 Request::Cancel { fault } => {
-                    // It may have ended in this moment.
-                    let running = self.actions.iter().find(|action| action.fault == fault);
-                    let _ = running.map(|action| killpg(action.pid, Signal::SIGKILL));
+                    self.actions.iter().filter(|action| action.fault == fault).for_each(Action::kill);
                 }
                 Request::Order { fault, daemon, order } => {
                     if let Some(effect) = self.carry_out(fault, &daemon, order)? {
@@ -179,11 +168,10 @@ impl<'a> Supervisor<'a> {
         })
     }
 
-    fn begin(&mut self, fault: u32, program: &Program) -> io::Result<()> {
-        let (log, output) = (self.blueprint.log(program), tempfile::tempfile_in("/tmp")?);
-        let mut command = daemon(self.blueprint, program, &output)?;
-        match unblocked(|| spawn(program, keep_true_clock(&mut command).process_group(0)))? {
-            Ok(pid) => self.actions.push(Action { fault, pid, log, output }),
+    /// Begins the command of an action, or a test in its folder.
+    fn begin(&mut self, fault: u32, program: &Program, folder: Option<&Path>) -> io::Result<()> {
+        match unblocked(|| Action::begin(self.blueprint, fault, program, folder))? {
+            Ok(action) => self.actions.push(action),
             Err(why) => self.respond(&Response::Ran { fault, status: None, output: why }),
         }
         Ok(())
@@ -192,9 +180,8 @@ impl<'a> Supervisor<'a> {
     /// Handles the end of a process that is no daemon.
     fn ended(&mut self, pid: Pid, status: ExitStatus) {
         let Some(at) = self.actions.iter().position(|action| action.pid == pid) else { return };
-        let mut action = self.actions.remove(at);
-        let output = action.keep_output().unwrap_or_default();
-        self.respond(&Response::Ran { fault: action.fault, status: Some(status_text(status)), output });
+        let response = self.actions.remove(at).end(status);
+        self.respond(&response);
     }
 
     fn look_at_shutdown(&mut self) {
@@ -237,18 +224,6 @@ impl<'a> Supervisor<'a> {
             // Without the harness, the machine is about to end.
             let _ = responses.write_all(&line(response));
         }
-    }
-}
-
-impl Action {
-    /// Appends the output to the log, and returns its end.
-    fn keep_output(&mut self) -> io::Result<String> {
-        let (mut output, mut bytes) = (&self.output, Vec::new());
-        output.rewind()?;
-        let length = io::copy(&mut output, &mut File::options().append(true).create(true).open(&self.log)?)?;
-        output.seek(SeekFrom::Start(length.saturating_sub(OUTPUT_MAX)))?;
-        output.take(OUTPUT_MAX).read_to_end(&mut bytes)?;
-        Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
     }
 }
 

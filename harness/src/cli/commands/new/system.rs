@@ -26,6 +26,8 @@ fn adapter(language: AdapterLanguage) -> Template {
                 // No import can match a name with a hyphen, so this file hides no library.
                 ("%NAME%-adapter.py", include_str!("../../templates/system/adapter.py"), true),
                 ("adapter.py", include_str!("../../../../systems/adapter.py"), false),
+                ("clients.py", include_str!("../../../../systems/clients.py"), false),
+                ("transactions.py", include_str!("../../../../systems/transactions.py"), false),
             ],
             build: "",
             program: "%NAME%-adapter.py",
@@ -52,7 +54,7 @@ fn adapter(language: AdapterLanguage) -> Template {
 }
 
 /// Creates the files, and prints what to do with them.
-pub fn system(args: &NewSystemArgs) -> Result<Exit> {
+pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     let NewSystemArgs { name, lang, folder, command } = args;
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let (command, programs) = placed(command, &folder)?;
@@ -68,8 +70,11 @@ pub fn system(args: &NewSystemArgs) -> Result<Exit> {
         ("%REGRESSIONS%", list(&[regressions])),
         ("%PROGRAMS%", list(&programs)),
         ("%COMMAND%", list(&command)),
-        ("%PORT%", port(&command).to_string()),
+        ("%PORT%", port(&command).unwrap_or(8080).to_string()),
     ];
+    if let Some(test) = test {
+        return with_test(&folder, &description, (&command, test), &values);
+    }
     let fill = |text: &str| filled(text, &values);
     let texts = FILES.iter().chain(files).map(|(name, text, is_program)| (fill(name), fill(text), *is_program));
     write_all(&folder, texts.collect())?;
@@ -87,6 +92,54 @@ pub fn system(args: &NewSystemArgs) -> Result<Exit> {
          \n\
          Then run it many times, here or in CI:\n\
          \x20 temblor campaign {campaign}\n"
+    ))?;
+    Ok(Exit::Clean)
+}
+
+/// The same for a system whose own test takes the place of an adapter.
+fn with_test(
+    folder: &Path,
+    description: &str,
+    (command, test): (&[String], &str),
+    values: &[(&str, String)],
+) -> Result<Exit> {
+    let is_plain = |c: char| c.is_alphanumeric() || " -_./:=,@+{}".contains(c);
+    let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
+    let needs_shell = !test.chars().all(is_plain) || words.first().is_none_or(|word| word.contains('='));
+    let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
+    let mut keys = format!(
+        "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
+        list(&words),
+        list(&[placed_in(folder, ".")?])
+    );
+    if test.contains("pytest") {
+        keys += "\nenvironment = { PYTEST_ADDOPTS = \"--junitxml={junit}\" }";
+    }
+    let ready = |port| {
+        format!(r#"ready = ["bash", "-c", "exec 2>&- 3<>/dev/tcp/{{address}}/{port}"]  # succeeds when a node serves"#)
+    };
+    let ready = port(command).map_or_else(|| format!("# {}", ready(8080)), ready);
+    // Servers that don't know each other are no cluster.
+    let is_cluster = command.iter().any(|word| word.contains("{peers") || word.contains("{first."));
+    let own = [("%TEST%", keys), ("%READY%", ready), ("%NODES%", if is_cluster { "3" } else { "1" }.to_owned())];
+    let values = [&own, values].concat();
+    let text = |(name, text, _): &(&str, &str, bool)| {
+        let text = if name.starts_with('%') { include_str!("../../templates/system/tests.toml") } else { text };
+        // Nothing can part a node from itself.
+        let text =
+            if is_cluster { text.to_owned() } else { text.replace("\"partition\", ", "").replace("partition,", "") };
+        (filled(name, &values), filled(&text, &values), false)
+    };
+    write_all(folder, FILES.iter().map(text).collect())?;
+    let description = argument(&folder.join(description));
+    let lacks = if port(command).is_some() { "" } else { " Give it a `ready` command: temblor found no port." };
+    answer(&format!(
+        "{description} says how {} start{}, and runs the test.{lacks}\n\n\
+         Run it first without faults, then search for bugs:\n\
+         \x20 temblor run {description} --nemesis none\n\
+         \x20 temblor run {description} --for 10m\n",
+        if is_cluster { "3 nodes" } else { "one node" },
+        if is_cluster { "" } else { "s" }
     ))?;
     Ok(Exit::Clean)
 }
@@ -134,9 +187,9 @@ fn placed_in(folder: &Path, path: &str) -> Result<String> {
 }
 
 /// The first number in the command that can be a port.
-fn port(command: &[String]) -> u16 {
+fn port(command: &[String]) -> Option<u16> {
     let words = command.iter().flat_map(|word| word.split([':', '=']));
-    words.filter_map(|word| word.parse::<u16>().ok()).find(|port| *port >= 1024).unwrap_or(8080)
+    words.filter_map(|word| word.parse::<u16>().ok()).find(|port| *port >= 1024)
 }
 
 /// Words as a list in TOML, without its brackets.

@@ -57,7 +57,8 @@ fn the_servers_that_start_last_are_the_main_role_and_a_variant_changes_it() {
     assert_eq!((&*big.roles[0].name, big.roles[0].nodes), ("web", Some(4)));
     assert_eq!(big.node_names(2), ["s3-1", "s3-2", "web1", "web2", "client1"]);
     assert_eq!(big.processes_of(&big.roles[0]).next().unwrap().1.command, ["web", "{s3.urls}", "-v"]);
-    let layout = big.layout(&big.node_names(2), &[]);
+    let layout =
+        big.layout(&temblor_workloads::plan::Plan { nodes: big.node_names(2), ..Default::default() }, &[], &[]);
     assert_eq!(Vec::from_iter(layout.setup.iter().map(|step| step.node)), [2, 3]);
 }
 

@@ -1,0 +1,128 @@
+//! `temblor ctl`: one request to the control socket of a running cluster.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use serde_json::{Map, Value, json};
+
+use super::{answer, answer_json, complain};
+use crate::cli::of_clusters::CtlArgs;
+use crate::config::durations::parse_us;
+use crate::host::exit::{Exit, UsageError, usage};
+use crate::host::files::by_short_path;
+use crate::host::relay::Relay;
+use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE, line};
+
+/// Sends the request, prints the reply, and returns the exit code.
+pub(super) fn ctl(args: &CtlArgs) -> u8 {
+    ask(args).unwrap_or_else(|error| {
+        complain(&error);
+        if error.is::<UsageError>() { Exit::Usage.code() } else { Exit::Failed.code() }
+    })
+}
+
+fn ask(args: &CtlArgs) -> Result<u8> {
+    let (mut request, socket) = (request(args)?, socket(args));
+    let stream = by_short_path(&socket, |path| UnixStream::connect(path)).map_err(|error| {
+        usage(format!("no cluster answers at {}: {error}; `temblor up SYSTEM` starts one", socket.display()))
+    })?;
+    let mut relay = (args.what == "exec" && !args.json).then(Relay::new).transpose()?;
+    if let Some(relay) = &mut relay {
+        // Each machine has its own pids.
+        let folder = tempfile::tempdir_in(socket.parent().unwrap_or(Path::new(".")))?.path().to_owned();
+        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        request["command"] = json!(relay.command(&args.command, &format!("{CONTROL_INSIDE}/{name}")));
+        relay.begin(&folder, None).context("failed to connect the command")?;
+    }
+    (&stream).write_all(&line(&request)).context("failed to send the request")?;
+    let mut reply = String::new();
+    BufReader::new(stream).read_line(&mut reply).context("failed to read the reply")?;
+    drop(relay);
+    let reply: Value =
+        serde_json::from_str(&reply).map_err(|_| anyhow::anyhow!("the cluster has ended without a reply"))?;
+    if args.json || args.what == "send" {
+        answer_json(&reply.to_string())?;
+    } else if reply["ok"] == true {
+        answer(&in_words(&reply))?;
+    }
+    match reply["error"].as_str() {
+        Some(error) => Err(usage(error.to_owned())),
+        None => Ok(exit_code(&reply)),
+    }
+}
+
+fn socket(args: &CtlArgs) -> PathBuf {
+    let named = args.socket.clone().or_else(|| std::env::var_os(SOCKET_VARIABLE).map(PathBuf::from));
+    match named {
+        Some(path) if !path.is_dir() => path,
+        run => run.unwrap_or("results/latest".into()).join("nodes").join(CONTROL_FOLDER).join(SOCKET),
+    }
+}
+
+fn request(args: &CtlArgs) -> Result<Value> {
+    let CtlArgs { what, words, length, to, on, command, .. } = args;
+    let wrong = |form: &str| Err(usage(format!("write `temblor ctl {form}`")));
+    let request = match (what.as_str(), words.as_slice()) {
+        ("exec", [node]) if !command.is_empty() => json!({ "op": "exec", "node": node, "command": command }),
+        ("exec", _) => return wrong("exec NODE -- COMMAND"),
+        _ if !command.is_empty() => return Err(usage("only exec takes a command".to_owned())),
+        ("status" | "heal" | "stop", []) => json!({ "op": what }),
+        ("status" | "heal" | "stop", _) => return wrong(what),
+        ("lift", [id]) if id.parse::<u32>().is_ok() => json!({ "op": "lift", "id": id.parse::<u32>()? }),
+        ("lift", _) => return wrong("lift ID"),
+        ("quiet", [time]) if parse_us(time).is_ok() => json!({ "op": "quiet", "for_us": parse_us(time).ok() }),
+        ("quiet", _) => return wrong("quiet 30s"),
+        ("send", [text]) => serde_json::from_str(text).map_err(|error| usage(format!("this is not JSON: {error}")))?,
+        ("send", _) => return wrong("send JSON"),
+        _ => {
+            let nodes =
+                Vec::from_iter(words.iter().filter(|word| !word.contains('=')).flat_map(|word| word.split(',')));
+            let with = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(field));
+            return Ok(
+                json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": with, "for_us": length, "on": on }),
+            );
+        }
+    };
+    match length.is_some() || to.is_some() || on.is_some() {
+        true => Err(usage(format!("--for, --to and --on are for faults, not for {what}"))),
+        false => Ok(request),
+    }
+}
+
+/// A field of a fault. `delay=300ms` stands for `delay_us=300000`.
+fn field((key, text): (&str, &str)) -> (String, Value) {
+    let (sign, unsigned) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+    match (serde_json::from_str(text), parse_us(unsigned)) {
+        (Ok(value), _) => (key.to_owned(), value),
+        (_, Ok(us)) => (format!("{}_us", key.trim_end_matches("_us")), json!(sign * us.cast_signed())),
+        _ => (key.to_owned(), text.into()),
+    }
+}
+
+fn in_words(reply: &Value) -> String {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let node = |node: &Value| {
+        let [name, role, address, state] = ["name", "role", "address", "state"].map(|key| text(&node[key]));
+        format!("{name:<10} {role:<10} {address:<13} {state}{}\n", if node["leads"] == true { ", leads" } else { "" })
+    };
+    let fault = |fault: &Value| format!("fault {}: {}\n", fault["id"], fault["fault"]);
+    match (reply["nodes"].as_array(), reply["id"].as_u64(), reply["effect"].as_bool()) {
+        (Some(nodes), ..) => {
+            nodes.iter().map(node).chain(reply["faults"].as_array().into_iter().flatten().map(fault)).collect()
+        }
+        (_, Some(id), None) => format!("fault {id} is in force\n"),
+        (_, Some(id), Some(true)) => format!("fault {id} is over\n"),
+        (_, Some(id), Some(false)) => format!("fault {id} is over, and had no effect\n"),
+        _ => String::new(),
+    }
+}
+
+/// That of a command as in shells, or that of a fault.
+fn exit_code(reply: &Value) -> u8 {
+    let number = |word: &str| reply["status"].as_str()?.strip_prefix(word)?.parse::<u8>().ok();
+    let is_undecided = reply["status"].is_string() || reply["effect"] == false;
+    let usual = if is_undecided { Exit::Inconclusive } else { Exit::Clean };
+    number("code ").or(number("signal ").map(|signal| signal.saturating_add(128))).unwrap_or(usual.code())
+}

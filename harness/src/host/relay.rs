@@ -1,0 +1,140 @@
+//! Connects a command in a machine to this process's stdin, stdout and stderr: through a terminal of its own, or through named pipes.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use nix::fcntl::OFlag;
+use nix::pty::{grantpt, posix_openpt, ptsname_r, unlockpt};
+use nix::sys::stat::Mode;
+use nix::sys::termios::{OutputFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use nix::unistd::mkfifo;
+use rustix::termios::{tcgetwinsize, tcsetwinsize};
+
+use super::terminal::{is_interactive, unfiltered};
+
+/// What starts a command on each of them. The first output tells this side that the terminal is in use.
+const ON_TERMINAL: &str = r#"exec <>"$0" >&0 2>&0; printf '\r'; exec "$@""#;
+const ON_PIPES: &str = r#"exec "$@" >"$0/1" 2>"$0/2" <"$0/0""#;
+/// How often the size of the terminal is passed on, and how long the last output may take.
+const RESIZE: Duration = Duration::from_millis(200);
+const LAST_OUTPUT: Duration = Duration::from_secs(5);
+/// The most output that is copied to a log, in bytes.
+const LOG_MAX: u64 = 64 << 20;
+
+/// The connection of one command. It lasts until this is dropped.
+pub(crate) struct Relay {
+    /// Both ends of the terminal, with the name of the command's end.
+    terminal: Option<(File, String)>,
+    /// The command's ends of its outputs. Readers would see an end of file before it has opened them.
+    held: Vec<File>,
+    pipes: Option<PathBuf>,
+    /// The settings of the user's terminal, once they have been changed.
+    restored: Arc<Mutex<Option<Termios>>>,
+    /// Each reader of an output has a sender.
+    readers: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
+}
+
+impl Relay {
+    /// One with a terminal, if a person is at both ends of this process.
+    pub fn new() -> io::Result<Self> {
+        let (sender, receiver) = mpsc::channel();
+        let readers = (Some(sender), receiver);
+        let mut relay = Self { terminal: None, held: Vec::new(), pipes: None, restored: Arc::default(), readers };
+        if is_interactive() {
+            let master = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)?;
+            let name = grantpt(&master).and_then(|()| unlockpt(&master)).and_then(|()| ptsname_r(&master))?;
+            relay.held.push(File::options().read(true).write(true).custom_flags(OFlag::O_NOCTTY.bits()).open(&name)?);
+            relay.terminal = Some((OwnedFd::from(master).into(), name));
+        }
+        Ok(relay)
+    }
+
+    /// The command as its machine has to start it. That sees the folder of the pipes under this name.
+    pub fn command(&self, command: &[String], pipes: &str) -> Vec<String> {
+        let (script, place) = self.terminal.as_ref().map_or((ON_PIPES, pipes), |(_, name)| (ON_TERMINAL, name));
+        ["/bin/sh", "-c", script, place].map(str::to_owned).into_iter().chain(command.iter().cloned()).collect()
+    }
+
+    /// Begins to copy, through pipes in this new folder unless it has a terminal. A log gets the output too.
+    pub fn begin(&mut self, pipes: &Path, log: Option<&Path>) -> io::Result<()> {
+        let log = || log.map(|path| File::options().append(true).create(true).open(path)).transpose();
+        let (stdout, stderr) = unfiltered();
+        if let Some((master, _)) = &self.terminal {
+            let (keys, restored) = (master.try_clone()?, Arc::clone(&self.restored));
+            let _ = tcgetwinsize(io::stdin()).map(|size| tcsetwinsize(master, size));
+            self.copy(master.try_clone()?, stdout, log()?, move || take_keys(keys, &restored));
+            return Ok(());
+        }
+        fs::create_dir(pipes)?;
+        self.pipes = Some(pipes.to_owned());
+        ["0", "1", "2"].into_iter().try_for_each(|name| mkfifo(&pipes.join(name), Mode::S_IRUSR | Mode::S_IWUSR))?;
+        for (name, output) in [("1", stdout), ("2", stderr)] {
+            self.held.push(File::options().read(true).write(true).open(pipes.join(name))?);
+            self.copy(File::open(pipes.join(name))?, output, log()?, || ());
+        }
+        let input = pipes.join("0");
+        // It waits until the command opens the other end.
+        thread::spawn(move || io::copy(&mut io::stdin(), &mut File::options().write(true).open(input)?));
+        Ok(())
+    }
+
+    fn copy(
+        &self,
+        mut from: File,
+        mut to: Box<dyn Write + Send>,
+        log: Option<File>,
+        first: impl FnOnce() + Send + 'static,
+    ) {
+        let (alive, mut first) = (self.readers.0.clone(), Some(first));
+        thread::spawn(move || {
+            let (mut piece, mut copied) = (vec![0; 64 << 10], 0);
+            while let Ok(length @ 1..) = from.read(&mut piece) {
+                first.take().into_iter().for_each(|first| first());
+                copied += length as u64;
+                let _ = log.as_ref().filter(|_| copied <= LOG_MAX).map(|mut log| log.write_all(&piece[..length]));
+                // A reader that has gone away must not hold the command up.
+                let _ = to.write_all(&piece[..length]).and_then(|()| to.flush());
+            }
+            drop(alive);
+        });
+    }
+}
+
+/// Passes every key on, also Ctrl-C, and the size of the window.
+fn take_keys(master: File, restored: &Mutex<Option<Termios>>) {
+    if let Ok(before) = tcgetattr(io::stdin()) {
+        let mut raw = before.clone();
+        cfmakeraw(&mut raw);
+        // temblor's own notes still begin at the left edge.
+        raw.output_flags |= OutputFlags::OPOST;
+        *restored.lock().unwrap_or_else(PoisonError::into_inner) = Some(before);
+        let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &raw);
+    }
+    let master = Arc::new(master);
+    let sized = Arc::clone(&master);
+    thread::spawn(move || io::copy(&mut io::stdin(), &mut &*master));
+    thread::spawn(move || {
+        while tcgetwinsize(io::stdin()).and_then(|size| tcsetwinsize(&sized, size)).is_ok() {
+            thread::sleep(RESIZE);
+        }
+    });
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.held.clear();
+        self.readers.0 = None;
+        // This returns when the last reader has ended.
+        let _ = self.readers.1.recv_timeout(LAST_OUTPUT);
+        if let Some(before) = self.restored.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            let _ = tcsetattr(io::stdin(), SetArg::TCSANOW, &before);
+        }
+        let _ = self.pipes.as_ref().map(fs::remove_dir_all);
+    }
+}

@@ -1,0 +1,61 @@
+//! Whether a system without requests works again before a scene: the `ready` command of each running node has to succeed.
+
+use std::collections::BTreeMap;
+
+use super::conductor::Conductor;
+use super::order::{Admin, Order, Outcome};
+use super::setup::{RETRY_NS, failure};
+
+/// The lowest id of such a command. Those of faults are lower, and those of tests higher.
+const FIRST_ID: u32 = 1 << 30;
+
+/// The commands of one wait, by their nodes.
+#[derive(Debug, Default)]
+pub(super) struct Readiness {
+    nodes: BTreeMap<usize, Check>,
+    count: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Check {
+    Running(u32),
+    /// It is tried again then, in ns.
+    Failed(u64),
+    Passed,
+}
+
+impl Conductor<'_> {
+    /// Whether all have succeeded since they were last forgotten. Begins those that are due.
+    pub(super) fn are_all_ready(&mut self) -> bool {
+        let is_asked = |node: &usize| self.layout.roles[self.layout.role_of(*node)].has_ready && self.is_reached(*node);
+        let asked = Vec::from_iter((0..self.nodes.len()).filter(is_asked));
+        for node in asked.iter().copied() {
+            let check = self.readiness.nodes.entry(node).or_insert(Check::Failed(0));
+            if matches!(*check, Check::Failed(retry_ns) if retry_ns <= self.now_ns) {
+                self.readiness.count += 1;
+                let id = FIRST_ID + self.readiness.count;
+                *check = Check::Running(id);
+                self.orders.push(Order::Administer { fault: id, node, admin: Admin::CheckReady });
+            }
+        }
+        asked.iter().all(|node| self.readiness.nodes[node] == Check::Passed)
+    }
+
+    /// Forgets what they have shown, and ends those that are running.
+    pub(super) fn forget_readiness(&mut self) {
+        for (node, check) in std::mem::take(&mut self.readiness.nodes) {
+            if let Check::Running(id) = check {
+                self.orders.push(Order::Administer { fault: id, node, admin: Admin::Cancel });
+            }
+        }
+    }
+
+    /// Handles the outcome of a command, if this is the id of one of them. Returns whether it is.
+    pub(super) fn checked_readiness(&mut self, id: u32, outcome: &Outcome) -> bool {
+        let Some(check) = self.readiness.nodes.values_mut().find(|check| **check == Check::Running(id)) else {
+            return false;
+        };
+        *check = failure(outcome).map_or(Check::Passed, |_| Check::Failed(self.now_ns + RETRY_NS));
+        true
+    }
+}

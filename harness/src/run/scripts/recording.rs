@@ -1,0 +1,172 @@
+//! The operations that a program records itself. Each `invoke` is in the history before the program gets its reply.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use temblor_checkers::isolation::is_level;
+
+use crate::run::conductor::Conductor;
+use crate::run::phases::Phase;
+use crate::run::recorder::Type;
+use crate::run::truncate;
+
+/// The most bytes of values that are recorded in a run, and the most processes.
+const BYTES_MAX: usize = 256 << 20;
+const PROCESSES_MAX: usize = 10_000;
+/// What a line of a history has beside its value, in bytes.
+const LINE: usize = 80;
+/// The operations: each with the keys of its invocation, and the key that its `ok` has to add.
+const OPERATIONS: [(&str, &[&str], Option<&str>); 5] = [
+    ("read", &["key"], Some("value")),
+    ("write", &["key", "value"], None),
+    ("cas", &["key", "from", "to"], None),
+    ("delete", &["key"], None),
+    ("txn", &["txn"], Some("txn")),
+];
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Invocation {
+    f: String,
+    value: Map<String, Value>,
+    /// A name for the process, if that is not the connection.
+    process: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Completion {
+    /// What the reply adds to the value.
+    #[serde(default)]
+    value: Map<String, Value>,
+    error: Option<String>,
+    process: Option<String>,
+}
+
+/// The processes that record operations: connections, and those with names.
+#[derive(Debug, Default)]
+pub(super) struct Recording {
+    processes: BTreeMap<Result<String, u64>, Process>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Process {
+    client: u32,
+    /// The `f` and the value of its open operation.
+    open: Option<(String, Map<String, Value>)>,
+}
+
+impl Conductor<'_> {
+    pub(super) fn record_invocation(&mut self, connection: u64, invocation: Invocation) -> Result<Value, String> {
+        let Invocation { f, mut value, process } = invocation;
+        self.check_invocation(&f, &value)?;
+        let node = value.entry("node").or_insert_with(|| self.name(self.layout.roles[0].nodes[0]).into());
+        *node = self.name(self.node_named(node.as_str().unwrap_or_default(), 0)?).into();
+        let (process, recording) = (process.ok_or(connection), &mut self.scripts.recording);
+        match recording.processes.get(&process) {
+            Some(Process { open: Some((f, _)), .. }) => return Err(format!("this process has an open {f}")),
+            None if recording.processes.len() >= PROCESSES_MAX => {
+                return Err(format!("there are {PROCESSES_MAX} processes already"));
+            }
+            _ if recording.bytes > BYTES_MAX => {
+                return Err(format!("a run records at most {} MB of operations", BYTES_MAX >> 20));
+            }
+            _ => {}
+        }
+        let process =
+            recording.processes.entry(process).or_insert_with(|| Process { client: self.clients.make(), open: None });
+        recording.bytes += 2 * (LINE + json!(value).to_string().len());
+        self.recorder.any_client(process.client, Type::Invoke, &f, &json!(value), None);
+        process.open = Some((f, value));
+        Ok(json!({}))
+    }
+
+    fn check_invocation(&self, f: &str, value: &Map<String, Value>) -> Result<(), String> {
+        let known = || OPERATIONS.map(|(name, ..)| name).join(", ");
+        let (_, keys, _) = OPERATIONS
+            .iter()
+            .find(|(name, ..)| *name == f)
+            .ok_or_else(|| format!("unknown f {f} (known: {})", known()))?;
+        let header = self.task.header;
+        let mut judged =
+            header.require.clone().unwrap_or_else(|| header.promises.keys().cloned().collect()).into_iter();
+        let example = if f == "txn" { "serializable" } else { "linearizable" };
+        if !judged.any(|name| if f == "txn" { is_level(&name) } else { name == example }) {
+            return Err(format!("no promise judges {f}; add tests = [\"{example}\"] to [promises], or use --require"));
+        }
+        if !self.task.plan.operations.is_empty() {
+            return Err("the adapter's requests are judged in this run; record operations with -w tests".to_owned());
+        }
+        if matches!(self.phase, Phase::Judged(..) | Phase::Over) {
+            return Err("the run is over".to_owned());
+        }
+        match keys.iter().find(|key| !value.contains_key(**key)) {
+            Some(key) => Err(format!("the value of {f} needs `{key}`")),
+            None => check_value(f, value),
+        }
+    }
+
+    pub(super) fn record_completion(
+        &mut self,
+        connection: u64,
+        kind: Type,
+        completion: Completion,
+    ) -> Result<Value, String> {
+        let (name, recording) = (completion.process.ok_or(connection), &mut self.scripts.recording);
+        let open = recording.processes.get_mut(&name).and_then(|process| Some((process.open.clone()?, process)));
+        let ((f, mut value), process) = open.ok_or("this process has no open operation")?;
+        let result = OPERATIONS
+            .iter()
+            .find(|(name, ..)| *name == f)
+            .and_then(|(.., result)| *result)
+            .filter(|_| kind == Type::Ok);
+        match (result, completion.value.keys().find(|key| Some(key.as_str()) != result)) {
+            (_, Some(key)) => return Err(format!("this end of {f} adds no `{key}`")),
+            (Some(key), _) if !completion.value.contains_key(key) => {
+                return Err(format!("the ok of {f} needs `{key}` in its value"));
+            }
+            _ => {}
+        }
+        let asked = value.get("txn").and_then(Value::as_array).cloned().unwrap_or_default();
+        value.extend(completion.value);
+        check_value(&f, &value)?;
+        let done = value.get("txn").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+        let is_same =
+            |(asked, done): (&Value, &Value)| asked == done || asked[0] == "r" && done[0] == "r" && asked[1] == done[1];
+        if asked.len() != done.len() || !asked.iter().zip(done).all(is_same) {
+            return Err("the ok of a txn repeats its steps, and only fills in the reads".to_owned());
+        }
+        let error = completion.error.as_deref().unwrap_or_default();
+        let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));
+        recording.bytes += json!(value).to_string().len();
+        self.recorder.any_client(process.client, kind, &f, &value.into(), error);
+        process.open = None;
+        if kind == Type::Info {
+            recording.processes.remove(&name);
+        }
+        Ok(json!({}))
+    }
+
+    /// Handles the end of a connection. What it had asked for may still happen.
+    pub(crate) fn disconnected(&mut self, now_ns: u64, connection: u64) {
+        self.set_time(now_ns);
+        if let Some(Process { client, open: Some((f, value)) }) =
+            self.scripts.recording.processes.remove(&Err(connection))
+        {
+            self.recorder.any_client(client, Type::Info, &f, &value.into(), Some(("unknown", "its connection ended")));
+        }
+    }
+}
+
+/// Checks what the judge would skip or could not read.
+fn check_value(f: &str, value: &Map<String, Value>) -> Result<(), String> {
+    let is_step = |step: &Value| {
+        step.as_array().is_some_and(|step| step.len() == 3) && ["r", "w", "append"].iter().any(|f| step[0] == *f)
+    };
+    if f == "txn" && !value["txn"].as_array().is_some_and(|steps| steps.iter().all(is_step)) {
+        return Err(r#"write a txn as [["r",KEY,null],["w",KEY,VALUE],["append",KEY,VALUE]]"#.to_owned());
+    }
+    truncate::excess(&json!(value)).map_or(Ok(()), |why| Err(format!("the value {why}")))
+}

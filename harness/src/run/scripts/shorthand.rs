@@ -1,0 +1,95 @@
+//! A fault as a script writes it: like in a plan, or by its name and its nodes.
+
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use temblor_workloads::faults::{FAULTS, FaultEntry, find};
+use temblor_workloads::plan::{Aim, Fault, Kind, Number, When};
+
+use crate::host::text::suggested;
+use crate::run::conductor::Conductor;
+
+/// The delay of a link, and each turn of a flap, unless the script names another, in us.
+const USUAL_US: u64 = 200_000;
+
+/// The request for a fault.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Injection {
+    /// Its name, that of an action, or the `fault` of a plan.
+    fault: Value,
+    #[serde(default)]
+    nodes: Vec<String>,
+    /// The other end of its links; all other servers if absent.
+    to: Option<Vec<String>>,
+    /// Further fields, as in a plan.
+    #[serde(default)]
+    with: Map<String, Value>,
+    for_us: Option<u64>,
+    on: Option<Aim>,
+}
+
+impl Conductor<'_> {
+    /// The fault of a plan that a request stands for.
+    pub(super) fn expand(&self, mut injection: Injection, id: u32, when: When) -> Result<Fault, String> {
+        let written = match injection.fault.take() {
+            Value::String(name) => self.written(&name, &injection)?,
+            _ if !injection.nodes.is_empty() || injection.to.is_some() || !injection.with.is_empty() => {
+                return Err("`nodes`, `to` and `with` go with the name of a fault".to_owned());
+            }
+            written => written,
+        };
+        let fault = Kind::deserialize(written).map_err(|error| format!("this is not a fault: {error}"))?;
+        // Otherwise it would end the machine of the script too.
+        let is_of_all = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
+        let on = injection.on.or_else(|| is_of_all.then(|| self.layout.roles[0].name.clone().into()));
+        Ok(Fault { id, when, for_us: injection.for_us, on, fault })
+    }
+
+    /// What a plan has for the fault with this name.
+    fn written(&self, name: &str, injection: &Injection) -> Result<Value, String> {
+        let role = injection.on.as_ref().map_or(0, |aim| self.role_named(&aim.role));
+        let named = |names: &[String]| {
+            // Within a scene, two names may have changed places.
+            let each = names.iter().map(|name| Ok(self.name(self.meant(self.name(self.node_named(name, role)?)))));
+            each.collect::<Result<Vec<&str>, String>>()
+        };
+        let (nodes, to) = (named(&injection.nodes)?, injection.to.as_deref().map(named).transpose()?);
+        let servers = (0..self.nodes.len()).filter(|node| self.layout.roles[self.layout.role_of(*node)].has_daemons);
+        let servers = Vec::from_iter(servers.map(|node| self.name(node)));
+        let actions = Vec::from_iter(self.scripts.checked.iter().flat_map(|(setting, _)| &setting.features.actions));
+        let mut written = match (find(name), nodes.as_slice()) {
+            (_, [node]) if actions.iter().any(|action| action.name == name) => {
+                json!({ "action": { "name": name, "node": node } })
+            }
+            (Some(entry), nodes) if entry.is_of_links() => of_links(entry, nodes, &to.unwrap_or(servers))?,
+            (Some(_), _) if to.is_some() => return Err(format!("{name} is no fault of links, so it has no other end")),
+            (Some(_), []) if name == "power-failure" => json!({ name: { "nodes": servers } }),
+            (Some(_), nodes) if name == "power-failure" => json!({ name: { "nodes": nodes } }),
+            (Some(_), []) if ["kill-all", "rolling-restart"].contains(&name) => json!({ name: {} }),
+            (Some(_), [node]) => json!({ name: { "node": node } }),
+            (None, _) if actions.iter().all(|action| action.name != name) => {
+                let known = FAULTS.iter().map(|fault| fault.name).chain(actions.iter().map(|action| &*action.name));
+                return Err(format!("unknown fault {name}{} (see `temblor list faults`)", suggested(name, known)));
+            }
+            _ => return Err(format!("{name} takes one node")),
+        };
+        let fields = written.as_object_mut().and_then(|written| written.values_mut().next()?.as_object_mut());
+        fields.expect("a fault is an object below its name").extend(injection.with.clone());
+        Ok(written)
+    }
+}
+
+/// A fault of the links between some nodes and the others of `to`, in both directions.
+fn of_links(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, String> {
+    let pairs =
+        nodes.iter().flat_map(|node| to.iter().filter(|other| !nodes.contains(other)).map(move |other| (node, other)));
+    let both = pairs.flat_map(|(one, other)| [(one, other), (other, one)]);
+    let links = Vec::from_iter(both.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
+    let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { USUAL_US };
+    match entry.name {
+        name if links.is_empty() => Err(format!("{name} needs some nodes on each side")),
+        "partition" => Ok(json!({ "partition": { "cut": links } })),
+        "bites" => Err("write bites as in a plan".to_owned()),
+        name => Ok(json!(Kind::disturbance(name, links, usual))),
+    }
+}
