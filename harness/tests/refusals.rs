@@ -244,8 +244,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             strong-session-read-committed, strong-session-read-atomic,
             strong-session-causal, strong-session-snapshot-isolation,
             strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, availability, majority-serves,
-            recovers, survives; did you mean fifo-order?
+            strong-snapshot-isolation, strict-serializable, tests-pass, assertions-hold,
+            availability, majority-serves, recovers, survives; did you mean fifo-order?
             $ temblor check clean.jsonl --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -268,8 +268,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             strong-session-read-committed, strong-session-read-atomic,
             strong-session-causal, strong-session-snapshot-isolation,
             strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, availability, majority-serves,
-            recovers, survives; did you mean fifo-order?
+            strong-snapshot-isolation, strict-serializable, tests-pass, assertions-hold,
+            availability, majority-serves, recovers, survives; did you mean fifo-order?
             $ temblor run fifo --bin nowhere
             error: the program nowhere does not exist: No such file or directory (os error
             2)

@@ -29,8 +29,11 @@ use std::{env, thread};
 use libtest_mimic::{Arguments, Completion, Trial};
 
 fn main() -> ExitCode {
-    if let Some(code) =
-        containment::play().or_else(contract::play).or_else(misbehaving::play).or_else(in_machines::play)
+    if let Some(code) = containment::play()
+        .or_else(contract::play)
+        .or_else(misbehaving::play)
+        .or_else(in_machines::play)
+        .or_else(described::own_tests::play)
     {
         return code;
     }

@@ -6,11 +6,13 @@ mod crashes;
 mod keys;
 mod membership;
 mod own;
+pub mod own_tests;
 mod programs;
 mod recovery;
 mod requests;
 mod roles;
 mod schema;
+mod scripts;
 mod searches;
 mod setup;
 mod stupid;
@@ -28,6 +30,7 @@ pub fn trials() -> Vec<Trial> {
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials()])
+        .chain([own_tests::trials(), scripts::trials()])
         .flatten()
         .collect()
 }

@@ -20,6 +20,7 @@ pub fn trials() -> Vec<Trial> {
         trial("own_workload_runs_in_a_campaign", a_campaign_reports_the_property),
         trial("own_requests_may_have_the_names_of_ours", names_mean_nothing),
         trial("own_checker_that_misbehaves_never_gives_ok", a_misbehaving_checker_is_unknown),
+        trial("own_request_has_its_role_and_time_out_and_its_checker_gets_the_logs", roles_time_outs_and_logs),
         trial("own_checker_ends_with_an_interrupt", an_interrupt_ends_the_checker),
         trial("own_checker_of_a_stored_run_needs_trust_and_its_files", a_stored_run_needs_trust),
         trial("own_workload_with_a_mistake_is_refused_with_its_line", mistakes_have_their_line),
@@ -40,6 +41,28 @@ fn change(temblor: &Temblor, file: &str, old: &str, new: &str) {
     let text = temblor.read(file);
     assert!(text.contains(old), "{file} has no {old}");
     temblor.write(file, text.replace(old, new));
+}
+
+fn roles_time_outs_and_logs() {
+    let temblor = example();
+    let text = temblor
+        .read("seats.toml")
+        .replace("[workload.seats]", "[workload.seats]\non.book = 'desk'\ntimeout.book = '1ms'");
+    let desk = "[role.desk]\nnodes = 2\nadapter.asks = ['seats']\nadapter.command = ['python3', '{here}/slow.py']";
+    temblor.write("seats.toml", format!("{text}\n{desk}"));
+    temblor.write(
+        "slow.py",
+        "import adapter, time\nadapter.serve(bool, {'book': lambda: time.sleep(0.05), 'guests': dict})",
+    );
+    temblor.write("check.py", "import os\nos.system(f'ls $TEMBLOR_LOGS >logs.txt')");
+    temblor.run(RUN);
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    let books = Vec::from_iter(ops.iter().filter(|op| op["f"] == "book" && op["type"] != "invoke"));
+    assert!(!books.is_empty() && books.iter().all(|op| op["value"]["node"].as_str().unwrap().starts_with("desk")));
+    assert!(books.iter().any(|op| op["error"][1] == "no answer within 0.001 s"), "{books:?}");
+    assert!(temblor.read("logs.txt").contains("desk1.stderr"));
+    change(&temblor, "seats.toml", "on.book", "on.bok");
+    assert_says(&temblor.run(RUN).expect(2), "no request has the type bok; did you mean book?");
 }
 
 fn the_example_holds() {

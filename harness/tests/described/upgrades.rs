@@ -114,13 +114,18 @@ fn commands() {
         Vec::from_iter(ops.filter_map(step)).join(" ")
     };
     let keys = ["before", "finish", "before-downgrade", "finish-downgrade"];
-    describe(&temblor, &keys.map(|key| format!("upgrade.{key} = ['echo', '{key}']")).join("\n"));
+    let commands = keys.map(|key| format!("upgrade.{key} = ['echo', '{key}']")).join("\n");
+    describe(&temblor, &commands);
     let run = |faults: &str| format!("run store.toml --upgrade-to store=store-2 --nemesis {faults} {QUICK}");
     temblor.run_in_time(&run("none"), 0);
     assert_eq!(steps(), "before upgrade upgrade finish");
+    describe(&temblor, "upgrade.downgrade = true");
     temblor.run_in_time(&run("downgrade").replace("--nodes 2", "--nodes 1"), 0);
     assert_eq!(steps(), "before upgrade finish before-downgrade downgrade finish-downgrade");
-    describe(&temblor, "upgrade.limit = '1s'\nupgrade.finish = ['sh', '-c', 'echo too old; exit 7']");
+    describe(
+        &temblor,
+        "upgrade.downgrade = false\nupgrade.limit = '1s'\nupgrade.finish = ['sh', '-c', 'echo too old; exit 7']",
+    );
     assert_says(
         &temblor.run(&run("none")).expect(3),
         "upgrade.finish did not succeed within 1 s; it ended with code 7: too old",

@@ -1,0 +1,42 @@
+"""The fixture `cluster`, and `pytest --temblor SYSTEM`, which starts the cluster for it."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+import sysconfig
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from .control import Cluster
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--temblor", metavar="SYSTEM", help="run the tests beside a cluster: the arguments of `temblor up`")
+
+
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    """Only a process on one of the cluster's machines can reach its nodes, so pytest starts again there."""
+    system = config.getoption("--temblor")
+    if not system or "TEMBLOR_SOCKET" in os.environ:
+        return
+    capture = config.pluginmanager.getplugin("capturemanager")
+    if capture is not None:
+        capture.stop_global_capturing()
+    program = Path(sysconfig.get_path("scripts"), "temblor")
+    again = [sys.executable, "-m", "pytest", *config.invocation_params.args]
+    os.execvp(program if program.exists() else "temblor", ["temblor", "up", *shlex.split(system), "--", *again])
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    """The running cluster. Its faults are lifted after each test."""
+    running = Cluster()
+    try:
+        yield running
+        running.heal()
+    finally:
+        running.close()
