@@ -346,6 +346,10 @@ impl<'a> Crew<'a> {
             self.ground.folder.remove(&CampaignFolder::run(k))?;
         }
         if let Some(observed) = observed {
+            // No other plan mends a set-up that has been wrong with each seed of the first run.
+            let is_last_seed = idle.as_ref().is_some_and(|idle| u64::from(idle.again) + 2 >= SEEDS);
+            let is_hopeless = observed.has_mistake && k == 0 && is_last_seed && self.ground.definition.cells.len() == 1;
+            self.over.fetch_or(is_hopeless, Ordering::Relaxed);
             searcher.learn(cell, &choice, observed, &mut line)?;
         }
         if let Some(idle) = idle {

@@ -36,6 +36,8 @@ pub(crate) struct Observed {
     pub start_us: Option<u64>,
     /// Whether faults kept the first start from being completed.
     pub is_unstarted: bool,
+    /// Whether a test has failed before any fault, and had never passed.
+    pub has_mistake: bool,
 }
 
 /// The first time that a run showed a behaviour.
@@ -108,6 +110,7 @@ impl Conductor<'_> {
             effective: self.recorder.effective.iter().flatten().copied().collect(),
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.is_in_first_start(),
+            has_mistake: self.turns.has_mistake,
         })
     }
 }

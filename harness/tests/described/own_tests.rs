@@ -97,6 +97,7 @@ fn mistakes() {
         "the test t failed (code 3) before any fault, so the set-up is wrong: \"no such host\"",
     );
     assert_eq!(executions(&temblor).len(), 2);
+    assert_says(&temblor.run("run store.toml --for 1h --jobs 1").expect(4), "so the set-up is wrong");
     describe(&temblor, &tests(&[("during", "exit 3", ""), ("after", "true", "")]));
     temblor.run(&QUIET.replace("1s", "10m")).expect(4);
     describe(&temblor, &tests(&[("before", "true", ""), ("during", "exit 3", ""), ("after", "true", "")]));
@@ -272,7 +273,7 @@ fn python_sdk() {
     let (temblor, example) = (Temblor::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("example/antithesis"));
     temblor.shell(&format!("cp -r {}/* .", example.display())).expect(0);
     let found = temblor.run(
-        "run ledger.toml --variant no-journal --for 2m --fail-fast --jobs 1 --seed 1 --nemesis kill --time-limit 6s",
+        "run ledger.toml --variant no-journal --for 4m --fail-fast --jobs 1 --seed 1 --nemesis kill --time-limit 6s",
     );
     assert_says(&found.expect(1), "no money appears or vanishes");
     temblor.run("run ledger.toml --for 15s --jobs 1 --seed 1 --nemesis kill --time-limit 4s").expect_no_violation();
