@@ -29,8 +29,8 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
-/// crashes, recovery and searches have them.
-const OF_COMMANDS: [&str; 18] = [
+/// crashes, recovery, searches, versions and own tests have them.
+const OF_COMMANDS: [&str; 23] = [
     "about",
     "install",
     "breaks",
@@ -49,6 +49,11 @@ const OF_COMMANDS: [&str; 18] = [
     "forbidden",
     "allowed",
     "expected",
+    "min-version",
+    "max-version",
+    "python-modules",
+    "test",
+    "antithesis",
 ];
 
 pub fn trials() -> Vec<Trial> {

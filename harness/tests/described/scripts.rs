@@ -65,7 +65,7 @@ fn faults() {
     refusals.iter().chain(&["4 in n1 code 7"]).for_each(|words| assert_says(&ended, words));
     let ops = temblor.json_lines("results/latest/history.jsonl");
     let begun = ops.iter().filter(|op| op["type"] == "invoke" && op["value"]["id"].is_u64());
-    assert_eq!(Vec::from_iter(begun.map(|op| &op["f"])), ["partition", "kill", "pause"]);
+    assert_eq!(Vec::from_iter(begun.map(|op| &op["f"])), ["partition", "kill", "pause", "resume"]);
     let plan: Value = serde_json::from_str(&temblor.read("results/latest/plan.json")).unwrap();
     assert_eq!(
         plan["faults"][0]["fault"]["partition"]["cut"],
