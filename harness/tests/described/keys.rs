@@ -30,7 +30,7 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
 /// crashes, recovery, searches, versions and own tests have them.
-const OF_COMMANDS: [&str; 23] = [
+const OF_COMMANDS: [&str; 24] = [
     "about",
     "install",
     "breaks",
@@ -54,6 +54,7 @@ const OF_COMMANDS: [&str; 23] = [
     "python-modules",
     "test",
     "antithesis",
+    "limit",
 ];
 
 pub fn trials() -> Vec<Trial> {
