@@ -106,7 +106,7 @@ pub struct ImportError {
 }
 
 /// Writes a history to `out` in temblor's format. Returns `None`, and writes nothing, if it is in that format already, or in none
-/// that is known here; then [`check`](crate::check::check) accepts or refuses it. `open` returns its bytes from the beginning.
+/// that is known here; then [`check`] accepts or refuses it. `open` returns its bytes from the beginning.
 pub fn import<R: Read>(
     mut open: impl FnMut() -> io::Result<R>,
     settings: &Settings,

@@ -124,7 +124,9 @@ impl Temblor {
             let (ended, was_crowded) = watched(|| self.run(words));
             let text = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
             let was_late = was_crowded || LATE.iter().any(|words| text.contains(words));
-            (was_late && ended.code == Some(3) && code != 3, ended)
+            // That reason also hides the one that a test of an inconclusive run asks for.
+            let is_hidden = text.contains("but the machine was busy");
+            (ended.code == Some(3) && ((was_late && code != 3) || is_hidden), ended)
         };
         repeated(attempt).expect(code)
     }

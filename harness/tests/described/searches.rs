@@ -142,8 +142,10 @@ fn flags() {
 
     let flags = "--for 1m --fail-fast --seed 1 --min-txn-length 6 --max-txn-length 6 --require strict-serializable";
     temblor.run(&format!("run txn-store --bug reads-locally -x sim {flags}")).expect(1);
-    let ops = temblor.json_lines(&format!("results/latest/{}", kept("history.jsonl")));
-    assert_eq!(ops.iter().find(|op| op["f"] == "txn").unwrap()["value"]["txn"].as_array().unwrap().len(), 6);
+    // Shrinking shortens the transactions.
+    let plan = read(&temblor, &kept("plan.json").replace("/shrunk", ""));
+    let bodies = plan["bodies"].as_object().unwrap();
+    assert!(!bodies.is_empty() && bodies.values().all(|body| body["txn"].as_array().unwrap().len() == 6), "{bodies:?}");
 }
 
 fn interrupted() {
