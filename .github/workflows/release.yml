@@ -49,7 +49,8 @@ jobs:
       - run: docker build --tag "$IMAGE" --file harness/ci/Containerfile harness/ci
       - run: docker run --rm "$IMAGE" run fifo --time-limit 1s --seed 1
       - run: >-
-          docker run --cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add NET_RAW --cap-add SETFCAP --security-opt seccomp=unconfined --security-opt apparmor=unconfined
+          docker run --cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add NET_RAW --cap-add SETFCAP
+          --security-opt seccomp=unconfined --security-opt apparmor=unconfined
           --rm "$IMAGE" run toy --nemesis none --time-limit 2s --seed 1
       - if: github.ref_type == 'tag'
         env:
