@@ -4,6 +4,7 @@ pub mod agreement;
 pub mod assertions;
 pub mod availability;
 pub mod bank;
+pub mod batches;
 pub mod causal_order;
 pub mod commitment;
 pub mod counter_bounds;

@@ -7,9 +7,9 @@ mod of_nodes;
 use crate::isolation::levels::{LEVELS, Level};
 use crate::options::FifoGaps;
 use crate::properties::{
-    assertions, availability, bank, counter_bounds, counter_sums, durability, isolation_levels, leases, linearizable,
-    locks, majority, offsets, payments, polls, queue, reads, recovers, replies, survives, test_commands, updates,
-    watch_contents, watch_streams,
+    assertions, availability, bank, batches, counter_bounds, counter_sums, durability, isolation_levels, leases,
+    linearizable, locks, majority, offsets, payments, polls, queue, reads, recovers, replies, survives, test_commands,
+    updates, watch_contents, watch_streams,
 };
 use crate::property::Property;
 use of_nodes::OF_NODES;
@@ -320,6 +320,31 @@ const OF_CLIENTS: &[Checker] = &[
         source: "Härder and Reuter 1983 (durability)",
         exercise: "acknowledged transfers whose loss a final read would show",
         start: |_| bank::transfers_survive(),
+    },
+    Checker {
+        name: "batches-survive",
+        kind: PropertyKind::Safety,
+        definition: "a scan has what the latest acknowledged batch put under each key, or a later write, and nothing that no batch \
+                     wrote there",
+        source: "Härder and Reuter 1983 (durability)",
+        exercise: "batches whose loss a scan would show",
+        start: |_| batches::batches_survive(),
+    },
+    Checker {
+        name: "batches-atomic",
+        kind: PropertyKind::Safety,
+        definition: "a scan that shows a part of a batch has all its other writes too, or later ones",
+        source: "Härder and Reuter 1983 (atomicity)",
+        exercise: "batches of several keys that a scan shows",
+        start: |_| batches::batches_atomic(),
+    },
+    Checker {
+        name: "deletes-stay",
+        kind: PropertyKind::Safety,
+        definition: "after an acknowledged delete, no scan has an older value of that key",
+        source: "Härder and Reuter 1983 (durability)",
+        exercise: "deletes of a value whose return a scan would show",
+        start: |_| batches::deletes_stay(),
     },
     Checker {
         name: "nothing-invented",

@@ -56,12 +56,23 @@ pub fn of_client(kind: Kind, other: &Other) -> String {
             (format!("asks {node} to transfer {what}"), what)
         }
         "balances" => (format!("asks {node} for the balances"), "the balances".to_owned()),
+        "batch" if value["writes"].is_array() => {
+            (format!("asks {node} to write {}", json("writes")), "its batch".to_owned())
+        }
+        "scan"
+            if value
+                .as_object()
+                .is_some_and(|fields| fields.keys().all(|name| name == "node" || name == "entries")) =>
+        {
+            (format!("asks {node} to scan"), "its scan".to_owned())
+        }
         "enqueue" => (format!("asks {node} to enqueue {}", json("value")), json("value")),
         "read" | "echo" | "generate" | "dequeue" | "drain" => (format!("asks {node} to {f}"), format!("its {f}")),
         _ => return of_any_request(kind, other),
     };
     match (kind, f.as_str()) {
         (Kind::Invoke, _) => asks,
+        (Kind::Ok, "scan") => format!("scans {node}"),
         (Kind::Ok, "read") => format!("reads {node}"),
         (Kind::Ok, "balances") => format!("reads the balances at {node}"),
         (Kind::Ok, "dequeue") if value["value"].is_null() => format!("finds the queue empty at {node}"),

@@ -33,7 +33,7 @@ func changesNothing(kind string, body Body) bool {
 		return strings.Contains(","+reads+",", ","+kind+",")
 	}
 	switch kind {
-	case "read", "poll", "list_committed_offsets", "load", "list", "watch", "balances":
+	case "read", "poll", "list_committed_offsets", "load", "list", "watch", "balances", "scan":
 		return true
 	case "txn":
 		steps, ok := body["txn"].([]any)

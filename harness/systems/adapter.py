@@ -31,7 +31,7 @@ from queue import Empty, SimpleQueue
 from typing import Any, Generic, TypeVar
 
 TIMEOUT = 2.0  # seconds that a call may take; the harness gives up on a request after 5
-READS = {"read", "poll", "list_committed_offsets", "load", "list", "watch", "balances"}  # these change nothing
+READS = {"read", "poll", "list_committed_offsets", "load", "list", "watch", "balances", "scan"}  # these change nothing
 UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH, CONFLICT = 0, 10, 11, 20, 22, 30
 writing = threading.Lock()
 restarted = threading.Event()

@@ -79,6 +79,6 @@ fn changes_nothing(kind: &str, body: &Value) -> bool {
     }
     match kind {
         "txn" => body["txn"].as_array().is_some_and(|steps| steps.iter().all(|step| step[0] == "r")),
-        _ => ["read", "poll", "list_committed_offsets", "load", "list", "watch", "balances"].contains(&kind),
+        _ => ["read", "poll", "list_committed_offsets", "load", "list", "watch", "balances", "scan"].contains(&kind),
     }
 }

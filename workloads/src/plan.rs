@@ -23,7 +23,7 @@ use ask::OperationText;
 
 pub use aim::Aim;
 pub use ask::Ask;
-pub use behaviour::{Behaviour, STARTS};
+pub use behaviour::{Behaviour, OPERATIONS_DONE, STARTS};
 pub(crate) use disk::check_pattern;
 pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
@@ -223,7 +223,7 @@ pub enum Seen {
     /// The next event of some kind, or else the end of the wait:
     /// `{"next":{"event":"snapshot","node":"n2","from_us":3000000,"within_us":2000000}}`.
     Next {
-        /// One of [`EVENTS`], [`STARTS`], an event that the description names, or a [`Behaviour`].
+        /// One of [`EVENTS`], [`STARTS`], [`OPERATIONS_DONE`], an event that the description names, or a [`Behaviour`].
         event: String,
         /// The node at which it happens. Absent: any.
         #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,6 +6,7 @@
 mod answers;
 mod asked;
 mod bank;
+mod batches;
 mod broadcasts;
 pub mod clients;
 mod locks;
@@ -146,11 +147,12 @@ pub const WORKLOADS: &[Workload] = &[
     transactions::RW_REGISTER,
     bank::BANK,
     queue::QUEUE,
+    batches::BATCHES,
 ];
 
 /// The workloads for systems with this principal request. The first one is the default.
 pub fn of(asks: Ask) -> impl Iterator<Item = &'static Workload> {
-    WORKLOADS.iter().chain([&own::OWN]).filter(move |workload| workload.asks == asks)
+    [&own::OWN].into_iter().chain(WORKLOADS).filter(move |workload| workload.asks == asks)
 }
 
 /// The bundled workload with this name.

@@ -69,10 +69,17 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
     sights.sort_by_key(|(identity, sight)| sight.rank(identity));
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (identity, sight) in sights {
-        let at = groups.iter().position(|group| group.identity.explains(&identity)).unwrap_or_else(|| {
-            groups.push(Group { identity, cases: Vec::new(), regressions: Vec::new() });
-            groups.len() - 1
-        });
+        // An exploration knows more about its causes.
+        let cause = if let Sight::Run(case) = &sight { case.run.cause() } else { None };
+        let has_cause = |group: &Group<'_>| {
+            group.cases.iter().all(|case| case.run.cause().zip(cause).is_none_or(|(its, cause)| its == cause))
+        };
+        let at = groups.iter().position(|group| group.identity.explains(&identity) && has_cause(group)).unwrap_or_else(
+            || {
+                groups.push(Group { identity, cases: Vec::new(), regressions: Vec::new() });
+                groups.len() - 1
+            },
+        );
         match sight {
             Sight::Run(case) => groups[at].cases.push(case),
             Sight::Regression(line) => groups[at].regressions.push(line),
@@ -80,7 +87,10 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
     }
     // The plan that fails most often is the best to keep, if its run is still there.
     for group in &mut groups {
-        group.cases.sort_by_key(|case| (case.is_dropped, Reverse(case.triage.map_or(0, |triage| triage.percent))));
+        let size = |case: &Case<'_>| case.run.cause().map(|_| case.run.ops);
+        group
+            .cases
+            .sort_by_key(|case| (case.is_dropped, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent))));
     }
     let mut all: Vec<FailureSummary> = groups.iter().map(|group| group.summary(regressions)).collect();
     all.sort_by_key(|failure| {

@@ -3,8 +3,9 @@
 //! Each thread has its own runtime, so that judging one run never delays the controller of another.
 
 mod attempts;
+mod exploring;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::thread::{self, ScopedJoinHandle};
@@ -31,6 +32,7 @@ use crate::host::info::available_memory;
 use crate::host::load::Load;
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
+use crate::runner::explore::{Explored, Explorer};
 use crate::runner::pace::Pace;
 use attempts::Attempt;
 
@@ -95,6 +97,8 @@ pub struct Crew<'a> {
     time: Option<(Duration, Instant)>,
     earlier: Earlier,
     searcher: Option<&'a Searcher>,
+    /// By the positions of their combinations.
+    explorers: BTreeMap<usize, Explorer<'a>>,
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
     /// What ends the runs of a search that is over.
@@ -176,7 +180,18 @@ impl<'a> Crew<'a> {
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
         let stop = Interrupts::stoppable();
-        Self { ground, pace: Pace::new(width), begun, time, earlier, searcher: None, over, stop, board }
+        Self {
+            ground,
+            pace: Pace::new(width),
+            begun,
+            time,
+            earlier,
+            searcher: None,
+            explorers: BTreeMap::new(),
+            over,
+            stop,
+            board,
+        }
     }
 
     /// The same, with a bound on the files that it keeps.
@@ -204,7 +219,7 @@ impl<'a> Crew<'a> {
             if workers.is_empty() {
                 return vec![Err(anyhow!("failed to start a thread: the system allows no more threads"))];
             }
-            if crew.searcher.is_some() {
+            if crew.searcher.is_some() || !crew.explorers.is_empty() {
                 crew.watch(&workers);
             }
             workers.into_iter().map(|worker| worker.join().expect("a panic ends the process")).collect()
@@ -218,7 +233,7 @@ impl<'a> Crew<'a> {
     /// Shows the status of a search, and fits its pace to the machine, until these threads have ended.
     fn watch(&self, workers: &[ScopedJoinHandle<'_, Result<()>>]) {
         let (mut load, mut looked) = (Load::begin(), Instant::now());
-        self.board().status.show(self.left());
+        self.show_status();
         while !workers.iter().all(ScopedJoinHandle::is_finished) {
             thread::sleep(PATIENCE);
             if self.is_over() {
@@ -227,10 +242,16 @@ impl<'a> Crew<'a> {
             if looked.elapsed() >= LOOK {
                 looked = Instant::now();
                 self.pace.adapt(load.look(), available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN));
-                self.board().status.show(self.left());
+                self.show_status();
             }
         }
         Status::hide();
+    }
+
+    fn show_status(&self) {
+        let mut explored = self.explorers.values().next().map(|_| Explored::default());
+        explored.iter_mut().for_each(|sum| self.explorers.values().for_each(|explorer| sum.add(&explorer.total())));
+        self.board().status.show(self.left(), explored.as_ref());
     }
 
     /// The time that is left, if the budget is one.
@@ -281,11 +302,17 @@ impl<'a> Crew<'a> {
     /// Whether there is time for run `k`. Each combination gets one run, even if that takes twice as long. Later runs must probably end
     /// in time.
     fn has_time(&self, k: u64, board: &Board) -> bool {
+        if self.has_explored_all() {
+            return false;
+        }
         let Some((time, until)) = self.time else { return true };
         if k < self.ground.definition.cells.len() as u64 {
             return self.begun.elapsed() < time * 2;
         }
         let cell = &self.ground.definition.cells[schedule::cell(k, self.ground.definition.cells.len())];
+        if cell.system.explore.is_some() {
+            return !self.left_to_search(board).is_zero();
+        }
         if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
             return searcher.has_time(cell, self.left_to_search(board));
         }
@@ -303,8 +330,9 @@ impl<'a> Crew<'a> {
     fn make(&self, k: u64) -> Result<()> {
         let cells = &self.ground.definition.cells;
         let cell = &cells[schedule::cell(k, cells.len())];
-        let mut line = None;
-        for attempt in 0..SEEDS {
+        let explorer = self.explorers.get(&schedule::cell(k, cells.len()));
+        let mut line = explorer.map(|explorer| self.explore(explorer, k, cell)).transpose()?.flatten();
+        for attempt in (0..SEEDS).filter(|_| explorer.is_none()) {
             let round = schedule::round(k, cells.len()) + attempt;
             let seed = schedule::seed(self.ground.seed, k, attempt);
             line = match self.searcher.filter(|_| cell.system.search.is_some()) {
@@ -319,8 +347,7 @@ impl<'a> Crew<'a> {
         let failure = line.failure.clone();
         self.book(line)?;
         if let Some(failure) = failure {
-            let is_enough = cell.system.search.as_ref().is_some_and(|search| search.table.fail_fast);
-            self.over.fetch_or(is_enough, Ordering::Relaxed);
+            self.over.fetch_or(cell.system.fails_fast(), Ordering::Relaxed);
             self.look_into(k, cell, &failure)?;
         }
         Ok(())
@@ -399,7 +426,7 @@ impl<'a> Crew<'a> {
             // A system that never starts needs no more runs to show that.
             let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into();
             self.over.fetch_or(is_futile, Ordering::Relaxed);
-        } else {
+        } else if self.explorers.is_empty() {
             self.tell(&mut board, &line);
         }
         if board.failed_in_a_row >= FAILURES_MAX {

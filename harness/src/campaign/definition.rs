@@ -102,13 +102,23 @@ impl Definition {
         adapt: Adapt,
     ) -> Result<Self, Mistake> {
         let (mut cells, mut left_out, later) = (Vec::new(), Vec::new(), LaterKeys::parse(text)?);
-        for scenario in &file.scenario {
+        for (at, scenario) in file.scenario.iter().enumerate() {
+            let explore = later.scenario.get(at).and_then(|keys| keys.explore.as_ref());
             let before = cells.len();
-            let mut builder = Builder { scenario: scenario.get_ref(), folder, purpose, adapt, cells, left_out };
+            let mut builder = Builder {
+                scenario: scenario.get_ref(),
+                is_explored: explore.is_some(),
+                folder,
+                purpose,
+                adapt,
+                cells,
+                left_out,
+            };
             builder.multiply()?;
             (cells, left_out) = (builder.cells, builder.left_out);
             for cell in cells[before..].iter_mut().filter(|cell| cell.planted.is_none()) {
                 super::search::configure(cell, &later, scenario.get_ref())?;
+                explore.map_or(Ok(()), |table| super::explored::configure(cell, table))?;
             }
             if cells.len() == before {
                 let why = left_out.last().map_or(String::new(), |last| format!(": {last}"));
@@ -161,6 +171,7 @@ type Program<'a> = Option<&'a Spanned<NodeCommand>>;
 /// All combinations of one scenario.
 struct Builder<'a> {
     scenario: &'a Scenario,
+    is_explored: bool,
     folder: &'a Path,
     purpose: Purpose,
     adapt: Adapt,
@@ -338,6 +349,7 @@ impl Builder<'_> {
     fn admit(&mut self, cell: Cell, faults: &str) {
         let drawn = match cell.workloads.is_empty() {
             true => Err("none of the workloads fits it".to_owned()),
+            false if self.is_explored => Ok(()),
             false => [*cell.nodes.start(), *cell.nodes.end()]
                 .into_iter()
                 .try_for_each(|nodes| cell.system.check_size(nodes.into()))

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Deserializer};
 use toml::Spanned;
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue};
 
 use super::quota::DISK;
 pub use crate::config::diagnostic::Mistake;
 use crate::config::durations::deserialize_some as duration;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
-use crate::config::search::{ExpectedFailure, SearchTable};
+use crate::config::search::{ExpectedFailure, ExploreTable, SearchTable};
 use crate::host::size::parse_size;
 
 #[doc(hidden)]
@@ -168,6 +168,14 @@ fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
 pub(super) struct LaterKeys {
     pub search: Option<Spanned<SearchTable>>,
     pub expected: Vec<Spanned<ExpectedFailure>>,
+    pub scenario: Vec<LaterScenarioKeys>,
+}
+
+/// The keys of a scenario that [`Scenario`] lacks.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct LaterScenarioKeys {
+    pub explore: Option<Spanned<ExploreTable>>,
 }
 
 impl LaterKeys {
@@ -190,6 +198,13 @@ fn mistake(error: toml::de::Error) -> Mistake {
 pub fn parse(text: &str) -> Result<CampaignFile, Mistake> {
     let mut table = DeTable::parse(text).map_err(mistake)?;
     LaterKeys::NAMES.into_iter().for_each(|key| drop(table.get_mut().remove(key)));
+    if let Some(DeValue::Array(scenarios)) = table.get_mut().get_mut("scenario").map(Spanned::get_mut) {
+        for scenario in scenarios.iter_mut() {
+            if let DeValue::Table(keys) = scenario.get_mut() {
+                keys.remove("explore");
+            }
+        }
+    }
     let file = CampaignFile::deserialize(toml::de::Deserializer::from(table)).map_err(mistake)?;
     if file.runs.is_some() && file.time.is_some() {
         return Err(Mistake { message: "set either runs or time, not both".to_owned(), span: None });

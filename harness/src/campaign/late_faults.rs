@@ -15,12 +15,14 @@ struct Line<'a> {
     f: Cow<'a, str>,
 }
 
-/// Whether clients sent requests before the first fault, but none between it and the heal.
+/// Whether clients sent requests before the first fault, but none between it and the heal. A test may run through all of that.
 pub fn came_too_late(history: impl BufRead) -> bool {
-    let (mut is_asked, mut is_disturbed) = (false, false);
+    let (mut is_asked, mut is_disturbed, mut tests) = (false, false, 0);
     for line in history.lines().map_while(Result::ok) {
         let Ok(Line { process, kind, f }) = serde_json::from_str(&line) else { return false };
+        tests += i64::from(process.is_number() && f == "test") * if kind == "invoke" { 1 } else { -1 };
         match (process.is_number(), kind.as_ref()) {
+            (false, "invoke") if tests > 0 => return false,
             (false, _) if f == "heal" => break,
             (false, "invoke") => is_disturbed = true,
             (true, "invoke") if is_disturbed => return false,
@@ -43,5 +45,8 @@ mod tests {
         let is_late = |lines: &[&str]| came_too_late(lines.join("\n").as_bytes());
         assert!(is_late(&[read, kill, heal, read]));
         assert!(!is_late(&[read, kill, read, heal]) && !is_late(&[read, heal]) && !is_late(&[kill, heal]));
+        let [begun, ended] = ["invoke", "fail"].map(|kind| format!(r#"{{"process":1,"type":"{kind}","f":"test"}}"#));
+        assert!(!is_late(&[&begun, kill, &ended, heal]) && !is_late(&[&begun, kill, heal, &ended]));
+        assert!(is_late(&[&begun, &ended, kill, heal, &begun]));
     }
 }

@@ -8,6 +8,7 @@
 //! journal, record  runs.jsonl: a line for each finished run, synced before the next begins
 //! migration        the folders of earlier releases
 //! search           runs that learn from each other: their plans, their status and their report
+//! explored         combinations whose crash states are explored
 //! crew, pace       how many runs go on at once, and what each came to
 //! quota            the bound on the run folders that stay
 //! reached          elections, restarts, actions and events, by cell
@@ -31,6 +32,7 @@ pub mod cells;
 pub mod crew;
 pub mod definition;
 pub mod earlier;
+mod explored;
 pub mod file;
 pub mod folder;
 pub mod identity;

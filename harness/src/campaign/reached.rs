@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::record::RunLine;
 use super::summary::{CellSummary, Summary};
 use crate::host::text::counted;
+use crate::runner::explore::{Explored, add_all};
 
 /// Of more cells, the terminal lists only those with actions or events, and sums up the others.
 const LISTED: usize = 24;
@@ -43,6 +44,9 @@ pub struct Reached {
     /// In how many runs each expected failure occurred.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub expected: BTreeMap<String, u64>,
+    /// What an exploration of crash states has done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) explored: Option<Explored>,
 }
 
 /// An action or a named event that no run of a system reached.
@@ -76,12 +80,8 @@ impl Reached {
         self.new_behaviours = self.new_behaviours.into_iter().chain(other.new_behaviours).reduce(u64::saturating_add);
         let sums = [&mut self.actions, &mut self.events, &mut self.faults, &mut self.expected, &mut self.assertions];
         let counts = [&other.actions, &other.events, &other.faults, &other.expected, &other.assertions];
-        for (sums, counts) in sums.into_iter().zip(counts) {
-            for (name, count) in counts {
-                let sum = sums.entry(name.clone()).or_default();
-                *sum = sum.saturating_add(*count);
-            }
-        }
+        sums.into_iter().zip(counts).for_each(|(sums, counts)| add_all(sums, counts));
+        other.explored.iter().for_each(|explored| self.explored.get_or_insert_default().add(explored));
         self
     }
 
@@ -115,9 +115,11 @@ impl Reached {
 
 /// A sentence for each expected failure: how often it occurred, or that it did not.
 pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
+    let (one, many) =
+        if reached.is_some_and(|of| of.explored.is_some()) { ("state", "states") } else { ("run", "runs") };
     let line = |(label, runs): (&String, &u64)| match runs {
         0 => format!("expected, but did not occur: {label}"),
-        _ => format!("expected, in {}: {label}", counted(runs, "run", "runs")),
+        _ => format!("expected, in {}: {label}", counted(runs, one, many)),
     };
     reached.iter().flat_map(|reached| &reached.expected).map(line).collect()
 }

@@ -298,6 +298,11 @@ impl RunLine {
         self.mark == RunMark::Violation && self.failure.is_none() && has_expected
     }
 
+    /// The cause of its failure, if it is the example of an exploration.
+    pub(super) fn cause(&self) -> Option<&str> {
+        self.reached.as_ref()?.explored.as_ref()?.cause.as_deref()
+    }
+
     /// Its row and column in the matrix.
     pub fn place(&self) -> (String, String) {
         (in_scenario(&self.scenario, &self.system), self.under.clone())

@@ -6,10 +6,12 @@ use std::path::Path;
 use super::matrix::Matrix;
 use super::search::report::Exploration;
 use super::summary::{CellSummary, FailureSummary, Summary};
-use super::{earlier, quota, reached};
+use super::{earlier, explored, quota, reached};
+use crate::host::files::read_within;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, wrap};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
+use crate::runner::explore::{ACCOUNT, DATA};
 use crate::store::history::History;
 
 /// The greatest width of the systems' names, in columns.
@@ -21,13 +23,14 @@ const EXPLAINED: usize = 50;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
 pub fn text(summary: &Summary, folder: &Path) -> String {
-    let mut text = matrix(&summary.matrix);
+    let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(&summary.matrix) };
     if !summary.left_out.is_empty() {
         let those = counted(summary.left_out.len(), "combination", "combinations");
         let _ = writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside a model (see campaign.json)"), 0));
     }
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
+    text.push_str(&explored::text(summary));
     text.extend(reached::expected_in(summary).iter().map(|line| format!("\n{}\n", wrap(&harmless(line), 2))));
     for failure in &summary.failures {
         text.push_str(&in_brief(failure));
@@ -35,6 +38,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         for command in commands(failure, folder).iter().filter(|command| !command.starts_with("temblor replay ")) {
             let _ = writeln!(text, "  {command}");
         }
+        text.extend(data_directory(failure, folder).map(|data| format!("  its data directory: {data}\n")));
     }
     let earlier = earlier::lines(&summary.regressions, &summary.failures);
     if !earlier.is_empty() {
@@ -45,7 +49,13 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     }
     text.extend(quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     let _ = writeln!(text, "\n{}", wrap(&closing(summary), 0));
-    text
+    text.trim_start_matches('\n').to_owned()
+}
+
+/// The path of the files that a crash has left, if an exploration has found the failure.
+pub(crate) fn data_directory(failure: &FailureSummary, folder: &Path) -> Option<String> {
+    let run = Some(folder.join(failure.folder.as_ref()?)).filter(|run| run.join(ACCOUNT).exists())?;
+    Some(quoted(&run.join(DATA).display().to_string()))
 }
 
 /// What the cells reached, and what none did.
@@ -85,7 +95,9 @@ pub fn closing(summary: &Summary) -> String {
     let parts: Vec<String> = summary.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
     let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
     let reasons = if reasons.is_empty() { reasons } else { format!("; {reasons}") };
-    format!("{word}: {}{of} {runs}{parts}{reasons}{earlier}. Seed {}.", summary.finished, summary.seed)
+    let done = explored::of_all(summary)
+        .map_or(format!("{}{of} {runs}{parts}", summary.finished), |all| explored::in_brief(&all));
+    format!("{word}: {done}{reasons}{earlier}. Seed {}.", summary.seed)
 }
 
 /// `2 new failures, 1 back again, 4 known`.
@@ -259,6 +271,9 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));
         }
         if let Some(below) = failure.folder.as_ref().filter(|_| at < EXPLAINED) {
+            if let Ok(account) = read_within(&folder.join(below), ACCOUNT) {
+                let _ = writeln!(text, "```text\n{}\n```\n", account.trim_end().replace("```", "'''"));
+            }
             let style = Style { charset: Charset::Unicode, colours: Colours::Without };
             match violations::first(&folder.join(below), style) {
                 Ok(Some(shown)) => {

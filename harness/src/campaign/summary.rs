@@ -243,8 +243,9 @@ impl Summary {
             let runs = counted(self.finished, "run", "runs");
             say(
                 Exit::Violation,
-                match self.finished {
-                    0 => "only plans of earlier failures ran".to_owned(),
+                match (self.finished, super::explored::of_all(self)) {
+                    (0, _) => "only plans of earlier failures ran".to_owned(),
+                    (_, Some(explored)) => super::explored::in_brief(&explored),
                     _ => format!("{} of {runs} broke a promise", of(RunMark::Violation)),
                 },
             );

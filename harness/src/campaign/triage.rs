@@ -31,6 +31,7 @@ use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::terminal::progress;
 use crate::host::text::counted;
+use crate::runner::explore::own_words;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::store::history::History;
@@ -65,7 +66,15 @@ pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, ea
     let scratch = ground.scratch()?;
     let base = &ground.definition.base;
     let new = |executor, plan| {
-        let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
+        let shape = match executor {
+            // Each cause of an exploration has its own regression.
+            _ if cell.system.explore.is_some() => {
+                format!("{}: {}", failure.shape, own_words(&failed.property, &failed.sentence))
+            }
+            Executor::Processes => failure.shape.clone(),
+            _ => shape(&failure, &plan),
+        };
+        let shape = shape.trim_end_matches([':', ' ']).to_owned();
         Regression::new(cell, executor, base, &failure, &shape, &failed.sentence, plan)
     };
     let mut line =
@@ -183,7 +192,8 @@ fn known(ground: &Ground<'_>, cell: &Cell, new: &Regression, earlier: &Earlier) 
             Some(Today::Fixed | Today::FailsOtherwise | Today::NotSeen) => false,
             Some(Today::Unclear | Today::NotRun | Today::Untried) => of_cell(known).resembles(&identity),
         };
-        is_there && known.is_of(cell, base) && of_cell(known).explains(&identity)
+        let has_cause = cell.system.explore.is_none() || known.shape == new.shape;
+        is_there && has_cause && known.is_of(cell, base) && of_cell(known).explains(&identity)
     };
     Ok(all.into_iter().find(is_it))
 }

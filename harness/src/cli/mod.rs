@@ -4,6 +4,7 @@ pub mod commands;
 pub mod doctor;
 mod of_campaigns;
 mod of_clusters;
+mod of_explorations;
 mod of_histories;
 mod of_lectures;
 mod of_maelstrom;
@@ -129,8 +130,9 @@ pub enum Verb {
 #[derive(Debug, Default)]
 struct Flags {
     search: SearchArgs,
-    /// That of `new system`.
+    /// Those of `new system`.
     test: Option<String>,
+    is_library: bool,
 }
 
 /// What a command line asks for.
@@ -140,7 +142,7 @@ enum Asked {
 }
 
 /// The verbs that people need, in the order in which they need them.
-const FIRST: &[&str] = &["run", "explain", "report", "replay", "shrink", "new", "campaign", "up", "ctl"];
+const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrink", "new", "campaign", "up", "ctl"];
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
@@ -157,8 +159,7 @@ fn extended() -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
         name if of_searches::VERBS.contains(&name) => extend(verb),
-        "new" => verb
-            .mut_subcommands(|what| if what.get_name() == "system" { what.arg(of_nodes::test_flag()) } else { what }),
+        "new" => verb.mut_subcommands(|what| if what.get_name() == "system" { of_nodes::extended(what) } else { what }),
         _ => verb,
     })
 }
@@ -206,6 +207,14 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     if let Some(node) = node(&words) {
         return Ok(Asked::Verb(Box::new(Cli { verb: Verb::Node(node) }), Flags::default()));
     }
+    // Runs start that very often too.
+    if let [_, verb, file] = &words[..]
+        && verb == "machine"
+        && file.as_encoded_bytes().starts_with(b"/")
+    {
+        let verb = Verb::Machine(MachineArgs { blueprint: Some(file.into()) });
+        return Ok(Asked::Verb(Box::new(Cli { verb }), Flags::default()));
+    }
     let words = ["--bin", "--upgrade-to"].into_iter().fold(words, joined);
     let mut command = command();
     let matches = command.try_get_matches_from_mut(&words).map_err(|error| match negative(&words) {
@@ -228,11 +237,12 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     let Some((_, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
         let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
         let test = system.and_then(|flags| flags.try_get_one::<String>("test").ok()?).cloned();
-        return Ok(Asked::Verb(Box::new(cli), Flags { test, ..Flags::default() }));
+        let is_library = system.is_some_and(|flags| flags.try_get_one("library").is_ok_and(|of| of == Some(&true)));
+        return Ok(Asked::Verb(Box::new(cli), Flags { test, is_library, ..Flags::default() }));
     };
     let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
     let search = SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? };
-    Ok(Asked::Verb(Box::new(cli), Flags { search, test: None }))
+    Ok(Asked::Verb(Box::new(cli), Flags { search, ..Flags::default() }))
 }
 
 /// The rate that a real system's description asks for. The command itself reports what is wrong with the system.
@@ -282,6 +292,7 @@ Examples:
   temblor new node --lang rust -w lin-kv my-store
   temblor new system my-store -- ./my-store --listen={address}:8080
   temblor new system my-store --test 'pytest tests' -- ./my-store {address}:80
+  temblor new system my-store --library --lang rust
   temblor new system my-store --lang go -- python3 store.py --peers={peers}
 
 Each node of a system has its own {address} and its own folder, {data}. {peers}

@@ -1,10 +1,10 @@
-//! The verbs for a cluster that a person or a script works with, which [`super::Verb`] lacks.
+//! The verbs for real systems that [`super::Verb`] lacks, and the arguments of those for a cluster that a person or a script works with.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::ProgramArgs;
+use super::{ProgramArgs, of_explorations};
 use crate::config::durations::parse_some_us;
 
 #[derive(Debug, Subcommand)]
@@ -16,6 +16,9 @@ pub(crate) enum ClusterVerb {
     /// Inject faults into a running cluster, or look at it
     #[command(after_help = CTL_EXAMPLES)]
     Ctl(CtlArgs),
+    /// Reopen a store in every state that a crash could leave
+    #[command(after_help = of_explorations::EXAMPLES)]
+    Explore(of_explorations::ExploreArgs),
 }
 
 #[derive(Debug, Clone, Args)]

@@ -53,11 +53,18 @@ pub struct NewSystemArgs {
     pub command: Vec<String>,
 }
 
-/// The flag of `new system` that [`NewSystemArgs`] lacks.
-pub(super) fn test_flag() -> clap::Arg {
+/// `new system` with the flags that [`NewSystemArgs`] lacks.
+pub(super) fn extended(system: clap::Command) -> clap::Command {
     let help = "Write no adapter: this command makes the load, and its exit code judges";
-    let flag = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
-    flag.value_parser(clap::builder::NonEmptyStringValueParser::new())
+    let test = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
+    let help = "The store is a library, so it has no command; in Python or Rust";
+    let library = clap::Arg::new("library").long("library").action(clap::ArgAction::SetTrue).help(help);
+    system
+        .arg(test.value_parser(clap::builder::NonEmptyStringValueParser::new()))
+        .arg(library.conflicts_with_all(["test", "command"]))
+        .mut_args(
+            |arg| if arg.get_id() == "command" { arg.required(false).required_unless_present("library") } else { arg },
+        )
 }
 
 /// A name that is also valid as a file name everywhere.

@@ -242,7 +242,7 @@ pub(crate) fn parse_topology(text: &str) -> std::result::Result<Topology, String
     Topology::find(text).ok_or_else(|| format!("unknown topology\n\n  tip: use one of {}", names.join(", ")))
 }
 
-fn parse_profile(text: &str) -> std::result::Result<Profile, String> {
+pub(crate) fn parse_profile(text: &str) -> std::result::Result<Profile, String> {
     let found = Profile::ALL.into_iter().find(|profile| profile.name() == text);
     found.ok_or_else(|| format!("unknown profile\n\n  tip: use {}", Profile::ALL.map(Profile::name).join(" or ")))
 }

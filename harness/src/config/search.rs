@@ -1,4 +1,4 @@
-//! What a user says about a search: the table `[search]` of a campaign, and the failures that are expected.
+//! What a user says about a search: the tables `[search]` and `explore` of a campaign, and the failures that are expected.
 
 use serde::Deserialize;
 use temblor_workloads::plan::Profile;
@@ -34,6 +34,16 @@ pub(crate) struct Search {
     pub varies_rate: bool,
     pub varies_length: bool,
     pub varies_latency: bool,
+}
+
+/// The table `explore` of a scenario.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case", expecting = "a table, such as explore = {}")]
+pub(crate) struct ExploreTable {
+    /// The keys are as on the command line of `explore`.
+    pub disk: Option<Profile>,
+    pub states: Option<std::num::NonZeroU32>,
+    pub fail_fast: bool,
 }
 
 /// A failure that the user knows. It has all that is named here.

@@ -14,6 +14,11 @@ impl RunClock {
         Self { began: Instant::now() }
     }
 
+    /// A clock that goes on from the time of an earlier one, in ns.
+    pub(crate) fn start_at(ns: u64) -> Self {
+        Self { began: Instant::now().checked_sub(Duration::from_nanos(ns)).expect("that one has run for so long") }
+    }
+
     /// Nanoseconds since the run began.
     pub fn now_ns(self) -> u64 {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)

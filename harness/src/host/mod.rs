@@ -6,6 +6,7 @@ pub mod exit;
 pub mod files;
 pub mod info;
 pub(crate) mod load;
+pub(crate) mod memory;
 pub mod paths;
 pub(crate) mod pattern;
 pub(crate) mod relay;

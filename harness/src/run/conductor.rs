@@ -15,6 +15,7 @@ use temblor_workloads::workloads::{self, Workload};
 use super::assertions::Assertions;
 use super::behaviours::Sightings;
 use super::clients::Clients;
+use super::closed_loop::ClosedLoop;
 use super::executions::Executions;
 use super::first_start::FirstStart;
 use super::lateness::Samples;
@@ -69,6 +70,9 @@ pub struct Conductor<'a> {
     pub(super) schedule: Schedule,
     /// Operations that are due and wait for a free client.
     pub(super) waiting: Waiting,
+    pub(super) closed_loop: ClosedLoop,
+    /// Whether it ends as soon as nothing is owed, and gives up early.
+    pub(super) is_hasty: bool,
     pub(super) obligations: Obligations,
     pub(super) recovery: Recovery,
     pub(super) finals: FinalReads,
@@ -158,6 +162,8 @@ impl<'a> Conductor<'a> {
             extent: Extent::of(task.plan, workload),
             schedule: Schedule::default(),
             waiting: Waiting::default(),
+            closed_loop: ClosedLoop::default(),
+            is_hasty: false,
             obligations: Obligations::new(nodes).promised_by(task.header),
             recovery: Recovery::default(),
             finals: FinalReads::default(),
@@ -264,6 +270,7 @@ impl<'a> Conductor<'a> {
                 false => self.operate(at),
             }
         }
+        self.advance_loop();
     }
 
     /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of the clients:

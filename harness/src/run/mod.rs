@@ -15,11 +15,13 @@ mod truncate;
 
 mod assertions;
 mod clients;
+mod closed_loop;
 mod closing;
 mod cluster;
 mod crashes;
 mod ending;
 mod executions;
+pub(crate) mod inputs;
 pub(crate) mod large_values;
 mod lateness;
 mod nemesis;

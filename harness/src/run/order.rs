@@ -254,7 +254,7 @@ pub struct Synced {
 }
 
 /// An event from the ground.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Event {
     /// A node has started.
     Started(usize),

@@ -229,7 +229,9 @@ impl Conductor<'_> {
 
     /// Whether the first start may still be completed after the heal. A scene has given it its time.
     fn awaits_first_start(&self) -> bool {
-        self.is_in_first_start() && !self.scenes.is_cut_short
+        let has_ended =
+            self.task.plan.surroundings.closed_loop && self.nodes.iter().any(|node| node.stage == Stage::Down);
+        self.is_in_first_start() && !self.scenes.is_cut_short && !has_ended
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
@@ -447,6 +449,7 @@ impl Conductor<'_> {
         let is_unseen = self.workload.settles_unseen && !self.follows_polls();
         let is_hidden = self.task.is_real && (is_unseen || !self.obligations.is_exact());
         let calm_ns = match self.task.plan.settle_us {
+            _ if self.is_hasty => 0,
             _ if self.has_only_tests() && !self.awaits_settling() => CALM_NS.min(bound_ns),
             None if !is_hidden => bound_ns / 10 + 50_000_000,
             Some(_) if !is_hidden && self.obligations.is_exact() => CALM_NS.min(bound_ns),
@@ -476,7 +479,7 @@ impl Conductor<'_> {
             self.read_contents();
         }
         self.ask_again(now_ns - drain.begun_ns);
-        drain.look_ns = now_ns + LOOK_NS;
+        drain.look_ns = now_ns + if self.is_hasty { LOOK_NS / 4 } else { LOOK_NS };
         self.phase = Phase::Draining(drain);
     }
 }

@@ -81,6 +81,8 @@ impl Conductor<'_> {
         self.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
+            // It has just read them all.
+            Finals::Keys(_) if self.is_hasty && self.has_recovered() => {}
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
         }

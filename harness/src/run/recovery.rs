@@ -119,7 +119,7 @@ impl Conductor<'_> {
             owes_write: self.is_probed_at_heal() || is_in_doubt && self.may_look(),
             owes_every_node: self.task.is_real && self.key_read().is_some() && is_symmetric,
             unread: if self.key_read().is_some() { self.keys() } else { BTreeSet::new() },
-            next_ns: self.now_ns + PAUSE_NS,
+            next_ns: self.now_ns + if self.is_hasty { 0 } else { PAUSE_NS },
             ..Recovery::default()
         };
     }
@@ -187,7 +187,7 @@ impl Conductor<'_> {
 
     /// The pause between two rounds of attempts, in ns.
     pub(super) fn pause_ns(&self) -> u64 {
-        PAUSE_NS.max(self.task.bound_ms * 1_000_000 / ROUNDS)
+        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.is_hasty { 0 } else { PAUSE_NS })
     }
 
     /// Whether a node has an open request that is newer than the one with this number.

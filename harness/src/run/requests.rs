@@ -198,7 +198,7 @@ impl Conductor<'_> {
             self.complete(client, pending, Type::Info, Some(("too-large", &why)));
             return self.after_request(client, pending, Outcome::Unknown);
         }
-        large_values::restore(pending.asked, value, &self.task.plan.sizes);
+        large_values::restore(pending.asked, value, self.task.plan);
         self.count(pending, None);
         self.recovery.served(self.now_ns, pending);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };

@@ -54,7 +54,7 @@ impl Conductor<'_> {
     /// Begins that phase, if the run has one. Returns whether it did.
     pub(super) fn begin_rewrite(&mut self) -> bool {
         let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
-        if !self.awaits_recovery() || !has_keys || !self.recovery.is_served {
+        if !self.awaits_recovery() || !has_keys || !self.recovery.is_served || self.is_hasty {
             return false;
         }
         let is_series = matches!(self.workload.finals, Finals::Series(_));

@@ -96,7 +96,7 @@ impl Schedule {
     /// All entries of `plan`, whose main phase begins at `start_ns`. Rules wait for their deliveries.
     pub fn new(plan: &Plan, start_ns: u64) -> Self {
         let mut schedule = Self { scenes: vec![Vec::new(); plan.scenes.len()].into(), ..Self::default() };
-        for (at, operation) in plan.operations.iter().enumerate() {
+        for (at, operation) in plan.operations.iter().enumerate().filter(|_| !plan.surroundings.closed_loop) {
             schedule.enter(plan, &operation.when, start_ns, ScheduleEntry::Operation(at));
         }
         for (at, fault) in plan.faults.iter().enumerate() {

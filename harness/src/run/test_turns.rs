@@ -43,7 +43,7 @@ pub(super) struct Turns {
     /// The longest time that each has taken to pass, by its name, in ns.
     pub passed: BTreeMap<String, u64>,
     /// Whether no more begin during the faults.
-    is_closed: bool,
+    pub is_closed: bool,
     /// Whether one of those has not ended by itself.
     was_cut: bool,
     pub has_mistake: bool,

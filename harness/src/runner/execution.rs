@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
+use temblor_checkers::header::Header;
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
@@ -14,7 +15,7 @@ use super::bin_watch::BinWatch;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor;
-use crate::executor::processes::{Interrupts, RunEnd, Setup, provide_descriptors, provide_least};
+use crate::executor::processes::{Continuation, Interrupts, RunEnd, Setup, provide_descriptors, provide_least};
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
@@ -136,6 +137,48 @@ pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interr
         .await
 }
 
+/// Executes an order that records crash points, or goes on from one. Its folder gets only the history and the logs.
+pub(crate) async fn execute_continued(
+    order: &RunSpec<'_>,
+    folder: RunFolder,
+    interrupts: &Interrupts,
+    continuation: &mut Continuation<'_>,
+) -> Result<Execution> {
+    let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
+    let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
+    let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
+    let mut ended = executor::processes::run_in(&setup, None, Some(continuation)).await?;
+    let (verdict, failures) = (History::open(folder.path())?.judge(options)?, Vec::from_iter(ended.failure.take()));
+    Ok(Execution { folder, ended, verdict, failures })
+}
+
+/// Adds the files that the folder of such a run lacks.
+pub(crate) fn complete(order: &RunSpec<'_>, Execution { folder, ended, verdict, .. }: &Execution) -> Result<()> {
+    folder.write("plan.json", order.plan.to_json().as_bytes())?;
+    keep(folder, record(order)?, ended)?;
+    write_verdict(folder, verdict)?;
+    write_page(folder, &History::open(folder.path())?, verdict)
+}
+
+fn header(RunSpec { system, launch, plan, options, .. }: &RunSpec<'_>) -> Result<Header> {
+    let mut header = system.header(plan)?.judged_by(options);
+    header.versions = launch.version_texts()?;
+    // The user has started the description, or has trusted it.
+    header.checker.iter().for_each(|checker| Program::of(checker).trust());
+    Ok(header)
+}
+
+fn write_verdict(folder: &RunFolder, verdict: &Verdict) -> Result<()> {
+    folder.write("verdict.json", (serde_json::to_string_pretty(verdict)? + "\n").as_bytes())
+}
+
+fn write_page(folder: &RunFolder, history: &History, verdict: &Verdict) -> Result<()> {
+    match Exit::from(verdict) {
+        Exit::Violation => html::run::write(history, verdict, folder.path(), &folder.file(REPORT)),
+        _ => Ok(()),
+    }
+}
+
 async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
     let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
     let record = record(order)?;
@@ -144,15 +187,12 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
         remember(launch);
     }
     folder.write("run.json", (serde_json::to_string_pretty(&record)? + "\n").as_bytes())?;
-    let (mut header, bound_ms) = (system.header(plan)?.judged_by(options), system.bound_ms(plan));
-    header.versions = launch.version_texts()?;
-    // The user has started the description, or has trusted it.
-    header.checker.iter().for_each(|checker| Program::of(checker).trust());
+    let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
     let ended = match executor {
         Executor::Processes => {
-            executor::processes::run_in(&setup, system.real().map(|_| system.setting(plan.nodes.clone()))).await
+            executor::processes::run_in(&setup, system.real().map(|_| system.setting(plan.nodes.clone())), None).await
         }
         Executor::Lockstep => virtual_time::carry_out(&setup, lockstep(&setup)),
         Executor::Sim => virtual_time::carry_out(&setup, system.simulated(&plan.nodes)?),
@@ -177,11 +217,7 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(&verdict)) {
         watch.check(&verdict)?;
     }
-    let written = folder.write("verdict.json", (serde_json::to_string_pretty(&verdict)? + "\n").as_bytes());
-    let shown = match Exit::from(&verdict) {
-        Exit::Violation => html::run::write(&history, &verdict, folder.path(), &folder.file(REPORT)),
-        _ => Ok(()),
-    };
+    let (written, shown) = (write_verdict(&folder, &verdict), write_page(&folder, &history, &verdict));
     // A real system leaves hundreds of megabytes, which explain nothing where nothing is wrong.
     let forgotten = match Exit::from(&verdict) {
         Exit::Clean if launch.real.is_some() => folder.forget_data(&plan.nodes),

@@ -5,6 +5,7 @@ mod bin_watch;
 pub(crate) mod costly;
 pub mod execution;
 pub(crate) mod expected;
+pub(crate) mod explore;
 pub(crate) mod feedback;
 pub mod generator;
 pub mod hunt;

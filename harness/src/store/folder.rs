@@ -41,6 +41,11 @@ impl RunFolder {
         Self::furnish(path)
     }
 
+    /// The same in a folder that exists, and that may have been one before.
+    pub(crate) fn again(path: PathBuf) -> Result<Self> {
+        if path.join("nodes").is_dir() { Ok(Self { path }) } else { Self::furnish(path) }
+    }
+
     fn furnish(path: PathBuf) -> Result<Self> {
         let nodes = path.join("nodes");
         fs::create_dir(&nodes).with_context(|| format!("failed to create {}", nodes.display()))?;

@@ -342,7 +342,7 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
         let first = runs.filter(|run| run.is_dir()).min();
         let such = first.map_or_else(
             || " (it kept none, because only failed runs get a folder)".to_owned(),
-            |run| format!(", such as {}; FAILURES.md in the same folder lists the failed ones", run.display()),
+            |run| format!(", such as {}; runs.jsonl in the same folder has the result of each", run.display()),
         );
         return usage(format!("{} is a campaign; choose one of its runs{such}", path.display()));
     }

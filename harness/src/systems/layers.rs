@@ -81,6 +81,7 @@ impl System {
             nodes,
             transactions: Default::default(),
             search: None,
+            explore: None,
             expected: Vec::new(),
         })
     }

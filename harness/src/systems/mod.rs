@@ -28,7 +28,7 @@ use temblor_workloads::workloads::{self, Transactions, WORKLOADS, Workload};
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::SystemArgs;
-use crate::config::search::{ExpectedFailure, Search};
+use crate::config::search::{ExpectedFailure, ExploreTable, Search};
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::systems::daemons::{Real, bundled};
@@ -46,8 +46,9 @@ pub struct System {
     nodes: Nodes,
     /// The transactions that the user wants it to get.
     transactions: Transactions,
-    /// What a campaign says of it: that it is searched, and which failures are expected beside those of its description.
+    /// What a campaign says of it: that it is searched or explored, and which failures are expected beside those of its description.
     pub(crate) search: Option<Search>,
+    pub(crate) explore: Option<ExploreTable>,
     pub(crate) expected: Vec<ExpectedFailure>,
 }
 
@@ -149,6 +150,12 @@ impl System {
     pub(crate) fn expected_failures(&self) -> Vec<&ExpectedFailure> {
         let described = self.real().into_iter().flat_map(|real| &real.description.expected);
         described.map(toml::Spanned::get_ref).chain(&self.expected).collect()
+    }
+
+    /// Whether its first failure that is not expected ends a campaign.
+    pub(crate) fn fails_fast(&self) -> bool {
+        self.search.as_ref().is_some_and(|of| of.table.fail_fast)
+            || self.explore.as_ref().is_some_and(|of| of.fail_fast)
     }
 
     /// Whether it promises a property, perhaps under a condition.

@@ -67,6 +67,7 @@ impl System {
             nodes: Nodes::Daemons(real, served),
             transactions: Transactions::default(),
             search: None,
+            explore: None,
             expected: Vec::new(),
         })
     }

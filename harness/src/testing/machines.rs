@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, anyhow};
+use serde::de::DeserializeOwned;
 use temblor_checkers::verdict::{Outcome, Verdict};
 
 use super::{Check, Passed, Tally, role, violation};
@@ -25,7 +26,7 @@ impl Check {
             for nth in 1..=RUNS {
                 // Each has a folder of its own, where other tests have their runs too.
                 let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
-                let verdict = self.run_beside(seed, &group)?;
+                let verdict: Verdict = self.answer_of(self.command_line(seed), &group)?;
                 let run = group.join("latest").canonicalize().context("the run has left no folder")?;
                 if verdict.outcome == Outcome::Violation {
                     return Err(violation(&verdict, &run, "")?);
@@ -48,10 +49,10 @@ impl Check {
         tally.finish(&self.folder())
     }
 
-    /// Has `temblor` make one run, and returns what it proves.
-    fn run_beside(&self, seed: u64, results: &PathBuf) -> Result<Verdict> {
+    /// Runs `temblor` with these words and the programs of this check, and returns the JSON that it prints.
+    pub(super) fn answer_of<T: DeserializeOwned>(&self, words: Vec<OsString>, results: &Path) -> Result<T> {
         let mut command = role::temblor().context("failed to find this program's own file")?;
-        command.args(self.command_line(seed)).arg("--out").arg(results);
+        command.args(words).arg("--out").arg(results);
         if let Some(node) = &self.node {
             for (option, program) in [("--bin", node.named_bin()), ("--upgrade-to", node.upgrade_to.clone())] {
                 command.args(program.into_iter().flat_map(|program| [option.into(), program]));
@@ -69,9 +70,13 @@ impl Check {
         end_with_parent(&mut command);
         let output = command.output().context("failed to start temblor beside the test")?;
         let said = String::from_utf8_lossy(&output.stderr);
-        let verdict = output.stdout.split(|byte| *byte == b'\n').find(|line| line.starts_with(b"{"));
-        let verdict = verdict.ok_or_else(|| anyhow!("{}", said.trim().trim_start_matches("error: ")))?;
-        serde_json::from_slice(verdict).with_context(|| format!("temblor gave no verdict; output:\n{said}"))
+        // The test harness prints lines of its own before and after it.
+        let before = output.stdout.split_inclusive(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"{"));
+        let json = &output.stdout[before.map(<[u8]>::len).sum()..];
+        let answer = serde_json::Deserializer::from_slice(json).into_iter().next();
+        answer
+            .ok_or_else(|| anyhow!("{}", said.trim().trim_start_matches("error: ")))?
+            .with_context(|| format!("temblor gave no verdict; output:\n{said}"))
     }
 
     fn command_line(&self, seed: u64) -> Vec<OsString> {

@@ -15,9 +15,12 @@
 //! Check::by("tests/my-store.toml").nemesis("partition,kill").seeds(1..=5).run();
 //! ```
 //!
+//! [`Check::explore`] reopens a store of one node in the states that crashes can leave (`harness/docs/crash-states.md`).
+//!
 //! A type that implements [`Layer`] needs no program: with [`Check::layers`] it runs in virtual time, in this process,
 //! thousands of times faster. If nothing happened in a run, the test panics too, because such a run was inconclusive.
 
+mod exploration;
 mod machines;
 #[cfg(test)]
 mod mutations;
@@ -48,6 +51,8 @@ use crate::runner::generator::draw_for;
 use crate::runner::trial::{SameFailure, Trials, first_failure};
 use crate::systems::launch::Launch;
 use crate::systems::{Layers, Subject, System, upgrade};
+
+pub use exploration::Explored;
 
 /// The most smaller plans to try in virtual time, where this is cheap.
 const TRIES: u64 = 2_000;

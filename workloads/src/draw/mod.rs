@@ -344,7 +344,7 @@ impl Draft<'_> {
         let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
         self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
         self.draw_disk();
-        if setting.asks == Ask::Own && setting.features.requests.is_empty() {
+        if self.workload.requests.is_empty() && setting.asks == Ask::Own && setting.features.requests.is_empty() {
             // Tests make the load. The requests have only given the scenes their shape.
             self.plan.operations.clear();
             self.plan.sizes.clear();

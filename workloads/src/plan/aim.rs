@@ -1,10 +1,12 @@
-//! The part of a cluster that a fault is for: `db`, `db.patroni` or `db/dcs`; and within it, a file or some ports.
+//! The part of a cluster that a fault is for: `db`, `db.patroni` or `db/dcs`; and within it, a file, a call or some ports.
 
 use std::fmt;
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::IoPoint;
 
 /// A role, one of its processes, or its links with another role.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub struct Aim {
     pub file: Option<String>,
     /// The only ports on which a fault of links acts, at either end of a connection. Empty: all.
     pub ports: Vec<u16>,
+    /// The only call that gets the error of a disk.
+    pub at: Option<IoPoint>,
 }
 
 /// An aim with a file or ports, as it is written.
@@ -32,14 +36,16 @@ struct Detailed {
     file: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ports: Option<Vec<u16>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    at: Option<IoPoint>,
 }
 
 impl Serialize for Aim {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let ports = Some(self.ports.clone()).filter(|ports| !ports.is_empty());
-        match (self.file.clone(), ports) {
-            (None, None) => serializer.collect_str(self),
-            (file, ports) => Detailed { role: self.to_string(), file, ports }.serialize(serializer),
+        match (self.file.clone(), ports, self.at.clone()) {
+            (None, None, None) => serializer.collect_str(self),
+            (file, ports, at) => Detailed { role: self.to_string(), file, ports, at }.serialize(serializer),
         }
     }
 }
@@ -56,7 +62,7 @@ impl<'de> Visitor<'de> for AimVisitor {
     type Value = Aim;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(r#"a role such as "db", or an object with `file` or `ports`"#)
+        f.write_str(r#"a role such as "db", or an object with `file`, `ports` or `at`"#)
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Aim, E> {
@@ -64,18 +70,18 @@ impl<'de> Visitor<'de> for AimVisitor {
     }
 
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Aim, M::Error> {
-        let Detailed { role, file, ports } = Detailed::deserialize(MapAccessDeserializer::new(map))?;
+        let Detailed { role, file, ports, at } = Detailed::deserialize(MapAccessDeserializer::new(map))?;
         if ports.as_ref().is_some_and(|ports| ports.is_empty() || ports.contains(&0)) {
             return Err(de::Error::custom("`ports` needs at least one port, and each is from 1 to 65535"));
         }
-        Ok(Aim { file, ports: ports.unwrap_or_default(), ..role.into() })
+        Ok(Aim { file, ports: ports.unwrap_or_default(), at, ..role.into() })
     }
 }
 
 impl Aim {
     /// A whole role.
     pub(crate) fn at(role: &str) -> Self {
-        Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new() }
+        Self { role: role.to_owned(), process: None, peer: None, file: None, ports: Vec::new(), at: None }
     }
 
     /// Splits a name for `--nemesis`, such as `kill:db`, into the fault and its aim.

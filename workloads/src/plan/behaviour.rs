@@ -6,6 +6,8 @@ use super::Call;
 
 /// The event of a node's start, before any of its programs runs.
 pub const STARTS: &str = "process:start";
+/// The event in a closed loop when the last operation has ended.
+pub const OPERATIONS_DONE: &str = "operations:done";
 
 /// A line in a log, or a call on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,13 +19,23 @@ pub enum Behaviour<'a> {
     Calls(Call, &'a str),
 }
 
-const CALLS: [(Call, &str); 5] = [
+const CALLS: [(Call, &str); 8] = [
     (Call::Write, "write"),
     (Call::Sync, "sync"),
     (Call::Rename, "rename"),
     (Call::Unlink, "unlink"),
     (Call::Create, "create"),
+    (Call::Mkdir, "mkdir"),
+    (Call::Truncate, "truncate"),
+    (Call::Allocate, "allocate"),
 ];
+
+impl Call {
+    /// Its name in plans and histories.
+    pub fn name(self) -> &'static str {
+        CALLS.iter().find(|(call, _)| *call == self).expect("every call has a name").1
+    }
+}
 
 impl<'a> Behaviour<'a> {
     /// The behaviour that the name of an event stands for, if any. No description can give an event such a name.
@@ -42,10 +54,7 @@ impl fmt::Display for Behaviour<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Logs(text) => write!(f, "log:{text}"),
-            Self::Calls(call, file) => {
-                let (_, name) = CALLS.iter().find(|(its, _)| its == call).expect("every call has a name");
-                write!(f, "disk:{name} {file}")
-            }
+            Self::Calls(call, file) => write!(f, "disk:{} {file}", call.name()),
         }
     }
 }

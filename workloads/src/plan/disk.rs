@@ -53,7 +53,7 @@ pub struct IoPoint {
 }
 
 /// The calls that change a disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Call {
@@ -67,6 +67,12 @@ pub enum Call {
     Unlink,
     /// The creation of a file.
     Create,
+    /// The creation of a directory.
+    Mkdir,
+    /// A change of a file's size without a write.
+    Truncate,
+    /// `fallocate`.
+    Allocate,
 }
 
 /// How a node crashes at a call.
@@ -110,7 +116,7 @@ impl IoPoint {
         Self { call, file: None, nth_file: None, nth: 1, after: true }
     }
 
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.nth == 0 || self.nth_file == Some(0) {
             return Err("counts begin at 1".to_owned());
         }

@@ -30,6 +30,10 @@ pub struct Surroundings {
     /// For how long the main phase may go on, to repeat requested faults that have had no effect, us.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub overtime_us: Option<u64>,
+    /// Whether the operations follow each other as fast as their nodes serve them, whatever their times. Then a crashed node restarts
+    /// at once, and the main phase ends with the last operation and fault.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub closed_loop: bool,
 }
 
 /// How the time varies that a frame takes.

@@ -1,7 +1,7 @@
 //! Checks that a plan names only actions and events that its system has. No model lets it do more.
 
 use super::{Flaw, Place};
-use crate::plan::{Behaviour, EVENTS, Kind, Plan, STARTS, When};
+use crate::plan::{Behaviour, EVENTS, Kind, OPERATIONS_DONE, Plan, STARTS, When};
 use crate::setting::Setting;
 
 /// Checks every entry.
@@ -10,20 +10,31 @@ pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         let what = format!("from_first_start needs a real system, and {} is none", setting.algorithm);
         return Err(Place::Whole("surroundings").flaw(what));
     }
+    if plan.surroundings.closed_loop && (!setting.is_real() || !plan.scenes.is_empty()) {
+        return Err(Place::Whole("surroundings").flaw("closed_loop needs a real system, and a plan without scenes"));
+    }
     for (at, operation) in plan.operations.iter().enumerate() {
-        check_event(&operation.when, setting).map_err(|what| Place::Operation(at).flaw(what))?;
+        check_event(&operation.when, plan, setting).map_err(|what| Place::Operation(at).flaw(what))?;
     }
     for (at, fault) in plan.faults.iter().enumerate() {
-        let checked = check_event(&fault.when, setting).and_then(|()| check_fault(&fault.fault, setting));
+        let checked = check_event(&fault.when, plan, setting).and_then(|()| check_fault(&fault.fault, setting));
         checked.map_err(|what| Place::Fault(at).flaw(what))?;
     }
     Ok(())
 }
 
-fn check_event(when: &When, setting: &Setting) -> Result<(), String> {
+fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String> {
     let Some(event) = when.event().filter(|event| *event != STARTS) else { return Ok(()) };
+    if event == OPERATIONS_DONE {
+        return plan
+            .surroundings
+            .closed_loop
+            .then_some(())
+            .ok_or(format!("{event} needs closed_loop in `surroundings`"));
+    }
     if event.starts_with("log:") || event.starts_with("disk:") {
-        let forms = "write log:TEXT, or disk:CALL FILE with write, sync, rename, unlink or create";
+        let forms =
+            "write log:TEXT, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate or allocate";
         return match Behaviour::parse(event) {
             None => Err(format!("{event:?} is no event; {forms}")),
             Some(_) if setting.is_real() => Ok(()),

@@ -3,7 +3,7 @@
 use super::{Flaw, Place};
 use crate::faults::traits::{AT_FILE, ON_LINKS};
 use crate::faults::{find, name_of};
-use crate::plan::{Aim, Fault, Kind, LEADER, Plan, check_pattern};
+use crate::plan::{Aim, Call, Fault, IoPoint, Kind, LEADER, Plan, check_pattern};
 use crate::setting::{RoleSetting, Setting};
 
 /// Checks every entry.
@@ -39,7 +39,7 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
     let (kind, name) = (&fault.fault, name_of(&fault.fault));
     check_details(kind, aim, setting)?;
     if aim.role.is_empty()
-        && (aim.file.is_some() || !aim.ports.is_empty())
+        && (aim.file.is_some() || !aim.ports.is_empty() || aim.at.is_some())
         && aim.process.is_none()
         && aim.peer.is_none()
     {
@@ -66,6 +66,7 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
 fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String> {
     let name = name_of(kind);
     check_pattern(aim.file.as_deref())?;
+    aim.at.as_ref().map_or(Ok(()), |at| check_call(kind, at))?;
     match (&aim.file, aim.ports.as_slice()) {
         (None, []) => Ok(()),
         _ if !setting.is_real() => {
@@ -83,6 +84,21 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
 }
 
 /// Checks that the role of a fault's node has the commands for it.
+/// An error at a single call.
+fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
+    at.check()?;
+    match kind {
+        _ if at.after => Err("a call that fails has no effect, so `after` makes no sense under `on`".to_owned()),
+        Kind::DiskFull { free_bytes: 0, .. } => match at.call {
+            Call::Write | Call::Create | Call::Mkdir | Call::Allocate => Ok(()),
+            call => Err(format!("a {} needs no room; a write, create, mkdir or allocate does", call.name())),
+        },
+        Kind::FsyncError { count: None, file: None, .. } => Ok(()),
+        _ => Err("only disk-full and fsync-error can be aimed at a call, and then they name nothing but their node"
+            .to_owned()),
+    }
+}
+
 fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
     let (kind, roles) = (&fault.fault, &setting.features.roles);
     let by_aim = || roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));

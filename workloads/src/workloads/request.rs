@@ -27,6 +27,10 @@ pub struct RequestType {
     pub record: Record,
     /// The fields of the request whose values may be large.
     pub large: &'static [&'static str],
+    /// Further such places, within its fields.
+    pub sent: fn(&mut Map<String, Value>) -> Vec<&mut Value>,
+    /// The bytes of the value with this number, if it is large.
+    pub size: fn(&Plan, u64) -> Option<u32>,
     /// The places in a result where such values return.
     pub returned: fn(&mut Value) -> Vec<&mut Value>,
     /// A test of the result and its description, where the checkers would take a wrong form for an absent value.
@@ -97,6 +101,8 @@ impl RequestType {
             result: None,
             record: Record::Short,
             large: &[],
+            sent: |_| Vec::new(),
+            size: |plan, number| plan.sizes.get(&number).copied(),
             returned: |_| Vec::new(),
             form: None,
             fields: |_, _, _| Value::Object(Map::new()),

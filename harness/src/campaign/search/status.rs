@@ -1,11 +1,13 @@
-//! The status line of a search.
+//! The status line of a search or an exploration.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use crate::campaign::explored::in_brief;
 use crate::campaign::record::RunLine;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;
+use crate::runner::explore::Explored;
 
 /// The interval between two lines, if they go to a file.
 const TELLING: Duration = Duration::from_secs(60);
@@ -36,12 +38,12 @@ impl Status {
     }
 
     /// Shows the line on a terminal; elsewhere only if it is time.
-    pub(crate) fn show(&mut self, left: Option<Duration>) {
+    pub(crate) fn show(&mut self, left: Option<Duration>, explored: Option<&Explored>) {
         if can_show_status() {
-            status(&self.line(left));
+            status(&self.line(left, explored));
         } else if self.told.elapsed() >= TELLING {
             self.told = Instant::now();
-            progress(&self.line(left));
+            progress(&self.line(left, explored));
         }
     }
 
@@ -52,19 +54,23 @@ impl Status {
         }
     }
 
-    fn line(&self, left: Option<Duration>) -> String {
-        let counts = [
-            counted(self.runs, "run", "runs"),
-            counted(self.faults, "fault", "faults"),
-            counted(self.new_behaviours, "new behaviour", "new behaviours"),
-            counted(self.failures.len(), "failure", "failures"),
-        ];
+    fn line(&self, left: Option<Duration>, explored: Option<&Explored>) -> String {
+        let counts = match explored {
+            Some(explored) => vec![in_brief(explored)],
+            None => vec![
+                counted(self.runs, "run", "runs"),
+                counted(self.faults, "fault", "faults"),
+                counted(self.new_behaviours, "new behaviour", "new behaviours"),
+            ],
+        };
+        let failures =
+            counted(self.failures.len().max(explored.map_or(0, |of| of.failures.len())), "failure", "failures");
         let expected = if self.expected > 0 { format!(", {} expected", self.expected) } else { String::new() };
-        format!(
-            "{}{}{expected}",
-            left.map_or(String::new(), |left| format!("{} left: ", clock(left))),
-            counts.join(", ")
-        )
+        let time = left.map_or(String::new(), |left| match left.as_secs() {
+            0 => "waiting for the last runs: ".to_owned(),
+            _ => format!("{} left: ", clock(left)),
+        });
+        format!("{time}{}, {failures}{expected}", counts.join(", "))
     }
 }
 

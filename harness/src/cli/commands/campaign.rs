@@ -221,7 +221,8 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
 fn width(definition: &Definition, args: &CampaignArgs) -> (usize, usize) {
     let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
     let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
-    let grows = real && definition.cells.iter().any(|cell| cell.system.search.is_some());
+    let grows =
+        real && definition.cells.iter().any(|cell| cell.system.search.is_some() || cell.system.explore.is_some());
     let chosen = args.jobs.map(|jobs| jobs as usize).or(definition.jobs).map(|jobs| jobs.max(1));
     (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
 }
@@ -284,7 +285,8 @@ fn session(
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
     let crew = Crew::new(ground, journal, &lines, width, time.zip(until))
         .within(Quota::open(ground.folder, &lines)?)
-        .searching(searcher, usual);
+        .searching(searcher, usual)
+        .exploring()?;
     for line in &lines {
         if let Line::Run(run) = line
             && let Some(failure) = run.failure.as_ref().filter(|_| !is_triaged(&lines, run.k))
@@ -293,8 +295,7 @@ fn session(
         }
     }
     let mut outcome = crew.work(width)?;
-    let is_hasty =
-        ground.definition.cells.iter().flat_map(|cell| &cell.system.search).any(|search| search.table.fail_fast);
+    let is_hasty = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
     try_again(ground, &mut outcome.journal, if is_hasty { Some(Instant::now()) } else { until })?;
     let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {

@@ -8,12 +8,14 @@ use temblor_checkers::verdict::{Verdict, Witness};
 use super::{answer, answer_json, scene};
 use crate::cli::ExplainArgs;
 use crate::host::exit::Exit;
+use crate::host::files::read_within;
 use crate::host::terminal::{Paint, answer_in_colours, is_watched};
 use crate::host::text::counted;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::roster;
 use crate::report::violations::{Violation, in_full, is_broken, violations};
 use crate::report::{explanation, reading, summary};
+use crate::runner::explore::ACCOUNT;
 use crate::store::history::History;
 use crate::systems::trust::{Consent, admit_checker};
 
@@ -45,6 +47,9 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         return Ok(Exit::Clean);
     }
     show(&in_words(&args.path, &history, &verdict, args.all, style)?, style)?;
+    if let Ok(account) = read_within(&args.path, ACCOUNT) {
+        answer(&format!("\n{account}"))?;
+    }
     Ok(Exit::Clean)
 }
 

@@ -65,6 +65,7 @@ pub(super) fn begin_on_cluster(verb: &ClusterVerb) -> u8 {
     show_panics();
     match verb {
         ClusterVerb::Up(args) => contained(|| exit_of(run::up::up(args))),
+        ClusterVerb::Explore(args) => contained(|| exit_of(run::explore::explore(args))),
         ClusterVerb::Ctl(args) => ctl::ctl(args),
     }
 }
@@ -89,7 +90,7 @@ fn execute_with(cli: Cli, flags: &Flags) -> Exit {
     let done = match cli.verb {
         Verb::Run(args) => run::run(&args, &flags.search),
         Verb::Test(args) => test::test(&args, &flags.search),
-        Verb::New(args) => new::new(&args, flags.test.as_deref()),
+        Verb::New(args) => new::new(&args, flags),
         Verb::Check(args) => check::check(&args),
         Verb::Explain(args) => explain::explain(&args),
         Verb::Report(args) => report::report(&args),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::answer;
-use crate::cli::{Deed, Language, NewArgs, NewNodeArgs, NewWhat};
+use crate::cli::{Deed, Flags, Language, NewArgs, NewNodeArgs, NewWhat};
 use crate::host::exit::{Exit, usage};
 use crate::host::text::quoted_path;
 
@@ -79,10 +79,11 @@ fn lin_kv(language: Language) -> Template {
 }
 
 /// Creates the files, and prints how to run them and what to do next.
-pub fn new(args: &NewArgs, test: Option<&str>) -> Result<Exit> {
+pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => node(args),
-        NewWhat::System(args) => system::system(args, test),
+        NewWhat::System(args) if flags.is_library => system::library(args),
+        NewWhat::System(args) => system::system(args, flags.test.as_deref()),
     }
 }
 

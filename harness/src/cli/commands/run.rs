@@ -1,6 +1,7 @@
 //! `temblor run`: from the command line to files in a run folder and a verdict.
 
 mod cost;
+pub(super) mod explore;
 mod search;
 mod series;
 mod several;

@@ -25,6 +25,7 @@ use crate::host::containment::{Family, end_with_parent};
 use crate::host::terminal::note;
 use crate::systems::launch::Launch;
 use crate::testbed::machines::control::{self, Channel, Request};
+use crate::testbed::machines::seen_inside;
 
 /// The longest line of output. The longest correct one is a payment service's ledger: 60 bytes per charge.
 pub const LINE_MAX: usize = 64 << 20;
@@ -129,7 +130,10 @@ fn command(launch: &Launch) -> Command {
 /// The environment of all nodes.
 fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     // An absolute path, which works after a change of directory too.
-    let data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
+    let mut data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
+    if let Some(logs) = data.parent().filter(|_| launch.real.is_some()) {
+        data = seen_inside(logs, &data);
+    }
     command.envs(&launch.environment).env("TEMBLOR_DATA_DIR", data);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // A new process group: a kill reaches the node's children, and a terminal's Ctrl-C does not reach the node.

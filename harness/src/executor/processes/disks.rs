@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use temblor_workloads::chance::mix;
 use temblor_workloads::plan::{Kind, Plan};
 use tokio::sync::{Notify, mpsc};
 
@@ -15,7 +14,7 @@ use super::Machine;
 use super::events::ControllerEvent;
 use crate::host::containment::Family;
 use crate::run::order::Event;
-use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, is_meant};
+use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, is_meant, seed_of};
 
 /// The disks of all nodes; none if the plan has none.
 pub(super) struct Disks {
@@ -32,7 +31,7 @@ impl Disks {
         let revalidates = is_scripted || plan.faults.iter().any(|fault| matches!(fault.fault, Kind::ReadError { .. }));
         let open = |node: usize| {
             let (sync, limit) = (Duration::from_micros(disk.sync_us), disk.limit_bytes.unwrap_or(LIMIT));
-            let (seed, woken) = (mix(plan.seed, &[node as u64]), Arc::clone(&woken));
+            let (seed, woken) = (seed_of(plan.seed, node), Arc::clone(&woken));
             ServedDisk::new(DiskSettings { profile: disk.profile, sync, limit, seed, revalidates }, move || {
                 woken.notify_one()
             })

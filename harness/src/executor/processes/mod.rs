@@ -7,6 +7,7 @@ mod admin;
 mod berth;
 mod child;
 mod clocks;
+mod continuation;
 mod descriptors;
 mod disks;
 mod dispatch;
@@ -42,6 +43,7 @@ use tokio::time::MissedTickBehavior;
 
 pub use crate::host::containment::status_text;
 pub use crate::systems::launch::Launch;
+pub(crate) use continuation::{Continuation, Past, Recorded};
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
@@ -55,6 +57,7 @@ use crate::host::terminal::news;
 use crate::host::text::listed;
 use crate::run::behaviours::OBSERVED;
 use crate::run::conductor::{Conductor, Task};
+use crate::run::inputs::Input;
 use crate::run::order::Order;
 use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
@@ -65,6 +68,7 @@ use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
 use crate::testbed::machines::ended_daemon;
 use clocks::Clocks;
+use continuation::Recording;
 use disks::Disks;
 use events::ControllerEvent;
 use network::Network;
@@ -148,6 +152,7 @@ struct Machine<'a> {
     tests: Vec<Test>,
     socket: Option<Socket>,
     sdk: sdk::SdkFiles,
+    recording: Recording,
 }
 
 /// Runs a plan. The run folder has the history afterwards, in any case.
@@ -155,42 +160,29 @@ struct Machine<'a> {
 /// # Errors
 /// The run could not be begun.
 pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
-    run_in(setup, None).await
+    run_in(setup, None, None).await
 }
 
 /// The same. With the setting of the system, its tests may ask for faults.
-pub(crate) async fn run_in(setup: &Setup<'_>, setting: Option<Setting>) -> Result<RunEnd> {
+pub(crate) async fn run_in(
+    setup: &Setup<'_>,
+    setting: Option<Setting>,
+    continuation: Option<&mut Continuation<'_>>,
+) -> Result<RunEnd> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
-    let path = setup.folder.file("history.jsonl");
-    let unwritten = || format!("failed to write {}", path.display());
-    let file = create(&path).with_context(unwritten)?;
-    let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
-    let guarantees = launch.real.as_ref().map(|real| real.description.guarantees());
-    let recorder = match &guarantees {
-        Some(guarantees) => Recorder::begin_with(Some(Box::new(file)), 0, &guarantees.sealed_in(header)),
-        None => Recorder::begin(Some(Box::new(file)), 0, header),
-    };
-    let recorder = recorder.with_context(unwritten)?;
-    let clock = RunClock::start();
+    let Setup { plan, launch, bound_ms, init_timeout_us, .. } = *setup;
+    let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
+    let tests = tests.map_err(|why| anyhow!("the system {why}"))?;
+    let mut conductor = conductor(setup, &tests)?;
+    let prepared = continuation.as_ref().map(|of| of.prepare(&mut conductor, (bound_ms, init_timeout_us)));
+    let (clock, recording) = prepared.unwrap_or_else(|| (RunClock::start(), Recording::default()));
     let network = network::open(setup, clock)?;
     let (sender, events) = mpsc::channel(EVENTS_MAX);
     wakes::listen(sender.clone()).context("failed to listen for signals")?;
-    let tests = launch
-        .real
-        .as_ref()
-        .map_or(Ok(Vec::new()), |real| real.tests(plan.seed))
-        .map_err(|why| anyhow!("the system {why}"))?;
     let script = launch.real.as_ref().and_then(|real| real.description.script.as_ref());
     let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
-    let layout = launch.real.as_ref().map(|real| Layout {
-        refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
-        ..real.description.layout(plan, &header.spares, &tests)
-    });
-    let mut conductor =
-        Conductor::new(Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() }, recorder)
-            .with_guarantees(guarantees.unwrap_or_default());
     let mut socket = None;
-    if let Some(setting) = setting.filter(|_| !tests.is_empty()) {
+    if let Some(setting) = setting.filter(|_| !tests.is_empty() && continuation.is_none()) {
         conductor = conductor.with_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (--out DIR puts it elsewhere)")?);
@@ -198,7 +190,7 @@ pub(crate) async fn run_in(setup: &Setup<'_>, setting: Option<Setting>) -> Resul
     let mut machine = Machine {
         setup,
         clock,
-        conductor: conductor.with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))),
+        conductor,
         traps: Traps::new(network.clone()),
         network,
         disks: Disks::open(plan, script.is_some(), &sender).context("failed to make the disks")?,
@@ -216,11 +208,34 @@ pub(crate) async fn run_in(setup: &Setup<'_>, setting: Option<Setting>) -> Resul
         tests,
         socket,
         sdk: BTreeMap::new(),
+        recording,
     };
+    continuation.iter().for_each(|continuation| machine.continue_from(continuation));
     let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
     machine.go_through().await;
     log_times.abort();
-    machine.end().await
+    machine.end(continuation).await
+}
+
+/// The conductor of a run with these tests, which has begun its history.
+fn conductor<'a>(setup: &Setup<'a>, tests: &[Test]) -> Result<Conductor<'a>> {
+    let path = setup.folder.file("history.jsonl");
+    let unwritten = || format!("failed to write {}", path.display());
+    let file = create(&path).with_context(unwritten)?;
+    let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
+    let guarantees = launch.real.as_ref().map(|real| real.description.guarantees());
+    let recorder = match &guarantees {
+        Some(guarantees) => Recorder::begin_with(Some(Box::new(file)), 0, &guarantees.sealed_in(header)),
+        None => Recorder::begin(Some(Box::new(file)), 0, header),
+    };
+    let layout = launch.real.as_ref().map(|real| Layout {
+        refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
+        ..real.description.layout(plan, &header.spares, tests)
+    });
+    let task = Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() };
+    Ok(Conductor::new(task, recorder.with_context(unwritten)?)
+        .with_guarantees(guarantees.unwrap_or_default())
+        .with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))))
 }
 
 impl Machine<'_> {
@@ -230,7 +245,11 @@ impl Machine<'_> {
         let mut heeded = 0;
         let mut logs_due = tokio::time::interval(logs::PAUSE);
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        self.conductor.begin(self.clock.now_ns());
+        if self.recording.boots.is_none() {
+            let now_ns = self.clock.now_ns();
+            self.log(|| Input::Begin(now_ns));
+            self.conductor.begin(now_ns);
+        }
         loop {
             self.serve();
             self.catch_up().await;
@@ -257,12 +276,13 @@ impl Machine<'_> {
     /// Handles everything that is due, with all consequences. The record is written before anything leaves.
     async fn catch_up(&mut self) {
         loop {
-            while self.conductor.wake(self.clock.now_ns()) {}
+            while self.wake() {}
             let orders = self.conductor.orders();
+            self.publish_progress(&orders);
             if !self.conductor.flush() {
                 return self.conductor.abort();
             }
-            if orders.is_empty() && !self.conductor.look(self.clock.now_ns()) {
+            if orders.is_empty() && !self.look() {
                 return;
             }
             for order in orders {
@@ -274,6 +294,19 @@ impl Machine<'_> {
                 }
             }
         }
+    }
+
+    fn wake(&mut self) -> bool {
+        let now_ns = self.clock.now_ns();
+        let was_due = self.conductor.wake(now_ns);
+        self.log(|| if was_due { Input::Wake(now_ns) } else { Input::WakeAll(now_ns) });
+        was_due
+    }
+
+    fn look(&mut self) -> bool {
+        let now_ns = self.clock.now_ns();
+        self.log(|| Input::Look(now_ns));
+        self.conductor.look(now_ns)
     }
 
     /// Sends scripts their replies, and prints the news.
@@ -293,13 +326,16 @@ impl Machine<'_> {
     }
 
     /// Ends all processes and waits for them. Returns the facts about the run.
-    async fn end(mut self) -> Result<RunEnd> {
+    async fn end(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<RunEnd> {
         let mut facts = self.facts();
         self.end_processes().await;
         let traced = self.network.trace_failure();
         let unmatched = self.unmatched_leader_texts();
+        // Thousands of continued runs hold, so their caller keeps the files of the others.
+        let unkept = if continuation.is_some() { Vec::new() } else { self.keep_files() };
+        continuation.into_iter().for_each(|continuation| continuation.recorded = self.take_recorded());
         let mut troubles =
-            [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), self.keep_files()].concat();
+            [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();
         troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {

@@ -19,6 +19,7 @@ use super::writes::Watch;
 use super::{Launch, Machine, Waits};
 use crate::executor::inflict;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
+use crate::run::inputs::Input;
 use crate::run::large_values::wire_body;
 use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled};
 use crate::run::schedule::FrameAnchor;
@@ -74,7 +75,7 @@ impl<'a> Machine<'a> {
             }
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
-                _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind))
+                _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind, None))
             }
             Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind),
             Order::Restore { fault, node } => self.restore(fault, node),
@@ -90,6 +91,7 @@ impl<'a> Machine<'a> {
                 let is_unended = self.seats[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
                 self.troubles.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
             }
+            Order::Watch if self.recording.is_hasty => {}
             Order::Watch => {
                 self.pulse.reset();
                 let lives = self.seats.iter().filter_map(|seat| seat.life.as_ref());
@@ -104,6 +106,10 @@ impl<'a> Machine<'a> {
     fn weigh(&mut self) {
         self.read_all_logs(Extent::Lines);
         self.quote_errors();
+        if self.recording.is_hasty {
+            // What such a run misses is tried again with patience.
+            return self.notify(order::Event::Weighed(Lateness::default()));
+        }
         let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
         // A small crowd is normal, so half of the time counts.
         let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
@@ -115,7 +121,9 @@ impl<'a> Machine<'a> {
     }
 
     pub(super) fn notify(&mut self, event: order::Event) {
-        self.conductor.react(self.clock.now_ns(), event);
+        let now_ns = self.clock.now_ns();
+        self.log(|| Input::Event(now_ns, event.clone()));
+        self.conductor.react(now_ns, event);
     }
 
     /// The version that a node has.
@@ -189,7 +197,8 @@ impl<'a> Machine<'a> {
 
     fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) {
         if kind.needs_disk() {
-            self.disks.of(node).inspect(|disk| disk.begin(fault, kind));
+            let at = self.conductor.aim_of(fault).and_then(|aim| aim.at.as_ref());
+            self.disks.of(node).inspect(|disk| disk.begin(fault, kind, at));
         }
         self.clocks.begin(fault, node, kind);
     }

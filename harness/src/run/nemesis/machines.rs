@@ -24,6 +24,8 @@ pub(super) struct Degradation {
     has_failed: bool,
     /// Whether the node has stopped since.
     has_stopped: bool,
+    /// Whether it is for a single call, which has come.
+    pub is_ending: bool,
 }
 
 impl Conductor<'_> {
@@ -37,7 +39,7 @@ impl Conductor<'_> {
             merge(&mut value, Value::Object(numbers));
         }
         self.recorder.nemesis(Type::Invoke, f, &value);
-        let what = What::Machine(Degradation { node, has_failed: false, has_stopped: false });
+        let what = What::Machine(Degradation { node, has_failed: false, has_stopped: false, is_ending: false });
         self.faults.insert(id, Active { f, value, what });
         self.orders.push(Order::Degrade { fault: id, node, kind: kind.clone() });
         Ok(())
@@ -58,7 +60,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn restored(&mut self, id: u32, evidence: Value, has_bitten: bool) {
         let Some(Active { what: What::Machine(degradation), value, f }) = self.faults.get_mut(&id) else { return };
         merge(value, evidence);
-        let (f, Degradation { node, has_failed, has_stopped }) = (*f, degradation.clone());
+        let (f, Degradation { node, has_failed, has_stopped, .. }) = (*f, degradation.clone());
         self.conclude(id, has_bitten);
         let is_claimed = has_failed && self.recovers_from(f);
         if is_claimed && self.nodes[node].impaired_by == Some(id) {
@@ -73,8 +75,11 @@ impl Conductor<'_> {
 
     /// Records that a fault has given a node a reason to stop.
     pub(in crate::run) fn impair(&mut self, id: u32, node: usize) {
+        let is_single = self.aim_of(id).is_some_and(|aim| aim.at.is_some());
         if let Some(Active { what: What::Machine(degradation), .. }) = self.faults.get_mut(&id) {
-            degradation.has_failed = true;
+            (degradation.has_failed, degradation.is_ending) = (true, is_single);
+            // After a short write, the program gets a moment to try the rest.
+            is_single.then(|| self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id)));
         }
         (self.nodes[node].impaired_by, self.nodes[node].restored_ns) = (Some(id), None);
         self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));

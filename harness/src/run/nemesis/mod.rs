@@ -112,6 +112,10 @@ impl<'a> Conductor<'a> {
     /// Begins a fault, with its aim from the plan. The history says so if that is impossible.
     pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) {
         let (id, kind) = (fault.id, &fault.fault);
+        self.closed_loop.faults += 1;
+        if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
+            self.closed_loop.done_ns = Some(self.now_ns);
+        }
         let begun = match self.is_quiet() {
             true => Err("a test has asked for a pause of the faults".to_owned()),
             false => self.try_to_inject(fault, aim),
@@ -169,6 +173,15 @@ impl<'a> Conductor<'a> {
         self.faults.values().all(|active| match &active.what {
             What::Reboot(of) => of.is_lifted,
             what => matches!(what, What::UpgradeCommand(_)),
+        })
+    }
+
+    /// Whether a crash or an error has struck, and is not over yet.
+    pub(super) fn is_handling_a_fault(&self) -> bool {
+        self.faults.values().any(|active| match &active.what {
+            What::Reboot(of) => !of.dying.is_empty() || !of.down.is_empty(),
+            What::Machine(degradation) => degradation.is_ending,
+            _ => false,
         })
     }
 

@@ -325,6 +325,7 @@ impl Conductor<'_> {
         let is_quiet = !rests && reboot.dying.is_empty();
         if is_quiet && reboot.kind.leaves_down() {
             self.complete_reboot_op(active.f, reboot, &mut active.value);
+            reboot.is_lifted |= self.task.plan.surroundings.closed_loop && reboot.returns;
         }
         if is_quiet && reboot.is_lifted {
             let down = std::mem::take(&mut reboot.down).into_iter();

@@ -50,6 +50,8 @@ const FILES: &[(&str, &str)] = files!(
     "redis.py",
     "redis.toml",
     "redis_admin.py",
+    "sqlite.py",
+    "sqlite.toml",
     "toy.py",
     "toy.toml",
     "toy_admin.py",

@@ -21,6 +21,8 @@ const NAME: &str = "temblor";
 const SHARED: &str = "/dev/shm";
 /// A second name for the folder of the nodes.
 const PLAIN: &str = "/tmp/temblor-nodes";
+/// The longest name that it keeps, in bytes.
+const PLAIN_MAX: usize = 70;
 
 /// The variable with a machine's boot id.
 pub(crate) const BOOT_VARIABLE: &str = "TEMBLOR_BOOT_ID";
@@ -34,11 +36,12 @@ pub(crate) fn boot_id(bits: u128) -> String {
 }
 
 /// The name that programs get for a path below `logs`. Each format of configuration has its own rules for spaces, quotes and
-/// other letters, so a folder with any of them gets a plain second name.
+/// other letters, so a folder with any of them gets a plain second name. So does a long one: the path of a socket has at most 107 bytes.
 pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
+    let bytes = logs.as_os_str().as_encoded_bytes();
     match path.strip_prefix(logs) {
-        Ok(below) if !logs.as_os_str().as_encoded_bytes().iter().all(is_plain) => Path::new(PLAIN).join(below),
+        Ok(below) if bytes.len() > PLAIN_MAX || !bytes.iter().all(is_plain) => Path::new(PLAIN).join(below),
         _ => path.to_owned(),
     }
 }

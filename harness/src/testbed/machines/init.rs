@@ -110,8 +110,8 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
             return Err(obituary(blueprint, program, status));
         }
     }
-    if has_disk() {
-        // A power failure must not undo the set-up.
+    if has_disk() && !blueprint.preparations.is_empty() {
+        // A power failure must not undo the set-up. But what a killed life has left unsynced stays so.
         sync();
     }
     let _ = std::fs::remove_file(blueprint.logs.join(super::preparing(&blueprint.name)));

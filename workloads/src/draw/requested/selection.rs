@@ -58,7 +58,9 @@ pub(in crate::draw) fn actions(setting: &Setting, wishes: &Wishes) -> Vec<Action
 /// The workload of this name, if it is one of this system's.
 pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'static Workload, DrawError> {
     if setting.asks == Ask::Own {
-        return Ok(workloads::own(name));
+        // A description's own workload has requests, and hides a bundled one with its name.
+        let bundled = workloads::find(name).filter(|of| of.asks == Ask::Own && setting.features.requests.is_empty());
+        return Ok(bundled.unwrap_or_else(|| workloads::own(name)));
     }
     let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
     let found = workloads::find(name).ok_or_else(|| unknown("workload", name, &known))?;

@@ -96,6 +96,44 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     Ok(Exit::Clean)
 }
 
+/// The same for a store that is a library.
+pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Result<Exit> {
+    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+    let Template { files, build, program } = adapter(*lang);
+    let source = match lang {
+        AdapterLanguage::Python => include_str!("../../templates/library/adapter.py"),
+        AdapterLanguage::Rust => include_str!("../../templates/library/main.rs"),
+        AdapterLanguage::Go => return Err(usage("--library writes an adapter in python or rust".to_owned())),
+    };
+    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
+    let values =
+        [("%ADAPTER%", program.replace("%NAME%", name)), ("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)];
+    let own = [
+        (FILES[0].0, include_str!("../../templates/library/description.toml"), false),
+        (FILES[1].0, include_str!("../../templates/library/campaign.toml"), false),
+        FILES[2],
+        (files[0].0, source, files[0].2),
+    ];
+    let shared = files[1..].iter().filter(|(file, ..)| !["clients.py", "transactions.py"].contains(file));
+    let texts = own
+        .iter()
+        .chain(shared)
+        .map(|(file, text, is_program)| (filled(file, &values), filled(text, &values), *is_program));
+    let texts = Vec::from_iter(texts);
+    if texts[1..].iter().any(|(file, ..)| *file == texts[0].0) {
+        return Err(usage(format!("the adapter needs the file {}; give the system another name", texts[0].0)));
+    }
+    let [description, source] = [0, 3].map(|at| argument(&folder.join(&texts[at].0)));
+    write_all(&folder, texts)?;
+    let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
+    answer(&format!(
+        "{source} has a small store that works. Put the calls of your library in its place.\n\n\
+         Then reopen it in the states that crashes can leave:\n{build}\
+         \x20 temblor explore {description}\n"
+    ))?;
+    Ok(Exit::Clean)
+}
+
 /// The same for a system whose own test takes the place of an adapter.
 fn with_test(
     folder: &Path,

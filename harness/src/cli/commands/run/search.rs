@@ -27,11 +27,28 @@ pub(super) fn search(args: &RunArgs, search: &SearchArgs, system: &System) -> Re
     set(&mut file, "canary", Some(false));
     set(&mut file, "search", Some(settings(args, search)));
     set(&mut file, "scenario", Some(vec![scenario(args, search, system)?]));
-    let name = system.name().rsplit('/').next().unwrap_or_default().replace(".toml", "").replace(' ', "-");
     let written =
-        Written { name: format!("search-{name}"), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
+        Written { name: named("search", system), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
     let args = CampaignArgs { seed: args.wishes.seed, ..of_campaign(args, search) };
     conduct(&begun(&args, written)?.with_own_regressions()?, &args)
+}
+
+/// The name of the campaign of a verb.
+pub(super) fn named(verb: &str, system: &System) -> String {
+    format!("{verb}-{}", system.name().rsplit('/').next().unwrap_or_default().replace(".toml", "").replace(' ', "-"))
+}
+
+/// A scenario that names a system, with the layer or the variant that the user has chosen.
+pub(super) fn scenario_of(system: &System, over: Option<&str>) -> Table {
+    // Without that word, a space in a path would begin the name of a variant.
+    let (algorithm, mut table) = (system.algorithm(), Table::new());
+    let over = over.or(algorithm.contains(' ').then_some("default"));
+    set(
+        &mut table,
+        "algorithms",
+        Some(vec![over.map_or(algorithm.to_owned(), |over| format!("{algorithm} over {over}"))]),
+    );
+    table
 }
 
 fn of_campaign(args: &RunArgs, search: &SearchArgs) -> CampaignArgs {
@@ -55,16 +72,9 @@ fn settings(args: &RunArgs, search: &SearchArgs) -> Table {
 }
 
 fn scenario(args: &RunArgs, search: &SearchArgs, system: &System) -> Result<Table> {
-    let (mut table, wishes, algorithm) = (Table::new(), &args.wishes, system.algorithm());
-    // Without that word, a space in a path would begin the name of a variant.
-    let over = args.system.over.as_deref().or(algorithm.contains(' ').then_some("default"));
+    let (mut table, wishes) = (scenario_of(system, args.system.over.as_deref()), &args.wishes);
     let faults = if wishes.nemesis.is_empty() { system.nemesis() } else { wishes.nemesis.clone() };
     let workload = system.real().map(|_| system.workloads()[0]).or(wishes.workload.as_deref());
-    set(
-        &mut table,
-        "algorithms",
-        Some(vec![over.map_or(algorithm.to_owned(), |over| format!("{algorithm} over {over}"))]),
-    );
     set(&mut table, "bug", args.bug.as_deref());
     set(&mut table, "node", args.foreign().map(Value::try_from).transpose()?);
     set(&mut table, "faults", Some(vec![faults.join(",")]));
@@ -86,10 +96,10 @@ fn scenario(args: &RunArgs, search: &SearchArgs, system: &System) -> Result<Tabl
     Ok(table)
 }
 
-fn set(table: &mut Table, key: &str, value: Option<impl Into<Value>>) {
+pub(super) fn set(table: &mut Table, key: &str, value: Option<impl Into<Value>>) {
     table.extend(value.map(|value| (key.to_owned(), value.into())));
 }
 
-fn time(us: u64) -> String {
+pub(super) fn time(us: u64) -> String {
     if us.is_multiple_of(1_000_000) { format!("{}s", us / 1_000_000) } else { format!("{us}us") }
 }

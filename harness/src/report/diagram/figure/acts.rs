@@ -140,6 +140,7 @@ impl ActKind {
             Self::TimesOut => format!("timeout: {name} hears no leader"),
             Self::Charges => format!("{name} charges the card"),
             Self::Crashes(status) if status.is_empty() => format!("{name} crashes"),
+            Self::Crashes(status) if status == "code 0" => format!("{name} exits"),
             Self::Crashes(status) => format!("{name} crashes: {status}"),
             Self::Recovers => format!("{name} starts again"),
             Self::Asked(note) | Self::Replied(note, _) | Self::Silent(note) => note.clone(),

@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use sha2::{Digest as _, Sha256};
+
+use super::Digest;
+use crate::host::memory::PageBuffer;
 
 /// The bytes of a page.
 pub(crate) const PAGE: u64 = 4096;
@@ -15,15 +20,18 @@ pub(super) struct Meter(Arc<AtomicU64>);
 
 #[derive(Debug)]
 struct Page {
-    bytes: [u8; PAGE as usize],
+    bytes: PageBuffer,
     meter: Meter,
+    /// That of its bytes, once it was asked for; none for zeros.
+    digest: OnceLock<Option<Digest>>,
 }
 
 /// One version of a file. Missing pages, and all bytes beyond the size, are zeros.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     pub size: u64,
-    pages: BTreeMap<u64, Arc<Page>>,
+    /// Copies of a disk share it until their file changes.
+    pages: Arc<BTreeMap<u64, Arc<Page>>>,
 }
 
 impl Meter {
@@ -31,15 +39,9 @@ impl Meter {
         self.0.load(Ordering::Relaxed)
     }
 
-    fn page(&self, bytes: [u8; PAGE as usize]) -> Page {
+    fn page(&self, bytes: &[u8; PAGE as usize]) -> Page {
         self.0.fetch_add(1, Ordering::Relaxed);
-        Page { bytes, meter: self.clone() }
-    }
-}
-
-impl Clone for Page {
-    fn clone(&self) -> Self {
-        self.meter.page(self.bytes)
+        Page { bytes: PageBuffer::new(bytes), meter: self.clone(), digest: OnceLock::new() }
     }
 }
 
@@ -63,7 +65,7 @@ impl Contents {
     }
 
     pub(super) fn page(&self, number: u64) -> &[u8] {
-        self.pages.get(&number).map_or(&ZEROS, |page| &page.bytes)
+        self.pages.get(&number).map_or(&ZEROS[..], |page| &page.bytes[..])
     }
 
     pub(super) fn has(&self, number: u64) -> bool {
@@ -76,30 +78,56 @@ impl Contents {
     }
 
     pub(super) fn page_mut(&mut self, number: u64, meter: &Meter) -> &mut [u8] {
-        &mut Arc::make_mut(self.pages.entry(number).or_insert_with(|| Arc::new(meter.page(ZEROS)))).bytes
+        let page = Arc::make_mut(&mut self.pages).entry(number).or_insert_with(|| Arc::new(meter.page(&ZEROS)));
+        if Arc::get_mut(page).is_none() {
+            *page = Arc::new(meter.page(&page.bytes));
+        }
+        let page = Arc::get_mut(page).expect("nobody else has it");
+        page.digest.take();
+        &mut page.bytes[..]
+    }
+
+    /// The digests of the pages that have more than zeros, each with its number.
+    pub(super) fn digests(&self) -> impl Iterator<Item = (u64, &Digest)> {
+        self.pages.iter().filter_map(|(number, page)| {
+            let digest =
+                page.digest.get_or_init(|| (*page.bytes != ZEROS).then(|| Sha256::digest(&page.bytes[..]).into()));
+            Some((*number, digest.as_ref()?))
+        })
+    }
+
+    /// How many pages were written.
+    pub(super) fn count(&self) -> u64 {
+        self.pages.len() as u64
     }
 
     /// Takes a page from another version.
     pub(super) fn share(&mut self, number: u64, other: &Self) {
+        let pages = Arc::make_mut(&mut self.pages);
         match other.pages.get(&number) {
-            Some(page) => self.pages.insert(number, Arc::clone(page)),
-            None => self.pages.remove(&number),
+            Some(page) => pages.insert(number, Arc::clone(page)),
+            None => pages.remove(&number),
         };
     }
 
     /// Sets the size, and clears what lies beyond it.
     pub(super) fn resize(&mut self, size: u64) {
         self.size = size;
-        self.pages.split_off(&size.div_ceil(PAGE));
+        if self.numbers(size.div_ceil(PAGE)..u64::MAX).next().is_some() {
+            Arc::make_mut(&mut self.pages).split_off(&size.div_ceil(PAGE));
+        }
         let rest = (size % PAGE) as usize;
-        if let Some(page) = self.pages.get_mut(&(size / PAGE)).filter(|page| page.bytes[rest..] != ZEROS[rest..]) {
-            Arc::make_mut(page).bytes[rest..].fill(0);
+        if let Some(page) = self.pages.get(&(size / PAGE)).filter(|page| page.bytes[rest..] != ZEROS[rest..]) {
+            self.page_mut(size / PAGE, &page.meter.clone())[rest..].fill(0);
         }
     }
 
     /// The number of bytes that another version lacks or has changed. Zeros beyond its end don't count: many programs make their
     /// files long in advance.
     pub(super) fn differences(&self, other: &Self) -> u64 {
+        if Arc::ptr_eq(&self.pages, &other.pages) {
+            return 0;
+        }
         let numbers = self.pages.keys().chain(other.pages.keys().filter(|number| !self.has(**number)));
         let pairs = numbers.map(|number| (self.page(*number), other.page(*number)));
         let unlike = pairs.filter(|(one, other)| !std::ptr::eq(*one, *other) && one != other);
@@ -116,7 +144,7 @@ impl Contents {
 
     /// The position of the first byte from here on that is not zero.
     pub fn next_data(&self, from: u64) -> Option<u64> {
-        let bytes = self.pages.range(from / PAGE..).flat_map(|(number, page)| (number * PAGE..).zip(&page.bytes));
+        let bytes = self.pages.range(from / PAGE..).flat_map(|(number, page)| (number * PAGE..).zip(&page.bytes[..]));
         bytes.into_iter().find(|(at, byte)| *at >= from && **byte != 0).map(|(at, _)| at)
     }
 }

@@ -4,6 +4,7 @@
 //! durable through the [`journal`], data page by page.
 
 mod contents;
+mod digest;
 mod file;
 mod journal;
 mod names;
@@ -23,6 +24,7 @@ use temblor_workloads::plan::Profile;
 
 use contents::Meter;
 pub(crate) use contents::{Contents, PAGE};
+pub(crate) use digest::Digest;
 use file::File;
 pub(crate) use journal::Extent;
 use journal::{Change, Entry};
@@ -40,6 +42,8 @@ const SIZE_MAX: u64 = 1 << 44;
 /// The memory for a page with its place in two maps, and for an inode, a name or an entry of the journal, in bytes.
 const PAGE_COST: u64 = PAGE + 128;
 const ITEM_COST: u64 = 512;
+/// The same for a page of a copy, which has only the places.
+const PLACE_COST: u64 = 64;
 
 /// The file system of one node.
 #[derive(Clone, Debug)]
@@ -118,6 +122,28 @@ impl Volume {
     /// The memory that it takes, in bytes.
     pub fn memory(&self) -> u64 {
         self.meter.pages() * PAGE_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
+    }
+
+    /// A copy with its own count of memory, which begins without the pages that both share.
+    pub fn apart(&self) -> Self {
+        Self { meter: Meter::default(), ..self.clone() }
+    }
+
+    /// The memory that a copy takes beside its pages, in bytes, if this file changes next.
+    pub fn cost_of_copy(&self, ino: Option<Ino>) -> u64 {
+        let pages = ino.and_then(|ino| self.get(ino).ok()).map_or(0, |inode| inode.file.live.count());
+        pages * PLACE_COST + (self.inodes.len() as u64 + self.journal.len() as u64 + self.names) * ITEM_COST
+    }
+
+    /// The time since it was made.
+    pub fn age(&self) -> Duration {
+        self.now
+    }
+
+    /// Whether some of these bytes of a file take no room yet.
+    pub fn needs_room(&self, ino: Ino, bytes: &Range<u64>) -> bool {
+        let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
+        self.get(ino).is_ok_and(|inode| inode.file.blocks_in(pages.clone()) < pages.end - pages.start)
     }
 
     /// The room that is left, in pages.

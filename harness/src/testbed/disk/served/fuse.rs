@@ -70,18 +70,18 @@ impl Mount {
         effect: impl FnOnce(&mut Volume) -> Result<T> + Send + 'static,
         answer: impl FnOnce(Result<T>) + Send + 'static,
     ) {
-        let job = move |volume: &mut Volume| {
-            let result = effect(volume);
+        let job = move |volume: Result<&mut Volume>| {
+            let result = volume.and_then(effect);
             Box::new(move || answer(result)) as Box<dyn FnOnce() + Send>
         };
         self.server.lock().call(self.life, io, Box::new(job));
     }
 
     /// A call that tells the kernel of an inode.
-    fn entry(&self, reply: ReplyEntry, find: impl FnOnce(&mut Volume) -> Result<Ino> + Send + 'static) {
+    fn entry(&self, io: Option<Io>, reply: ReplyEntry, find: impl FnOnce(&mut Volume) -> Result<Ino> + Send + 'static) {
         let trusted = self.trusted;
         let answer = move |reply: ReplyEntry, attributes| reply.entry_with_ttls(&trusted, &TRUSTED, &attributes, NEW);
-        serve!(self, None, reply, move |volume| find(volume).and_then(|ino| announce(volume, ino)), answer);
+        serve!(self, io, reply, move |volume| find(volume).and_then(|ino| announce(volume, ino)), answer);
     }
 
     /// A call that also opens it.
@@ -105,10 +105,16 @@ impl Mount {
         serve!(self, io, reply, effect, |reply: ReplyEmpty, ()| reply.ok());
     }
 
-    fn changed(&self, ino: Ino, reply: ReplyAttr, change: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static) {
+    fn changed(
+        &self,
+        (ino, size): (Ino, Option<u64>),
+        reply: ReplyAttr,
+        change: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
+    ) {
         let trusted = self.trusted;
         let answer = move |reply: ReplyAttr, attributes| reply.attr(&trusted, &attributes);
-        serve!(self, None, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
+        let io = size.map(|size| Io::on(Some(Call::Truncate), ino, size..size));
+        serve!(self, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
     }
 }
 
@@ -124,7 +130,7 @@ impl Filesystem for Mount {
 
     fn lookup(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = name.to_owned();
-        self.entry(reply, move |volume| volume.find((directory.0, &name)));
+        self.entry(None, reply, move |volume| volume.find((directory.0, &name)));
     }
 
     fn forget(&self, _: &Request, ino: INodeNo, lookups: u64) {
@@ -135,7 +141,7 @@ impl Filesystem for Mount {
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        self.changed(ino.0, reply, |_| Ok(()));
+        self.changed((ino.0, None), reply, |_| Ok(()));
     }
 
     fn setattr(
@@ -157,7 +163,7 @@ impl Filesystem for Mount {
         _: bool,
         reply: ReplyAttr,
     ) {
-        self.changed(ino.0, reply, move |volume| {
+        self.changed((ino.0, size), reply, move |volume| {
             size.map_or(Ok(()), |size| volume.truncate(ino.0, size))?;
             let inode = volume.touch(ino.0)?;
             inode.mode = mode.map_or(inode.mode, |mode| inode.mode & libc::S_IFMT | mode & 0o7777);
@@ -187,12 +193,12 @@ impl Filesystem for Mount {
         reply: ReplyEntry,
     ) {
         let name = name.to_owned();
-        self.entry(reply, move |volume| volume.create((directory.0, &name), mode));
+        self.entry(None, reply, move |volume| volume.create((directory.0, &name), mode));
     }
 
     fn mkdir(&self, _: &Request, directory: INodeNo, name: &OsStr, mode: u32, _: u32, _: Owner, reply: ReplyEntry) {
-        let name = name.to_owned();
-        self.entry(reply, move |volume| volume.create((directory.0, &name), libc::S_IFDIR | mode & 0o7777));
+        let (io, name) = (named(Call::Mkdir, &[(directory, name)]), name.to_owned());
+        self.entry(io, reply, move |volume| volume.create((directory.0, &name), libc::S_IFDIR | mode & 0o7777));
     }
 
     fn unlink(&self, _: &Request, directory: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -206,7 +212,7 @@ impl Filesystem for Mount {
 
     fn symlink(&self, _: &Request, directory: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
         let (name, target) = (name.to_owned(), target.as_os_str().to_owned());
-        self.entry(reply, move |volume| {
+        self.entry(None, reply, move |volume| {
             let ino = volume.create((directory.0, &name), libc::S_IFLNK | 0o777)?;
             volume.touch(ino)?.target = target;
             Ok(ino)
@@ -237,7 +243,7 @@ impl Filesystem for Mount {
 
     fn link(&self, _: &Request, ino: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = name.to_owned();
-        self.entry(reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
+        self.entry(None, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
@@ -285,7 +291,7 @@ impl Filesystem for Mount {
         if is_misaligned(opened, from, length.into()) {
             return reply.error(fuser::Errno::EINVAL);
         }
-        let io = Some(Io { call: None, subject: Subject::Inode(ino.0), is_mapped: false });
+        let io = Some(Io::on(None, ino.0, 0..0));
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
         serve!(self, io, reply, move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())), answer);
     }
@@ -306,7 +312,8 @@ impl Filesystem for Mount {
         if !is_mapped && is_misaligned(opened, from, bytes.len() as u64) {
             return reply.error(fuser::Errno::EINVAL);
         }
-        let io = Some(Io { call: Some(Call::Write), subject: Subject::Inode(ino.0), is_mapped });
+        let io =
+            Some(Io { is_mapped, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
         serve!(self, io, reply, move |volume| write(volume, ino.0, from, &bytes), answer);
@@ -331,7 +338,7 @@ impl Filesystem for Mount {
     }
 
     fn fsync(&self, _: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
-        let io = Some(Io { call: Some(Call::Sync), subject: Subject::Inode(ino.0), is_mapped: false });
+        let io = Some(Io::on(Some(Call::Sync), ino.0, 0..0));
         self.empty(io, reply, move |volume| {
             match handle {
                 WHOLE => volume.sync_all(),
@@ -387,7 +394,8 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let end = from.saturating_add(length);
-        self.empty(None, reply, move |volume| {
+        let io = (mode & FALLOC_FL_PUNCH_HOLE == 0).then(|| Io::on(Some(Call::Allocate), ino.0, from..end));
+        self.empty(io, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
                 0 => volume.reserve(ino.0, from..end)?,
                 FALLOC_FL_PUNCH_HOLE => volume.punch(ino.0, from..end)?,
@@ -409,7 +417,7 @@ fn is_misaligned(opened: OpenFlags, from: u64, length: u64) -> bool {
 
 fn named(call: Call, names: &[(INodeNo, &OsStr)]) -> Option<Io> {
     let names = names.iter().map(|(directory, name)| (directory.0, (*name).to_owned()));
-    Some(Io { call: Some(call), subject: Subject::Names(names.collect()), is_mapped: false })
+    Some(Io { call: Some(call), subject: Subject::Names(names.collect()), is_mapped: false, bytes: 0..0 })
 }
 
 fn announce(volume: &mut Volume, ino: Ino) -> Result<FileAttr> {

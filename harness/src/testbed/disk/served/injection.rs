@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
 use regex_lite::Regex;
 use serde_json::{Value, json};
 use temblor_workloads::plan::{Call, IoPoint, Kind};
@@ -19,6 +21,8 @@ pub(super) struct Io {
     pub subject: Subject,
     /// Whether the kernel makes it for a mapped file.
     pub is_mapped: bool,
+    /// Those of a write or an allocation; of a truncation, the new size as their end.
+    pub bytes: Range<u64>,
 }
 
 pub(super) enum Subject {
@@ -50,6 +54,20 @@ pub(super) enum Effect {
         left: u64,
     },
     Trap(Trap),
+    /// One call gets this error.
+    Refusal {
+        trap: Trap,
+        error: Errno,
+        is_over: bool,
+    },
+}
+
+/// What an error does to a call.
+pub(super) enum Failure {
+    /// It has no effect.
+    Whole(Errno),
+    /// It finds the disk full, so a write may be short.
+    NoRoom,
 }
 
 /// The wait for one call.
@@ -69,6 +87,24 @@ pub(super) struct Trap {
 }
 
 impl Io {
+    /// A call on an inode.
+    pub fn on(call: Option<Call>, ino: Ino, bytes: Range<u64>) -> Self {
+        Self { call, subject: Subject::Inode(ino), is_mapped: false, bytes }
+    }
+
+    /// Whether a full disk would refuse it.
+    pub fn needs_room(&self, volume: &Volume) -> bool {
+        match (self.call, &self.subject) {
+            (Some(Call::Write | Call::Allocate), Subject::Inode(ino)) => volume.needs_room(*ino, &self.bytes),
+            (call, _) => matches!(call, Some(Call::Create | Call::Mkdir)),
+        }
+    }
+
+    /// Whether its caller could get an error of the disk.
+    pub fn can_fail(&self, volume: &Volume) -> bool {
+        !self.is_mapped && (self.call != Some(Call::Sync) || !self.is_idle(volume))
+    }
+
     /// Whether a sync would have nothing to do.
     pub fn is_idle(&self, volume: &Volume) -> bool {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
@@ -101,6 +137,13 @@ impl Injection {
         Self { effect, pattern: pattern.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
     }
 
+    /// An error at a single call.
+    pub fn once(kind: &Kind, at: &IoPoint) -> Self {
+        let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
+        let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
+        Self { effect, pattern: at.file.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
+    }
+
     /// The wait of a power failure for a write. It strikes just before that write is synced: then most is at stake, and whatever the
     /// node acknowledges too early is on its way.
     pub fn at(write: Write) -> Self {
@@ -115,15 +158,10 @@ impl Injection {
     /// Counts a new call. If it is the awaited one, returns whether it has its effect first.
     pub fn catches(&mut self, io: &Io, volume: &Volume) -> Option<bool> {
         let Effect::Trap(trap) = &mut self.effect else { return None };
-        if trap.paths.is_some() || io.call != Some(trap.point.call) || trap.skips_idle && io.is_idle(volume) {
+        if trap.paths.is_some() || trap.skips_idle && io.is_idle(volume) {
             return None;
         }
-        let paths = io.paths(volume);
-        if !matches(self.pattern.as_ref(), &paths) || !trap.is_its_file(paths.last()?) {
-            return None;
-        }
-        trap.counted += 1;
-        trap.paths = (trap.counted >= trap.point.nth).then_some(paths);
+        trap.paths = trap.count(self.pattern.as_ref(), io, volume);
         trap.paths.as_ref().map(|_| trap.point.after)
     }
 
@@ -163,8 +201,29 @@ impl Injection {
         }
     }
 
-    /// Whether it makes a call fail. A sync that has nothing to write can't.
-    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> bool {
+    /// What it does to a call, if anything.
+    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> Option<Failure> {
+        let Effect::Refusal { trap, error, is_over: is_over @ false } = &mut self.effect else {
+            return self.fails_as_one_of_many(io, volume, protected).then_some(Failure::Whole(Errno::EIO));
+        };
+        let paths = trap.count(self.pattern.as_ref(), io, volume)?;
+        if !io.can_fail(volume) || *error == Errno::ENOSPC && !io.needs_room(volume) {
+            return None;
+        }
+        // After a short write, the program gets the error for the rest.
+        let is_short = |ino| !volume.needs_room(ino, &(io.bytes.start..io.bytes.start + 1));
+        let failure = match (io.call, &io.subject, *error) {
+            (Some(Call::Write), &Subject::Inode(ino), Errno::ENOSPC) if is_short(ino) => Failure::NoRoom,
+            (Some(Call::Sync), &Subject::Inode(ino), error) => (volume.fail_sync(ino), Failure::Whole(error)).1,
+            (_, _, error) => Failure::Whole(error),
+        };
+        (*is_over, trap.paths) = (matches!(failure, Failure::Whole(_)), Some(paths.clone()));
+        self.count(paths.last()?.clone());
+        Some(failure)
+    }
+
+    /// A sync that has nothing to write can't fail.
+    fn fails_as_one_of_many(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> bool {
         let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
             return false;
         };
@@ -195,13 +254,14 @@ impl Injection {
         let Effect::Trap(Trap { point, stall, paths, held, .. }) = self.effect else {
             let files: Vec<Value> =
                 self.files.iter().map(|(file, calls)| json!({ "file": file, "calls": calls })).collect();
-            return (self.calls > 0).then(|| json!({ "calls": self.calls, "files": files }));
+            let mut evidence = json!({ "calls": self.calls, "files": files });
+            if let Effect::Refusal { trap: Trap { point, paths: Some(paths), .. }, .. } = &self.effect {
+                evidence["at"] = evidence_of(point, paths);
+            }
+            return (self.calls > 0).then_some(evidence);
         };
         let (paths, held) = paths.zip(held)?;
-        let mut at = json!({ "call": point.call, "file": paths[0], "after": point.after });
-        if let Some(to) = paths.get(1) {
-            at["to"] = json!(to);
-        }
+        let at = evidence_of(&point, &paths);
         Some(if stall.is_zero() {
             json!({ "at": at })
         } else {
@@ -210,7 +270,26 @@ impl Injection {
     }
 }
 
+/// The evidence of a call with these paths.
+pub(crate) fn evidence_of(point: &IoPoint, paths: &[String]) -> Value {
+    let mut at = json!({ "call": point.call, "file": paths[0], "after": point.after });
+    if let Some(to) = paths.get(1) {
+        at["to"] = json!(to);
+    }
+    at
+}
+
 impl Trap {
+    /// Counts a call if it is of the awaited kind. Returns its paths if it is the awaited one, or a later one.
+    fn count(&mut self, pattern: Option<&Regex>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
+        let paths = (io.call == Some(self.point.call)).then(|| io.paths(volume))?;
+        if !matches(pattern, &paths) || !self.is_its_file(paths.last()?) {
+            return None;
+        }
+        self.counted += 1;
+        (self.counted >= self.point.nth).then_some(paths)
+    }
+
     fn new(point: IoPoint, stall_us: u64, crashes: bool) -> Self {
         let (stall, seen) = (Duration::from_micros(stall_us), Vec::new());
         Self { point, stall, crashes, skips_idle: false, seen, counted: 0, paths: None, held_since: None, held: None }

@@ -11,7 +11,9 @@ mod examination;
 mod files;
 mod fuse;
 mod injection;
+mod points;
 mod server;
+mod state;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,22 +27,26 @@ use std::time::Duration;
 
 use fuser::{Config, Session, SessionACL};
 use serde_json::Value;
-use temblor_workloads::chance::mix;
-use temblor_workloads::plan::{Call, Kind, Profile};
+use temblor_workloads::plan::{Call, IoPoint, Kind, Profile};
 use temblor_workloads::reboot::Write;
 
 use super::faults::{Syncs, inflict};
+pub(crate) use super::model::Digest;
 use super::mount;
 use super::survival::Survival;
 use crate::host::containment::pass_on;
+use crate::host::memory::map_large_buffers;
 use crate::testbed::machines::interception::DISK_VARIABLE;
 use damage::Exposed;
 pub(crate) use examination::{REMEDY, examine};
 use fuse::Mount;
 use injection::Injection;
-pub(crate) use injection::is_meant;
+pub(crate) use injection::{evidence_of, is_meant};
+pub(crate) use points::{CrashPoints, Period, Progress, RecordedCall};
 pub(crate) use server::Notice;
 use server::Server;
+use state::seed_of_fault;
+pub(crate) use state::{DiskState, seed_of};
 
 /// The most memory for the files of a node, unless its plan or description says otherwise, in bytes.
 pub(crate) const LIMIT: u64 = 1_000_000_000;
@@ -53,7 +59,7 @@ pub(crate) struct DiskSettings {
     pub sync: Duration,
     /// The most memory for its files, in bytes.
     pub limit: u64,
-    /// Its own seed: with a common one, all nodes would lose the same bytes.
+    /// From [`seed_of`].
     pub seed: u64,
     /// Whether the kernel has to ask before it serves a read from its cache. That is slow, but lets a read fail.
     pub revalidates: bool,
@@ -69,6 +75,7 @@ pub(crate) struct ServedDisk {
 impl ServedDisk {
     /// An empty disk. It calls `wake`, from any thread, when it has new [`Notice`]s.
     pub fn new(settings: DiskSettings, wake: impl Fn() + Send + 'static) -> io::Result<Self> {
+        map_large_buffers();
         let server = Arc::new(Server::new(settings, Box::new(wake)));
         let timed = Arc::clone(&server);
         let timer = thread::Builder::new().name("disk-timer".to_owned()).spawn(move || timed.keep_time())?;
@@ -97,13 +104,38 @@ impl ServedDisk {
     /// Moves the files of a folder to the disk. They are durable, and no fault damages them.
     pub fn import(&self, folder: &Path) -> io::Result<()> {
         let state = &mut *self.server.lock();
-        state.protected.extend(files::import(folder, &mut state.volume)?);
+        Arc::make_mut(&mut state.protected).extend(files::import(folder, &mut state.volume)?);
         Ok(())
     }
 
     /// Copies its files to an empty folder.
     pub fn export(&self, folder: &Path) -> io::Result<()> {
         files::export(&self.server.lock().volume, folder)
+    }
+
+    /// Takes the files of a copy in place of its own.
+    pub fn restore(&self, copy: &DiskState) {
+        self.server.lock().restore(copy.apart());
+    }
+
+    /// Adds its crash points to these from now on.
+    pub fn record(&self, points: CrashPoints) {
+        self.server.lock().points = Some(points);
+    }
+
+    /// Tells it how far its run has got, and whether the faults of the plan begin to count calls now.
+    pub fn set_progress(&self, progress: Progress, begins: bool) {
+        if let Some(points) = &mut self.server.lock().points {
+            points.progress = progress;
+            begins.then(|| points.begin_counting());
+        }
+    }
+
+    /// Takes its crash points, with a copy of its files and the memory of both, in bytes.
+    pub fn take_points(&self) -> Option<(CrashPoints, DiskState, u64)> {
+        let state = &mut *self.server.lock();
+        let memory = state.memory();
+        Some((state.points.take()?, state.copy(), memory))
     }
 
     /// The most memory that its files have taken, in bytes.
@@ -128,9 +160,9 @@ impl ServedDisk {
         state.volume.sync_all();
     }
 
-    /// Begins a fault that acts on calls.
-    pub fn begin(&self, fault: u32, kind: &Kind) {
-        self.server.lock().begin(fault, Injection::of(kind));
+    /// Begins a fault that acts on calls; an error may be for a single one.
+    pub fn begin(&self, fault: u32, kind: &Kind, at: Option<&IoPoint>) {
+        self.server.lock().begin(fault, at.map_or_else(|| Injection::of(kind), |at| Injection::once(kind, at)));
     }
 
     /// Stops the disk at the next such write.
@@ -168,7 +200,7 @@ impl ServedDisk {
 
     /// Does to the files of a node that is down what a fault does, to a file with this pattern if there is one. Returns the evidence.
     pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
-        let (state, seed) = (&mut *self.server.lock(), mix(self.settings.seed, &[fault.into()]));
+        let (state, seed) = (&mut *self.server.lock(), seed_of_fault(self.settings.seed, fault));
         if let Some(keep_ppm) = kind.keep_ppm() {
             return state.volume.lose_power(Survival::new(seed, keep_ppm));
         }

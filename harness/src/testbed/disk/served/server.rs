@@ -10,10 +10,12 @@ use serde_json::Value;
 use temblor_workloads::plan::Call;
 
 use super::DiskSettings;
-use super::injection::{Effect, Injection, Io};
+use super::injection::{Effect, Failure, Injection, Io};
+use super::points::CrashPoints;
+use super::state::DiskState;
 use crate::host::info::available_memory;
 use crate::host::size::shown;
-use crate::testbed::disk::model::Volume;
+use crate::testbed::disk::model::{Result, Volume};
 
 /// The memory that the host has to keep, and by how much a disk may grow until that is checked again, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
@@ -21,8 +23,8 @@ const GROWTH: u64 = 16_000_000;
 /// The most different calls that wait to be taken.
 const CALLS_MAX: usize = 1_000;
 
-/// The effect of a call. If it or its answer is dropped, the call fails with EIO.
-pub(super) type Job = Box<dyn FnOnce(&mut Volume) -> Answer + Send>;
+/// The effect of a call, unless it gets an error. If it or its answer is dropped, the call fails with EIO.
+pub(super) type Job = Box<dyn FnOnce(Result<&mut Volume>) -> Answer + Send>;
 pub(super) type Answer = Box<dyn FnOnce() + Send>;
 
 /// What a disk reports by itself.
@@ -44,7 +46,9 @@ pub(super) struct Server {
 pub(super) struct State {
     pub volume: Volume,
     /// The paths of the files that temblor has written.
-    pub protected: BTreeSet<String>,
+    pub protected: Arc<BTreeSet<String>>,
+    /// Its crash points, if they are recorded.
+    pub points: Option<CrashPoints>,
     /// The number of the current mount.
     pub life: u64,
     pub notices: Vec<Notice>,
@@ -103,7 +107,8 @@ impl Server {
         let ticks = Arc::new(Condvar::new());
         let state = State {
             volume: Volume::new(settings.profile),
-            protected: BTreeSet::new(),
+            protected: Arc::default(),
+            points: None,
             life: 0,
             notices: Vec::new(),
             calls: BTreeMap::new(),
@@ -151,6 +156,21 @@ impl State {
         if life == self.life {
             self.advance(Pending { io, job, stage: Stage::New, fault: None });
         }
+    }
+
+    pub fn copy(&self) -> DiskState {
+        DiskState { volume: self.volume.clone(), protected: Arc::clone(&self.protected) }
+    }
+
+    /// Takes the files of a copy, whose time goes on.
+    pub fn restore(&mut self, copy: DiskState) {
+        self.begun = Instant::now().checked_sub(copy.volume.age()).expect("this host has served it for so long");
+        (self.volume, self.protected) = (copy.volume, copy.protected);
+    }
+
+    /// The memory of its files, and of its crash points, in bytes.
+    pub fn memory(&self) -> u64 {
+        self.volume.memory() + self.points.as_ref().map_or(0, CrashPoints::memory)
     }
 
     pub fn begin_life(&mut self) -> u64 {
@@ -257,22 +277,29 @@ impl State {
         let answer = Pending { io: None, job: Box::new(|_| answer), stage: Stage::Due, fault: None };
         match call.fault {
             Some(fault) => self.catch(fault, answer),
-            None => (answer.job)(&mut self.volume)(),
+            None => (answer.job)(Ok(&mut self.volume))(),
         }
     }
 
     fn carry_out(&mut self, io: Option<&Io>, job: Job) -> Answer {
         self.volume.advance(self.begun.elapsed());
-        if let Some(io) = io.filter(|_| self.mode == Mode::Serving) {
-            let mut faults = self.faults.iter_mut();
-            if let Some(fault) =
-                faults.find_map(|(id, of)| of.fails(io, &mut self.volume, &self.protected).then_some(*id))
-            {
-                self.failed(fault);
-                return Box::new(move || drop(job));
-            }
+        if let Some((io, mut points)) = io.and_then(|io| Some((io, self.points.take()?))) {
+            points.take(io, &self.volume, || self.copy());
+            self.points = Some(points);
         }
-        let answer = job(&mut self.volume);
+        let mut faults = self.faults.iter_mut().filter(|_| self.mode == Mode::Serving);
+        let failure = faults.find_map(|(id, of)| Some((*id, of.fails(io?, &mut self.volume, &self.protected)?)));
+        failure.iter().for_each(|(fault, _)| self.failed(*fault));
+        let answer = match failure {
+            Some((_, Failure::Whole(error))) => return job(Err(error)),
+            Some((_, Failure::NoRoom)) => {
+                let room = self.volume.room.replace(0);
+                let answer = job(Ok(&mut self.volume));
+                self.volume.room = room;
+                answer
+            }
+            None => job(Ok(&mut self.volume)),
+        };
         if let Some(ino) = self.volume.refused.take() {
             let full = self.faults.iter_mut().filter(|(_, of)| matches!(of.effect, Effect::Full { .. }));
             let path = self.volume.path(ino);
@@ -285,6 +312,7 @@ impl State {
 
     /// The harness has to know of an error before the node can exit because of it.
     fn failed(&mut self, fault: u32) {
+        self.points.iter_mut().for_each(|points| points.has_failed = true);
         if self.faults.get(&fault).is_some_and(|fault| fault.calls == 1) {
             self.notify(Notice::Failed(fault));
         }
@@ -342,7 +370,8 @@ impl State {
 
     /// An error would be a fault that the plan does not have, so the disk stops instead.
     fn check_memory(&mut self) {
-        let (memory, limit) = (self.volume.memory(), self.settings.limit);
+        while self.memory() > self.settings.limit / 2 && self.points.as_mut().is_some_and(CrashPoints::thin) {}
+        let (memory, limit) = (self.memory(), self.settings.limit);
         let has_grown = memory / GROWTH > self.peak_memory / GROWTH;
         self.peak_memory = self.peak_memory.max(memory);
         let why = if memory > limit {

@@ -1,0 +1,87 @@
+//! Memory that costs nothing when this process starts another.
+//!
+//! A fork copies the page tables, and makes each page fault again at its next write. With a gigabyte of served disks, that takes far
+//! longer than the start of a machine.
+
+// madvise and mallopt have no safe form; each call explains why it is sound.
+#![allow(unsafe_code)]
+
+use std::ops::{Deref, DerefMut};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+
+use nix::libc;
+
+/// The bytes of a buffer.
+const SIZE: usize = 4096;
+/// So many bytes are taken from the system at once, at a multiple of the largest page that a kernel may have.
+const CHUNK: usize = 4 << 20;
+const ALIGNMENT: usize = 64 << 10;
+
+/// The buffers that are free. They are used again, and never given back to the system.
+static FREE: Mutex<Vec<&'static mut [u8; SIZE]>> = Mutex::new(Vec::new());
+
+/// A buffer that children of this process don't get.
+#[derive(Debug)]
+pub(crate) struct PageBuffer(Option<&'static mut [u8; SIZE]>);
+
+impl PageBuffer {
+    pub(crate) fn new(bytes: &[u8; SIZE]) -> Self {
+        let mut free = free();
+        if free.is_empty() {
+            free.extend(
+                chunk().chunks_exact_mut(SIZE).rev().filter_map(|buffer| <&mut [u8; SIZE]>::try_from(buffer).ok()),
+            );
+        }
+        let buffer = free.pop().expect("a chunk has many");
+        drop(free);
+        *buffer = *bytes;
+        Self(Some(buffer))
+    }
+}
+
+impl Deref for PageBuffer {
+    type Target = [u8; SIZE];
+
+    fn deref(&self) -> &Self::Target {
+        self.0.as_ref().expect("it has not been dropped")
+    }
+}
+
+impl DerefMut for PageBuffer {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        self.0.as_mut().expect("it has not been dropped")
+    }
+}
+
+impl Drop for PageBuffer {
+    fn drop(&mut self) {
+        free().extend(self.0.take());
+    }
+}
+
+fn free() -> MutexGuard<'static, Vec<&'static mut [u8; SIZE]>> {
+    FREE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn chunk() -> &'static mut [u8] {
+    let all = vec![0; CHUNK + ALIGNMENT].leak();
+    let begin = all.as_ptr().align_offset(ALIGNMENT);
+    let chunk = &mut all[begin..begin + CHUNK];
+    // SAFETY: the range is ours for good, and the call leaves its content alone. A child would miss it, but this process only forks to
+    // exec once it has threads, and a served disk has threads.
+    unsafe { libc::madvise(chunk.as_mut_ptr().cast(), CHUNK, libc::MADV_DONTFORK) };
+    chunk
+}
+
+/// Lets buffers of megabytes always come from the kernel, whose zeros cost nothing until they are used. Each mount has two of 16 MB;
+/// after the first one was freed, glibc would take them from its heap and clear them.
+pub(crate) fn map_large_buffers() {
+    static DONE: Once = Once::new();
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the calls take two integers, and only change thresholds of the allocator.
+    DONE.call_once(|| unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, CHUNK as i32);
+        // The first call ends its adaptation, and the default of this one is tiny.
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 2 * CHUNK as i32);
+    });
+}

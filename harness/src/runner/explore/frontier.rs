@@ -1,0 +1,125 @@
+//! The points that have states left, and which comes next: one of the kind that has had the fewest states.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use super::states::{Recording, State};
+use super::ways::{Ways, power};
+use crate::testbed::disk::served::Digest;
+
+/// A point has no states left if so many draws in a row have given no new one.
+const MISSES_MAX: u8 = 40;
+/// The most recordings that are kept: of the first start, and in all.
+const FIRSTS_MAX: usize = 8;
+const RECORDINGS_MAX: usize = 64;
+
+/// All of them.
+#[derive(Debug, Default)]
+pub(super) struct Frontier {
+    open: BTreeMap<u64, Open>,
+    kinds: BTreeMap<Arc<str>, Kind>,
+}
+
+#[derive(Debug)]
+struct Open {
+    recording: Arc<Recording>,
+    /// How many of its points have states left, and the misses of each.
+    left: usize,
+    misses: Vec<u8>,
+    /// For each state, with or without a new boot: the most requests that had ended when it was tried.
+    seen: HashMap<(Digest, bool), usize>,
+}
+
+#[derive(Debug, Default)]
+struct Kind {
+    states: u64,
+    /// The next draw of each point, with its recording. Of equal states the latest has to keep most, so it comes first.
+    points: BTreeSet<(u32, u64, Reverse<usize>)>,
+}
+
+/// A point and its next draw.
+#[derive(Debug)]
+pub(super) struct Draw {
+    pub recording: Arc<Recording>,
+    pub point: usize,
+    pub number: u32,
+}
+
+/// What a draw has given.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Drawn {
+    /// Whether its state has to be tried.
+    pub is_new: bool,
+    /// Whether it was the last of a recording that lacks no point.
+    pub has_exhausted: bool,
+}
+
+impl Frontier {
+    /// Adds a recording, and drops old ones if all take more than this memory, in bytes. Returns the number of new kinds.
+    pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> u64 {
+        let (points, before) = (&recording.recorded.points.points, self.kinds.len());
+        for (at, point) in points.iter().enumerate() {
+            self.kinds.entry(Arc::clone(&point.kind)).or_default().points.insert((0, recording.number, Reverse(at)));
+        }
+        if !points.is_empty() {
+            let (left, misses) = (points.len(), vec![0; points.len()]);
+            self.open.insert(
+                recording.number,
+                Open { recording: Arc::clone(recording), left, misses, seen: HashMap::new() },
+            );
+        }
+        while let Some(number) = self.surplus(memory_max) {
+            self.open.remove(&number);
+            self.kinds.values_mut().for_each(|kind| kind.points.retain(|(_, its, _)| *its != number));
+        }
+        (self.kinds.len() - before) as u64
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Takes a point out, until its draw has been [judged](Frontier::admit).
+    pub fn next(&mut self) -> Option<Draw> {
+        let kind = self.kinds.values_mut().filter(|kind| !kind.points.is_empty()).min_by_key(|kind| kind.states)?;
+        let (number, recording, Reverse(point)) = kind.points.pop_first()?;
+        Some(Draw { recording: Arc::clone(&self.open[&recording].recording), point, number })
+    }
+
+    /// Takes the state of a draw, and puts its point back if that may have more.
+    pub fn admit(&mut self, state: &State, digest: Digest, ways: Ways) -> Drawn {
+        let Recording { number, recorded, .. } = &*state.recording;
+        let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
+        let (key, ended) = ((digest, state.is_kill()), state.call().progress.ended);
+        let is_new = open.seen.get(&key).is_none_or(|tried| *tried < ended);
+        open.seen.extend(is_new.then_some((key, ended)));
+        let misses = &mut open.misses[state.point];
+        *misses = match *misses {
+            // Nothing was unsynced, so nothing can be torn.
+            _ if state.crash == power(0) && state.lost.is_empty() => u8::MAX,
+            misses if is_new && misses < u8::MAX => 0,
+            misses => misses.saturating_add(1),
+        };
+        let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
+        kind.states += u64::from(is_new);
+        if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
+            kind.points.insert((state.draw + 1, *number, Reverse(state.point)));
+            return Drawn { is_new, has_exhausted: false };
+        }
+        open.left -= 1;
+        let is_over = open.left == 0 && self.open.remove(number).is_some();
+        Drawn { is_new, has_exhausted: is_over && !recorded.points.is_thinned }
+    }
+
+    /// The recording that has to go, if any: the oldest of its sort.
+    fn surplus(&self, memory_max: u64) -> Option<u64> {
+        let all = || self.open.values().map(|open| &open.recording);
+        let of_sort =
+            |is_first: bool| all().filter(move |of| of.lineage.faults.is_empty() == is_first).map(|of| of.number);
+        let takes_too_much = self.open.len() > 1 && all().map(|of| of.recorded.memory).sum::<u64>() > memory_max;
+        let largest = all().filter(|_| takes_too_much).max_by_key(|of| of.recorded.memory).map(|of| of.number);
+        let first = of_sort(true).next().filter(|_| of_sort(true).count() > FIRSTS_MAX);
+        first.or(of_sort(false).next().filter(|_| self.open.len() > RECORDINGS_MAX)).or(largest)
+    }
+}

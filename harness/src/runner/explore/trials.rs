@@ -1,0 +1,225 @@
+//! One run of an exploration, and what its verdict means there.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use anyhow::{Context, Result, anyhow};
+use serde_json::Value;
+use temblor_checkers::options::Options;
+use temblor_checkers::table::{CHECKERS, PropertyKind};
+use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
+use temblor_workloads::faults::name_of;
+use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads;
+
+use super::Store;
+use crate::config::options::Executor;
+use crate::executor::processes::{Continuation, Interrupts, Recorded};
+use crate::host::info;
+use crate::host::pattern::template;
+use crate::runner::execution::{Execution, RunSpec, block_on, complete, execute_continued};
+use crate::runner::expected::sort;
+use crate::store::folder::RunFolder;
+use crate::store::ranking::{Violation, broken, violations};
+use crate::systems::daemons::test_commands::TESTS_PASS;
+
+/// Makes the runs.
+#[derive(Debug)]
+pub(super) struct Trials<'a> {
+    pub store: Store<'a>,
+    program: Value,
+    options: Options,
+    scratch: tempfile::TempDir,
+    /// The folders of runs that are over.
+    free: Mutex<Vec<PathBuf>>,
+}
+
+/// A run that has ended. Its folder is used again, unless it is [kept](Trials::keep).
+pub(super) struct Trial<'t> {
+    pub plan: Plan,
+    pub execution: Execution,
+    pub recorded: Option<Recorded>,
+    pub finding: Finding,
+    free: &'t Mutex<Vec<PathBuf>>,
+}
+
+/// What a run has shown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    Held,
+    /// The store stayed away after an error, as it may.
+    Stopped,
+    /// Why it could not be judged.
+    Undecided(String),
+    Failed(Cause),
+    /// The exploration is over.
+    Aborted,
+}
+
+/// A failure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cause {
+    /// The same text for all failures with this cause.
+    pub name: String,
+    /// The property, the shape and the sentence of its violation; `None` if all are expected.
+    pub violation: Option<[String; 3]>,
+    /// For the label of each expected failure, 1 if the run has it.
+    pub expected: BTreeMap<String, u64>,
+    /// Whether more patience could not have changed it.
+    pub is_proven: bool,
+}
+
+impl<'a> Trials<'a> {
+    /// Its folders lie in this one.
+    pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
+        let (program, free) = (info::program(&store.launch.program)?, Mutex::default());
+        Ok(Self { store, program, options: Options::default(), scratch, free })
+    }
+
+    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Trial<'_>> {
+        let folder = RunFolder::again(self.folder().context("failed to make a folder for a crash state")?)?;
+        let mut execution = block_on(execute_continued(&self.order(&plan), folder, interrupts, &mut continuation))?;
+        if let Some(failure) = execution.failures.pop().filter(|_| execution.verdict.outcome != Outcome::Violation) {
+            return Err(failure);
+        }
+        let finding = match self.finding(&plan, &execution) {
+            Finding::Failed(cause) if cause.is_proven => Finding::Failed(cause),
+            _ if interrupts.count() > 0 => Finding::Aborted,
+            finding => finding,
+        };
+        Ok(Trial { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
+    }
+
+    /// Makes the folder of a trial that of an ordinary run, at this path.
+    pub fn keep(&self, trial: &mut Trial<'_>, path: &Path) -> Result<()> {
+        let Execution { folder, ended, .. } = &mut trial.execution;
+        let (from, to) = (folder.path().display().to_string(), path.display().to_string());
+        fs::create_dir_all(path)
+            .and_then(|()| fs::rename(folder.path(), path))
+            .with_context(|| anyhow!("failed to create {to}"))?;
+        ended.notes.iter_mut().for_each(|note| *note = note.replace(&from, &to));
+        *folder = RunFolder::again(path.to_owned())?;
+        complete(&self.order(&trial.plan), &trial.execution)
+    }
+
+    fn order<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
+        let Store { system, launch, foreign, init_timeout_us, .. } = self.store;
+        let (program, results, options) = (&self.program, self.scratch.path(), &self.options);
+        RunSpec {
+            system,
+            launch,
+            program,
+            foreign,
+            plan,
+            executor: Executor::Processes,
+            init_timeout_us,
+            results,
+            options,
+        }
+    }
+
+    /// An empty folder. Stores and their configurations name their own paths; with a sign in its name, every machine sees the same ones.
+    fn folder(&self) -> std::io::Result<PathBuf> {
+        let Some(folder) = self.free.lock().expect("a panic ends the process").pop() else {
+            return Ok(tempfile::Builder::new().prefix("run+").tempdir_in(self.scratch.path())?.keep());
+        };
+        // The files of a bundled system stay, with what Python has compiled of them.
+        for entry in fs::read_dir(&folder)?.chain(fs::read_dir(folder.join("nodes"))?) {
+            let entry = entry?;
+            match entry.file_type()?.is_dir() {
+                true if entry.file_name() == "nodes" || entry.file_name() == "system" => {}
+                true => fs::remove_dir_all(entry.path())?,
+                false => fs::remove_file(entry.path())?,
+            }
+        }
+        Ok(folder)
+    }
+
+    fn finding(&self, plan: &Plan, Execution { verdict, folder, .. }: &Execution) -> Finding {
+        let error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
+        let promised = || verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
+        let reasons = match &verdict.outcome {
+            Outcome::Violation => return Finding::Failed(self.cause(plan, error, verdict, folder.path())),
+            Outcome::Clean => return Finding::Held,
+            // An early state has little to keep. The exploration as a whole has to test something.
+            _ if verdict.is_hardly_tested() => return Finding::Held,
+            Outcome::Nothing(_)
+                if promised()
+                    .any(|of| of.property == "recovers" && of.exercised > 0 && of.judgement == Judgement::Valid) =>
+            {
+                return Finding::Held;
+            }
+            Outcome::Nothing(reason) => reason.clone(),
+            Outcome::Inconclusive(reasons) => reasons.join("; "),
+        };
+        let claims =
+            self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
+        match error.filter(|name| !claims.iter().any(|claim| claim == name)) {
+            Some(_) => Finding::Stopped,
+            None => Finding::Undecided(reasons),
+        }
+    }
+
+    fn cause(&self, plan: &Plan, error: Option<&str>, verdict: &Verdict, folder: &Path) -> Cause {
+        let mut sorted = sort(&self.store.system.expected_failures(), verdict, folder);
+        // A store that exits in place of opening breaks both, and `recovers` quotes its error.
+        if violations(verdict).iter().any(|(property, _)| property.property == "recovers") {
+            sorted.others.retain(|(of, witness)| {
+                of.property != "survives" || !["exit", "first-start"].contains(&&*witness.shape)
+            });
+        }
+        let first = sorted
+            .others
+            .first()
+            .copied()
+            .or(violations(verdict).first().copied().filter(|_| !sorted.are_all_expected()));
+        let name = match first {
+            Some(violation) => name(violation, error),
+            None if sorted.are_all_expected() => {
+                format!(
+                    "expected: {}",
+                    Vec::from_iter(sorted.met.iter().filter(|of| *of.1 > 0).map(|of| &**of.0)).join(", ")
+                )
+            }
+            None => broken(verdict)[0].property.clone(),
+        };
+        let violation = match first {
+            Some((of, witness)) => Some([&of.property, &witness.shape, &witness.sentence].map(String::clone)),
+            None => (!sorted.are_all_expected()).then(|| [name.clone(), String::new(), name.clone()]),
+        };
+        let is_proof = |(of, witness): &Violation<'_>| match &*of.property {
+            "survives" => witness.shape != "silent",
+            TESTS_PASS => false,
+            name => {
+                CHECKERS.iter().any(|checker| checker.name == name && checker.kind == PropertyKind::Safety)
+                    && !workloads::of_plan(plan).settles_unseen
+            }
+        };
+        Cause { name, violation, expected: sorted.met, is_proven: violations(verdict).iter().any(is_proof) }
+    }
+}
+
+/// What a violation of a property quotes of a store, without numbers. It tells the reasons apart for which the store does not open, or
+/// for which its test fails.
+pub(crate) fn own_words(property: &str, sentence: &str) -> String {
+    let quotes = ["recovers", "survives", TESTS_PASS].contains(&property);
+    sentence.split_once(": ").filter(|_| quotes).map_or(String::new(), |(_, words)| template(words))
+}
+
+fn name((of, witness): Violation<'_>, error: Option<&str>) -> String {
+    let words =
+        Some(own_words(&of.property, &witness.sentence)).filter(|of| !of.is_empty()).map(|of| format!(": {of}"));
+    let after = error.map_or(String::new(), |error| format!(" after {error}"));
+    format!("{} ({}){after}{}", of.property, witness.shape, words.unwrap_or_default())
+}
+
+impl Drop for Trial<'_> {
+    fn drop(&mut self) {
+        let folder = self.execution.folder.path();
+        if !folder.join("plan.json").exists() {
+            self.free.lock().expect("a panic ends the process").push(folder.to_owned());
+        }
+    }
+}

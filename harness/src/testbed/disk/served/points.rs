@@ -1,0 +1,193 @@
+//! The crash points of a disk: a copy of it just before each call that changes something, and before enough of the writes.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use temblor_workloads::plan::{Call, IoPoint};
+
+use super::injection::{Io, Subject};
+use super::state::DiskState;
+use crate::host::pattern::template;
+use crate::testbed::disk::model::Volume;
+
+/// Of writes in a row that are alike, one in so many is a point.
+const WRITES: u32 = 8;
+/// The most points, and the most calls that are followed.
+const POINTS_MAX: usize = 2_000;
+const CALLS_MAX: usize = 200_000;
+/// The memory for a call, in bytes.
+const CALL_COST: u64 = 200;
+
+/// How far the run has got that a disk belongs to.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    /// The number of its conductor's inputs.
+    pub inputs: usize,
+    /// The time since its main phase began, in us.
+    pub at_us: u64,
+    /// The operations of the plan that have begun, and those of them that have ended.
+    pub sent: usize,
+    pub ended: usize,
+    /// `None` while a crash could not be judged.
+    pub period: Option<Period>,
+}
+
+/// What a store is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum Period {
+    FirstStart,
+    Service,
+    Recovery,
+    AfterRecovery,
+    AfterError,
+}
+
+/// A call on a disk.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordedCall {
+    pub call: Call,
+    /// Its file; of a rename, the new name.
+    pub path: Arc<str>,
+    pub old_path: Option<String>,
+    /// The bytes of a write or an allocation; of a truncation, the new size as their end.
+    pub bytes: Range<u64>,
+    /// Whether a full disk would refuse it, and whether it could get an error at all.
+    pub needs_room: bool,
+    pub can_fail: bool,
+    /// Which such call on this file it is, from 1.
+    pub nth: u32,
+    pub progress: Progress,
+}
+
+/// The moment just before a call.
+#[derive(Clone, Debug)]
+pub(crate) struct CrashPoint {
+    pub disk: DiskState,
+    /// The position of that call.
+    pub call: usize,
+    /// What is the same at similar points: the period, and the last three calls that differ.
+    pub kind: Arc<str>,
+    cost: u64,
+}
+
+/// All of a recording.
+#[derive(Debug, Default)]
+pub(crate) struct CrashPoints {
+    pub points: Vec<CrashPoint>,
+    /// The calls since the first start, also those of earlier lives.
+    pub calls: Vec<RecordedCall>,
+    /// Whether points are missing for lack of room.
+    pub is_thinned: bool,
+    /// Whether something was written to a mapped file. The kernel keeps that through a kill, but no copy of the disk has it.
+    pub has_mapped_writes: bool,
+    pub(super) progress: Progress,
+    /// Whether a call has got an error. A point needs a history that has it.
+    pub has_failed: bool,
+    /// A file that exists while the machine is being prepared.
+    preparing: Option<PathBuf>,
+    counts: HashMap<(Call, Arc<str>), u32>,
+    /// The labels of the last calls that differ, and how often the last one has come in a row.
+    recent: [String; 3],
+    repeats: u32,
+    /// For each kind: how many points there were, and one in how many is kept.
+    strides: HashMap<Arc<str>, (u64, u64)>,
+    cost: u64,
+}
+
+impl RecordedCall {
+    /// What it has in common with similar calls: `append *.log`.
+    pub fn label(&self) -> String {
+        let name = if self.call == Call::Write && self.needs_room { "append" } else { self.call.name() };
+        format!("{name} {}", template(&self.path))
+    }
+
+    /// The same call in a plan.
+    pub fn point(&self) -> IoPoint {
+        let mut point = IoPoint::after(self.call);
+        (point.file, point.nth, point.after) = (Some(self.path.to_string()), self.nth, false);
+        point
+    }
+}
+
+impl CrashPoints {
+    /// None yet, after these calls.
+    pub fn after(calls: &[RecordedCall], preparing: PathBuf) -> Self {
+        let counts = calls.iter().map(|of| ((of.call, Arc::clone(&of.path)), of.nth)).collect();
+        Self { calls: calls.to_vec(), counts, preparing: Some(preparing), ..Self::default() }
+    }
+
+    /// Forgets the calls so far: the faults of the plan count from here on.
+    pub(super) fn begin_counting(&mut self) {
+        self.counts.clear();
+        self.calls.clear();
+    }
+
+    /// The memory that they take beside their pages, in bytes.
+    pub fn memory(&self) -> u64 {
+        self.cost + self.calls.len() as u64 * CALL_COST
+    }
+
+    /// Takes a call that is about to have its effect on this volume. `copy` copies the disk.
+    pub(super) fn take(&mut self, io: &Io, volume: &Volume, copy: impl FnOnce() -> DiskState) {
+        self.has_mapped_writes |= io.is_mapped;
+        let Some(call) = io.call else { return };
+        if self.calls.len() >= CALLS_MAX {
+            return self.is_thinned = true;
+        }
+        self.preparing.take_if(|mark| !mark.exists());
+        let mut progress = self.progress;
+        progress.period.take_if(|period| self.preparing.is_some() || self.has_failed && *period != Period::AfterError);
+        let mut paths = io.paths(volume);
+        let path: Arc<str> = paths.pop().expect("a call has a file").into();
+        let nth = *self.counts.entry((call, Arc::clone(&path))).and_modify(|nth| *nth += 1).or_insert(1);
+        let (needs_room, can_fail) = (io.needs_room(volume), io.can_fail(volume));
+        let (old_path, bytes) = (paths.pop(), io.bytes.clone());
+        let recorded = RecordedCall { call, path, old_path, bytes, needs_room, can_fail, nth, progress };
+        let label = recorded.label();
+        self.calls.push(recorded);
+        self.repeats += 1;
+        if label != self.recent[2] {
+            self.recent.rotate_left(1);
+            (self.recent[2], self.repeats) = (label, 0);
+        }
+        let is_point = call != Call::Write || self.repeats < 2 || self.repeats.is_multiple_of(WRITES);
+        let Some(period) = progress.period.filter(|_| is_point) else { return };
+        let kind: Arc<str> = format!("{period:?}: {}", self.recent.join(", ")).into();
+        let (seen, stride) = self.strides.entry(Arc::clone(&kind)).or_insert((0, 1));
+        *seen += 1;
+        if seen.is_multiple_of(*stride) {
+            let cost = volume.cost_of_copy(if let Subject::Inode(ino) = io.subject { Some(ino) } else { None });
+            self.cost += cost;
+            self.points.push(CrashPoint { disk: copy(), call: self.calls.len() - 1, kind, cost });
+        }
+        if self.points.len() > POINTS_MAX {
+            self.thin();
+        }
+    }
+
+    /// Drops every other point of the most common kinds, and will keep fewer of them. Returns whether there was any.
+    pub(super) fn thin(&mut self) -> bool {
+        let mut counts: HashMap<Arc<str>, usize> = HashMap::new();
+        self.points.iter().for_each(|point| *counts.entry(Arc::clone(&point.kind)).or_default() += 1);
+        let Some(most) = counts.values().copied().max() else { return false };
+        counts.retain(|_, count| 2 * *count >= most);
+        counts
+            .keys()
+            .for_each(|kind| _ = self.strides.entry(Arc::clone(kind)).and_modify(|of| of.1 = of.1.saturating_mul(2)));
+        let (mut dropped, before) = (0, self.points.len());
+        self.points.retain(|point| {
+            let Some(left) = counts.get_mut(&point.kind) else { return true };
+            *left -= 1;
+            // Single points go too, if no kind has more.
+            if most == 1 {
+                dropped += 1
+            }
+            if most == 1 { dropped % 2 == 0 } else { *left % 2 == 0 }
+        });
+        assert!(self.points.len() < before, "thinning makes room");
+        (self.cost, self.is_thinned) = (self.points.iter().map(|point| point.cost).sum(), true);
+        true
+    }
+}

@@ -1,0 +1,62 @@
+//! A copy of a disk at one moment, and what a crash leaves of it. Copies share their pages, so they are cheap.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use serde_json::Value;
+use temblor_workloads::chance::mix;
+
+use super::files;
+use crate::testbed::disk::model::{Digest, Volume};
+use crate::testbed::disk::survival::Survival;
+
+/// Such a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskState {
+    pub(super) volume: Volume,
+    /// The paths of the files that temblor has written.
+    pub(super) protected: Arc<BTreeSet<String>>,
+}
+
+/// The seed of the disk of a node, in a plan with this seed. With a common one, all nodes would lose the same bytes.
+pub(crate) fn seed_of(plan: u64, node: usize) -> u64 {
+    mix(plan, &[node as u64])
+}
+
+/// The seed of what a fault does to a disk with this seed.
+pub(super) fn seed_of_fault(disk: u64, fault: u32) -> u64 {
+    mix(disk, &[fault.into()])
+}
+
+impl DiskState {
+    /// What a kill leaves.
+    pub fn killed(&self) -> Self {
+        let mut state = self.apart();
+        state.volume.unmount();
+        state
+    }
+
+    /// What the power failure with this id leaves of a disk with this seed, and its evidence.
+    pub fn without_power(&self, (seed, fault): (u64, u32), keep_ppm: u32) -> (Self, Vec<Value>) {
+        let mut state = self.apart();
+        let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm));
+        (state, evidence)
+    }
+
+    /// The same for equal files, and only for them.
+    pub fn digest(&self) -> Digest {
+        self.volume.digest()
+    }
+
+    /// Copies its files to an empty folder.
+    pub fn export(&self, folder: &Path) -> io::Result<()> {
+        files::export(&self.volume, folder)
+    }
+
+    /// A copy whose new pages don't count for this one.
+    pub(super) fn apart(&self) -> Self {
+        Self { volume: self.volume.apart(), protected: Arc::clone(&self.protected) }
+    }
+}
