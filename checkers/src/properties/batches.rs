@@ -151,15 +151,18 @@ impl Batches {
 
     /// For each key, the batch that the scan shows there, if only one can have left it so.
     fn shown(&self, scan: &Scan) -> BTreeMap<String, u64> {
-        let only = |key: &String| {
-            let certain = self.latest_certain(key, scan);
-            let is_present = scan.entries.contains_key(key);
-            let mut all = self.explanations(key, scan, certain.filter(|_| !is_present));
-            // A missing key shows a delete only if it would be there otherwise.
-            let was_there = certain.is_some_and(|line| !self.batches[&line].writes[key].is_null());
-            all.next().filter(|_| all.next().is_none() && (is_present || was_there)).map(|line| (key.clone(), line))
+        let only = |key: &String, after: Option<u64>| {
+            let mut all = self.explanations(key, scan, after);
+            all.next().filter(|_| all.next().is_none()).map(|line| (key.clone(), line))
         };
-        self.writers.keys().filter_map(only).collect()
+        let mut shown = BTreeMap::from_iter(scan.entries.keys().filter_map(|key| only(key, None)));
+        // A missing key shows a delete only if the scan shows a batch that put it. Otherwise that batch may just be lost.
+        let puts = BTreeSet::from_iter(shown.values().copied());
+        for key in self.writers.keys().filter(|key| !scan.entries.contains_key(*key)) {
+            let put = self.writers(key, scan).find(|(line, of)| puts.contains(line) && !of.writes[key].is_null());
+            shown.extend(put.and_then(|(line, _)| only(key, Some(line))));
+        }
+        shown
     }
 
     fn misreads<'a>(&'a self, scan: &'a Scan, shown: &'a BTreeMap<String, u64>) -> Vec<Misread<'a>> {

@@ -2,6 +2,7 @@
 
 mod answers;
 mod bank;
+mod batches;
 pub mod cases;
 mod clients;
 mod conditions;

@@ -5,6 +5,7 @@
 mod agreement;
 mod answers;
 mod bank;
+mod batches;
 mod causal_order;
 mod counters;
 mod durability;
@@ -92,6 +93,10 @@ pub type Violated = fn(&Past) -> bool;
 /// The twins of a bank's properties.
 pub const OF_BANKS: [(&str, Violated); 3] =
     [("total-constant", bank::wrong_total), ("no-overdraft", bank::overdrawn), ("transfers-survive", bank::misfit)];
+
+/// The twins of the properties of atomic batches.
+pub const OF_BATCHES: [(&str, Violated); 3] =
+    [("batches-survive", batches::lost), ("batches-atomic", batches::partial), ("deletes-stay", batches::resurrected)];
 
 /// The twins of a queue's properties.
 pub const OF_QUEUES: [(&str, Violated); 4] = [

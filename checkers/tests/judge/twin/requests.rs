@@ -6,7 +6,7 @@ use temblor_checkers::op::{Event, Kind, Op, Process};
 
 use super::Past;
 
-const OBJECTS: [&str; 19] = [
+const OBJECTS: [&str; 21] = [
     "add",
     "read",
     "send",
@@ -26,6 +26,8 @@ const OBJECTS: [&str; 19] = [
     "balances",
     "enqueue",
     "dequeue",
+    "batch",
+    "scan",
 ];
 
 /// A request, and what became of it.
