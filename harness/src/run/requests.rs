@@ -188,6 +188,9 @@ impl Conductor<'_> {
             self.misfit(pending, text);
             return self.after_request(client, pending, Outcome::Unknown);
         };
+        large_values::restore(pending.asked, value, self.task.plan);
+        // Also if it is too large: that limit is ours, and the system has answered.
+        self.recovery.served(self.now_ns, pending);
         if let Some(why) = truncate::excess(value).filter(|_| matches!(of.record, Record::Exact | Record::Reply)) {
             // A checker would misjudge a shortened reply.
             self.recorder.nemesis(
@@ -198,9 +201,7 @@ impl Conductor<'_> {
             self.complete(client, pending, Type::Info, Some(("too-large", &why)));
             return self.after_request(client, pending, Outcome::Unknown);
         }
-        large_values::restore(pending.asked, value, self.task.plan);
         self.count(pending, None);
-        self.recovery.served(self.now_ns, pending);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
         self.recorder.returned_in(self.task.plan, request, of.result, value);
         self.after_request(client, pending, Outcome::Done(value));
