@@ -196,12 +196,12 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             $ temblor run fifo --over fiffo
             error: fifo does not run over fiffo; it has: eager, retransmit, best-effort,
             durable-eager; the real systems are etcd, mariadb, mongodb, nats, patroni,
-            postgresql, rabbitmq, redis, toy, zookeeper, or the path of your own system's
-            .toml file
+            postgresql, rabbitmq, redis, sqlite, toy, zookeeper, or the path of your own
+            system's .toml file
             $ temblor run eager --over retransmit
             error: eager does not run over retransmit; it has: durable-links; the real
             systems are etcd, mariadb, mongodb, nats, patroni, postgresql, rabbitmq, redis,
-            toy, zookeeper, or the path of your own system's .toml file
+            sqlite, toy, zookeeper, or the path of your own system's .toml file
             $ temblor run fifo --bug skips-gaps
             error: unknown bug skips-gaps; did you mean skips-gap? (fifo has
             ignores-numbers, skips-gap, releases-newest-first)
@@ -221,7 +221,7 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             $ temblor run fifo --workload broadcasts
             error: unknown workload broadcasts; did you mean broadcast? (known: broadcast,
             burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter,
-            kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue)
+            kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches)
             $ temblor run fifo --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -236,16 +236,17 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             log-complete, no-lost-message, acknowledged-survives, commits-never-ahead,
             commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
             watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
-            transfers-survive, nothing-invented, dequeued-once, dequeued-in-order,
-            echoes-exact, ids-unique, linearizable, read-uncommitted, read-committed,
-            cursor-stability, monotonic-atomic-view, read-atomic, causal-cerone, prefix,
-            consistent-view, parallel-snapshot-isolation, snapshot-isolation,
-            repeatable-read, serializable, strong-session-read-uncommitted,
-            strong-session-read-committed, strong-session-read-atomic,
-            strong-session-causal, strong-session-snapshot-isolation,
-            strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, tests-pass, assertions-hold,
-            availability, majority-serves, recovers, survives; did you mean fifo-order?
+            transfers-survive, batches-survive, batches-atomic, deletes-stay,
+            nothing-invented, dequeued-once, dequeued-in-order, echoes-exact, ids-unique,
+            linearizable, read-uncommitted, read-committed, cursor-stability,
+            monotonic-atomic-view, read-atomic, causal-cerone, prefix, consistent-view,
+            parallel-snapshot-isolation, snapshot-isolation, repeatable-read, serializable,
+            strong-session-read-uncommitted, strong-session-read-committed,
+            strong-session-read-atomic, strong-session-causal,
+            strong-session-snapshot-isolation, strong-session-serializable,
+            strong-read-uncommitted, strong-read-committed, strong-snapshot-isolation,
+            strict-serializable, tests-pass, assertions-hold, availability, majority-serves,
+            recovers, survives; did you mean fifo-order?
             $ temblor check clean.jsonl --require fifo
             error: unknown property `fifo`; there are: validity, no-duplication,
             no-creation, agreement, uniform-agreement, fifo-order, causal-order,
@@ -260,16 +261,17 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             log-complete, no-lost-message, acknowledged-survives, commits-never-ahead,
             commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
             watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
-            transfers-survive, nothing-invented, dequeued-once, dequeued-in-order,
-            echoes-exact, ids-unique, linearizable, read-uncommitted, read-committed,
-            cursor-stability, monotonic-atomic-view, read-atomic, causal-cerone, prefix,
-            consistent-view, parallel-snapshot-isolation, snapshot-isolation,
-            repeatable-read, serializable, strong-session-read-uncommitted,
-            strong-session-read-committed, strong-session-read-atomic,
-            strong-session-causal, strong-session-snapshot-isolation,
-            strong-session-serializable, strong-read-uncommitted, strong-read-committed,
-            strong-snapshot-isolation, strict-serializable, tests-pass, assertions-hold,
-            availability, majority-serves, recovers, survives; did you mean fifo-order?
+            transfers-survive, batches-survive, batches-atomic, deletes-stay,
+            nothing-invented, dequeued-once, dequeued-in-order, echoes-exact, ids-unique,
+            linearizable, read-uncommitted, read-committed, cursor-stability,
+            monotonic-atomic-view, read-atomic, causal-cerone, prefix, consistent-view,
+            parallel-snapshot-isolation, snapshot-isolation, repeatable-read, serializable,
+            strong-session-read-uncommitted, strong-session-read-committed,
+            strong-session-read-atomic, strong-session-causal,
+            strong-session-snapshot-isolation, strong-session-serializable,
+            strong-read-uncommitted, strong-read-committed, strong-snapshot-isolation,
+            strict-serializable, tests-pass, assertions-hold, availability, majority-serves,
+            recovers, survives; did you mean fifo-order?
             $ temblor run fifo --bin nowhere
             error: the program nowhere does not exist: No such file or directory (os error
             2)

@@ -84,6 +84,10 @@ fn lines(explored: &Explored) -> Vec<String> {
             counted(explored.recordings, "recording", "recordings"),
         ),
     ];
+    let is_idle = explored.points == 0 && explored.undecided == 0 && explored.failures.is_empty();
+    lines.extend(
+        is_idle.then(|| "nothing was written to {data}, which is $TEMBLOR_DATA_DIR; is the data elsewhere?".to_owned()),
+    );
     lines.extend((!explored.faults.is_empty()).then(|| format!("faults: {}", Vec::from_iter(faults).join(", "))));
     let rest = [
         (explored.stopped, "the store stayed away after an error, as it may without `recovers-from`"),

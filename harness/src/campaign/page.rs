@@ -11,7 +11,7 @@ use super::matrix::Matrix;
 use super::report::{closing, commands, details, headline, kept_as};
 use super::search::report::Exploration;
 use super::summary::{CellSummary, Summary};
-use super::{quota, reached};
+use super::{explored, quota, reached};
 use crate::campaign::status::RunMark;
 use crate::host::text::capitalised;
 use crate::report::html::{self, document, safe_text, word};
@@ -49,6 +49,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             (failures(summary, folder))
             (earlier_failures(summary))
             section { h2 { "Runs by fault" } (matrix(&summary.matrix)) (asides(summary)) }
+            @for (title, lines) in explored::in_words(summary) {
+                section { h2 { (safe_text(&capitalised(&title))) } ul { @for line in &lines { li { (safe_text(line)) } } } }
+            }
             (coverage(summary))
             @if let Some(exploration) = Exploration::of(folder) { (exploration.section()) }
             @if !earlier.is_empty() { (trends(&earlier)) }

@@ -185,8 +185,20 @@ pub fn main() -> ExitCode {
             Cli { verb: Verb::Node(node) } => temblor_node::main(&node),
             cli => ExitCode::from(commands::begin_with(cli, &flags)),
         },
-        Ok(Asked::OnCluster(verb)) => ExitCode::from(commands::begin_on_cluster(&verb)),
-        Err(answer) => ExitCode::from(commands::print_notice(&answer)),
+        other => ExitCode::from(begin(other)),
+    }
+}
+
+/// The same for a test's program that plays temblor, before its `main`. Returns the exit code.
+pub(crate) fn play() -> u8 {
+    begin(read_by(command))
+}
+
+fn begin(asked: Result<Asked, clap::Error>) -> u8 {
+    match asked {
+        Ok(Asked::Verb(cli, flags)) => commands::begin_with(*cli, &flags),
+        Ok(Asked::OnCluster(verb)) => commands::begin_on_cluster(&verb),
+        Err(answer) => commands::print_notice(&answer),
     }
 }
 

@@ -9,7 +9,7 @@
 use std::env;
 use std::process::{Command, exit};
 
-use crate::cli::{self, commands};
+use crate::cli;
 use crate::host::containment::heed_broken_pipes;
 
 /// The environment variable that has the path of the program that plays `temblor`.
@@ -29,10 +29,7 @@ extern "C" fn play() {
     }
     // A process that can't ignore a signal has other troubles soon.
     let _ = heed_broken_pipes();
-    exit(i32::from(match cli::read() {
-        Ok(cli) => commands::begin(cli),
-        Err(answer) => commands::print_notice(&answer),
-    }));
+    exit(i32::from(cli::play()));
 }
 
 /// A command that starts this program as `temblor`.

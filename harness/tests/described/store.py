@@ -18,7 +18,7 @@ if restarted and flaw != "forgets":
         state = json.load(file)
 invents = flaw == "invents"
 STRANGE = 987654321
-READS = ("read", "watch", "list", "poll", "balances")
+READS = ("read", "watch", "list", "poll", "balances", "scan")
 now = time.monotonic if flaw == "monotonic" else time.time
 
 
@@ -113,6 +113,18 @@ def queue(kind: str, body: dict[str, Any]) -> dict[str, object]:
     return {"value": items[0] if flaw == "never-empty" else items.pop(0)}
 
 
+def batches(kind: str, body: dict[str, Any]) -> dict[str, object]:
+    values = state["values"]
+    if kind == "scan":
+        return {"entries": values | ({"k0": STRANGE} if invents else {})}
+    for key, value in body["writes"][: 1 if flaw == "halves" else None]:
+        if value is not None:
+            values[key] = value
+        elif flaw != "keeps-deleted":
+            values.pop(key, None)
+    return {}
+
+
 def serve(kind, key, body):
     """The fields of the reply, or the code of an error."""
     state["count"] += 1
@@ -188,6 +200,8 @@ def answer(body):
         return 13
     if kind == "txn":
         return 30 if flaw == "conflicts" else transact(body["txn"])
+    if workload == "batches":
+        return batches(kind, body)
     if workload in ("bank", "queue"):
         return bank(kind, body) if workload == "bank" else queue(kind, body)
     return 10 if flaw == "lacks-" + kind else serve(kind, str(body.get("key")), body)

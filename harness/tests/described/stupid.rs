@@ -24,6 +24,7 @@ fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
         "txn-list-append" | "txn-rw-register" => ("strict-serializable", &[]),
         "bank" => ("total-constant,no-overdraft,transfers-survive", &["transfer", "balances"]),
         "queue" => ("acknowledged-survives,nothing-invented,dequeued-once,dequeued-in-order", &["enqueue", "dequeue"]),
+        "batches" => ("batches-survive,batches-atomic,deletes-stay", &["batch", "scan"]),
         other => panic!("the workload {other} needs a row"),
     }
 }
@@ -58,6 +59,8 @@ pub fn trials() -> Vec<Trial> {
         ("txn-rw-register", "read-uncommitted", "reads-nothing", 4, "nothing happened that could break"),
         ("bank", "total-constant", "lacks-funds", 3, "`transfer` requests succeeded"),
         ("bank", "transfers-survive", "moves-nothing", 1, "VIOLATION of transfers-survive"),
+        ("batches", "batches-atomic", "halves", 1, "VIOLATION of batches-atomic"),
+        ("batches", "deletes-stay", "keeps-deleted", 1, "VIOLATION of deletes-stay"),
         ("queue", "acknowledged-survives", "always-empty", 1, "VIOLATION of acknowledged-survives"),
         ("queue", "acknowledged-survives", "never-empty", 3, "never found the queue empty"),
     ] {

@@ -1,5 +1,6 @@
 //! Disks that temblor serves: small stores with one mistake each are caught by drawn plans, and their correct twins pass.
 
+mod explore;
 mod faults;
 mod limits;
 mod recovery;
@@ -44,7 +45,7 @@ pub fn trials() -> Vec<Trial> {
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));
     let others =
         faults::CASES.into_iter().chain(limits::CASES).chain(recovery::CASES).map(|(name, case)| trial(name, case));
-    caught.into_iter().chain(passing).chain(others).collect()
+    caught.into_iter().chain(passing).chain(others).chain(explore::trials()).collect()
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {

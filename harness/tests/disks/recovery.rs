@@ -16,11 +16,11 @@ pub const CASES: [(&str, fn()); 7] = [
     ("a plan whose faults all had no effect is inconclusive", no_effect),
 ];
 
-fn script(temblor: &Temblor, name: &str) {
+pub fn script(temblor: &Temblor, name: &str) {
     link(format!("{}/tests/disks/{name}", env!("CARGO_MANIFEST_DIR")).as_ref(), &temblor.file(name));
 }
 
-fn failing(way: &str, lines: &str) -> Temblor {
+pub fn failing(way: &str, lines: &str) -> Temblor {
     let temblor = store("", lines);
     script(&temblor, "errors.py");
     describe(&temblor, &format!("survives = ['disk', 'io']\nadapter.command = ['{{here}}/errors.py', '{way}']"));

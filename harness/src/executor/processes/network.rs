@@ -4,6 +4,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -38,7 +39,12 @@ pub fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
     let (nodes, seed) = (setup.plan.nodes.clone(), setup.plan.seed);
     if setup.launch.in_machines {
         let refused = |refusal: machines::Refusal| usage(refusal.remedied().to_string());
-        examine().map_err(refused)?;
+        // A trial costs as much as a machine, and an exploration makes thousands of runs.
+        static WORKS: AtomicBool = AtomicBool::new(false);
+        if !WORKS.load(Ordering::Relaxed) {
+            examine().map_err(refused)?;
+            WORKS.store(true, Ordering::Relaxed);
+        }
         let settings = machines::SwitchboardSettings { names: nodes, seed, clock, trace };
         return Ok(Network::Packets(Rc::new(machines::MachineNetwork::open(settings).map_err(refused)?)));
     }

@@ -23,7 +23,7 @@ pub(super) struct Agenda {
     pub total: Explored,
     /// The states that have to be tried again.
     pub again: Vec<State>,
-    /// Whether the system never started.
+    /// Whether the system never started, or leaves its disk alone.
     pub is_hopeless: bool,
     /// How many recordings have begun: in all, and of the first start. And how many are being made.
     begun: u64,

@@ -64,10 +64,11 @@ impl Frontier {
         }
         if !points.is_empty() {
             let (left, misses) = (points.len(), vec![0; points.len()]);
-            self.open.insert(
-                recording.number,
-                Open { recording: Arc::clone(recording), left, misses, seen: HashMap::new() },
-            );
+            // A crash that leaves the state from which the recording began has been tried.
+            let ended = recording.recorded.points.calls[points[0].call].progress.ended;
+            let same = recording.base.into_iter().flat_map(|(digest, is_kill)| [(digest, is_kill), (digest, true)]);
+            let seen = same.map(|state| (state, ended)).collect();
+            self.open.insert(recording.number, Open { recording: Arc::clone(recording), left, misses, seen });
         }
         while let Some(number) = self.surplus(memory_max) {
             self.open.remove(&number);

@@ -52,6 +52,8 @@ const FIRSTS: [(usize, u32); 7] = [(12, 1), (60, 1), (300, 1), (40, 4), (1_200, 
 const RECORDING_US: u64 = 6_000_000;
 /// How long a store may take to open in a hasty run, in us, unless a recording has taken a tenth of that.
 const READY_US: u64 = 5_000_000;
+/// After so many recordings without a crash point, no later one will have any.
+const EMPTY_MAX: u64 = 3;
 /// How often a thread looks for work while the first recording is made.
 const PATIENCE: Duration = Duration::from_millis(5);
 
@@ -240,7 +242,8 @@ impl<'w> Worker<'w, '_> {
         let mut trial = explorer.trials.run(plan, continuation, self.interrupts)?;
         let recorded = trial.recorded.take().expect("it has recorded");
         let is_approximate = base.as_ref().is_some_and(|base| base.is_approximate());
-        let recording = Arc::new(Recording { number, lineage, recorded, is_approximate });
+        let first = base.as_ref().map(|base| (base.disk.digest(), base.is_kill()));
+        let recording = Arc::new(Recording { number, lineage, recorded, is_approximate, base: first });
         if trial.finding == Finding::Aborted {
             return Ok(());
         }
@@ -271,6 +274,7 @@ impl<'w> Worker<'w, '_> {
             counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
             agenda.plan_errors(recording, explorer.ways);
         }
+        agenda.is_hopeless |= agenda.total.points + counts.points == 0 && agenda.total.recordings + 1 >= EMPTY_MAX;
         drop(agenda);
         self.count(&counts);
     }

@@ -8,7 +8,7 @@ use temblor_workloads::plan::{Crash, Plan};
 use super::plans::Lineage;
 use crate::executor::processes::{Past, Recorded};
 use crate::run::inputs::CrashReport;
-use crate::testbed::disk::served::{DiskState, RecordedCall, evidence_of, seed_of};
+use crate::testbed::disk::served::{Digest, DiskState, RecordedCall, evidence_of, seed_of};
 
 /// A run whose crash points are known.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Recording {
     pub recorded: Recorded,
     /// Whether it began with a state that [is approximate](State::is_approximate).
     pub is_approximate: bool,
+    /// The state that it began with, and whether a kill left that.
+    pub base: Option<(Digest, bool)>,
 }
 
 /// What one crash at one point leaves.
