@@ -1,11 +1,11 @@
 //! Atomic batches: each puts and deletes several keys at once, and a scan reads all keys (Härder and Reuter 1983).
 //!
-//! A batch is certain for a scan if it was acknowledged, or seen by another scan, before that scan began; or if the scan shows a part of
-//! it. For each key of such a batch, the scan must show its write, or one that may have come later. If it shows an older one:
+//! A scan *lacks* a write if it shows neither that write nor one that may have come later. A batch is *certain* if it was acknowledged, or
+//! seen by another scan, before the scan began.
 //!
-//! - Batches are atomic is violated if it shows another part of that batch;
-//! - deletes stay is violated if the batch deleted the key;
-//! - batches survive is violated otherwise, and by a value that nobody wrote to its key.
+//! - Batches are atomic: a scan that shows a part of a batch lacks none of its writes.
+//! - Deletes stay: a scan lacks no delete of a certain batch.
+//! - Batches survive: it lacks no put of a certain batch, and has no value that nobody wrote to its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -184,8 +184,8 @@ impl Batches {
             misreads.extend(older.map(|key| Misread { promise: Promise::Atomic, key, lacks: Some((*line, Some(at))) }));
         }
         for key in self.writers.keys().filter(|key| !invented.contains(key)) {
-            let lost = self.latest_certain(key, scan).filter(|line| !known.contains(line));
-            if let Some(line) = lost.filter(|line| self.explanations(key, scan, Some(*line)).next().is_none()) {
+            let latest = self.latest_certain(key, scan);
+            if let Some(line) = latest.filter(|line| self.explanations(key, scan, Some(*line)).next().is_none()) {
                 let is_delete = self.batches[&line].writes[key].is_null();
                 let promise = if is_delete { Promise::DeletesStay } else { Promise::Survive };
                 misreads.push(Misread { promise, key, lacks: Some((line, None)) });

@@ -82,12 +82,11 @@ impl<'a> Story<'a> {
         !self.is_invented(scan, key) && self.causes(scan, key, self.batches[batch].asked).is_empty()
     }
 
-    /// Whether a scan lacks a delete, or else a put, of a batch of which it shows nothing.
+    /// Whether a scan lacks a delete, or else a put, of a batch that was done.
     fn loses(&self, is_delete: bool) -> bool {
         (0..self.scans.len()).any(|scan| {
             self.writes().into_iter().any(|(batch, key)| {
                 self.last_done(scan, key) == Some(batch)
-                    && self.shown[scan].iter().all(|(its, _)| *its != batch)
                     && (written(&self.batches[batch], key) == Some(&Value::Null)) == is_delete
                     && self.lacks(scan, batch, key)
             })
