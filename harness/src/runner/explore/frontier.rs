@@ -1,4 +1,5 @@
-//! The points that have states left, and which comes next: one of the kind that has had the fewest states.
+//! The points that have states left, and which comes next: in the period that is furthest behind its share, one of the kind that has had
+//! the fewest states.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -6,7 +7,7 @@ use std::sync::Arc;
 
 use super::states::{Recording, State};
 use super::ways::{Ways, power};
-use crate::testbed::disk::served::Digest;
+use crate::testbed::disk::served::{Digest, Period};
 
 /// A point has no states left if so many draws in a row have given no new one.
 const MISSES_MAX: u8 = 40;
@@ -19,6 +20,8 @@ const RECORDINGS_MAX: usize = 64;
 pub(super) struct Frontier {
     open: BTreeMap<u64, Open>,
     kinds: BTreeMap<Arc<str>, Kind>,
+    /// What the states of each period have cost.
+    spent: BTreeMap<Period, u64>,
 }
 
 #[derive(Debug)]
@@ -31,8 +34,9 @@ struct Open {
     seen: HashMap<(Digest, bool), usize>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Kind {
+    period: Period,
     states: u64,
     /// The next draw of each point, with its recording. Of equal states the latest has to keep most, so it comes first.
     points: BTreeSet<(u32, u64, Reverse<usize>)>,
@@ -60,7 +64,10 @@ impl Frontier {
     pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> u64 {
         let (points, before) = (&recording.recorded.points.points, self.kinds.len());
         for (at, point) in points.iter().enumerate() {
-            self.kinds.entry(Arc::clone(&point.kind)).or_default().points.insert((0, recording.number, Reverse(at)));
+            let period = recording.recorded.points.calls[point.call].progress.period.expect("a point has one");
+            let new = || Kind { period, states: 0, points: BTreeSet::new() };
+            let kind = self.kinds.entry(Arc::clone(&point.kind)).or_insert_with(new);
+            kind.points.insert((0, recording.number, Reverse(at)));
         }
         if !points.is_empty() {
             let (left, misses) = (points.len(), vec![0; points.len()]);
@@ -83,7 +90,8 @@ impl Frontier {
 
     /// Takes a point out, until its draw has been [judged](Frontier::admit).
     pub fn next(&mut self) -> Option<Draw> {
-        let kind = self.kinds.values_mut().filter(|kind| !kind.points.is_empty()).min_by_key(|kind| kind.states)?;
+        let kinds = self.kinds.values_mut().filter(|kind| !kind.points.is_empty());
+        let kind = kinds.min_by_key(|kind| (self.spent.get(&kind.period).copied().unwrap_or(0), kind.states))?;
         let (number, recording, Reverse(point)) = kind.points.pop_first()?;
         Some(Draw { recording: Arc::clone(&self.open[&recording].recording), point, number })
     }
@@ -104,6 +112,9 @@ impl Frontier {
         };
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
         kind.states += u64::from(is_new);
+        // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
+        let cost = if kind.period == Period::Service { 1 } else { 4 };
+        *self.spent.entry(kind.period).or_default() += cost * u64::from(is_new);
         if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
             kind.points.insert((state.draw + 1, *number, Reverse(state.point)));
             return Drawn { is_new, has_exhausted: false };

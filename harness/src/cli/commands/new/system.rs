@@ -101,7 +101,7 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
     let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
     let Template { files, build, program } = adapter(*lang);
     let source = match lang {
-        AdapterLanguage::Python => include_str!("../../templates/library/adapter.py"),
+        AdapterLanguage::Python => include_str!("../../templates/library/store.py"),
         AdapterLanguage::Rust => include_str!("../../templates/library/main.rs"),
         AdapterLanguage::Go => return Err(usage("--library writes an adapter in python or rust".to_owned())),
     };
