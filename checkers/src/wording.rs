@@ -13,7 +13,32 @@ pub fn of_client(kind: Kind, other: &Other) -> String {
     let Other { f, value } = other;
     let json = |name: &str| shortened(&value.get(name).unwrap_or(&Value::Null).to_string());
     let node = value.get("node").and_then(Value::as_str).unwrap_or("a node");
-    let (asks, what) = match f.as_str() {
+    let Some((asks, what)) = request(other, node, json) else { return of_any_request(kind, other) };
+    match (kind, f.as_str()) {
+        (Kind::Invoke, _) => asks,
+        (Kind::Ok, "scan") => format!("scans {node}"),
+        (Kind::Ok, "read") => format!("reads {node}"),
+        (Kind::Ok, "balances") => format!("reads the balances at {node}"),
+        (Kind::Ok, "dequeue") if value["value"].is_null() => format!("finds the queue empty at {node}"),
+        (Kind::Ok, "dequeue") => format!("dequeues {} at {node}", json("value")),
+        (Kind::Ok, "drain") => format!("drains the queue at {node}"),
+        (Kind::Ok, "poll") => format!("polls {node}: {}", json("msgs")),
+        (Kind::Ok, "list_committed_offsets") => format!("gets committed offsets from {node}: {}", json("offsets")),
+        (Kind::Ok, "send") => format!("gets ok from {node} for {what}, offset {}", json("offset")),
+        (Kind::Ok, "acquire") => format!("gets {what} from {node} with token {}", json("token")),
+        (Kind::Ok, "load") => format!("loads {} from {what} at {node}", json("value")),
+        (Kind::Ok, "put" | "remove") => format!("gets revision {} from {node} for {what}", json("revision")),
+        (Kind::Ok, "list") => format!("lists {node}: {}", json("listing")),
+        (Kind::Ok, "watch") => format!("gets {} from {node} as {what}", revisions(&value["changes"]["events"])),
+        (Kind::Ok, _) => format!("gets ok from {node} for {what}"),
+        (Kind::Fail, _) => format!("gets a refusal from {node} for {what}"),
+        (Kind::Info, _) => format!("gets no reply from {node} about {what}"),
+    }
+}
+
+/// A known request as a verb phrase, and its object.
+fn request(Other { f, value }: &Other, node: &str, json: impl Fn(&str) -> String) -> Option<(String, String)> {
+    Some(match f.as_str() {
         "add" => {
             let what = json(if value.get("element").is_some() { "element" } else { "delta" });
             (format!("asks {node} to add {what}"), what)
@@ -68,28 +93,8 @@ pub fn of_client(kind: Kind, other: &Other) -> String {
         }
         "enqueue" => (format!("asks {node} to enqueue {}", json("value")), json("value")),
         "read" | "echo" | "generate" | "dequeue" | "drain" => (format!("asks {node} to {f}"), format!("its {f}")),
-        _ => return of_any_request(kind, other),
-    };
-    match (kind, f.as_str()) {
-        (Kind::Invoke, _) => asks,
-        (Kind::Ok, "scan") => format!("scans {node}"),
-        (Kind::Ok, "read") => format!("reads {node}"),
-        (Kind::Ok, "balances") => format!("reads the balances at {node}"),
-        (Kind::Ok, "dequeue") if value["value"].is_null() => format!("finds the queue empty at {node}"),
-        (Kind::Ok, "dequeue") => format!("dequeues {} at {node}", json("value")),
-        (Kind::Ok, "drain") => format!("drains the queue at {node}"),
-        (Kind::Ok, "poll") => format!("polls {node}: {}", json("msgs")),
-        (Kind::Ok, "list_committed_offsets") => format!("gets committed offsets from {node}: {}", json("offsets")),
-        (Kind::Ok, "send") => format!("gets ok from {node} for {what}, offset {}", json("offset")),
-        (Kind::Ok, "acquire") => format!("gets {what} from {node} with token {}", json("token")),
-        (Kind::Ok, "load") => format!("loads {} from {what} at {node}", json("value")),
-        (Kind::Ok, "put" | "remove") => format!("gets revision {} from {node} for {what}", json("revision")),
-        (Kind::Ok, "list") => format!("lists {node}: {}", json("listing")),
-        (Kind::Ok, "watch") => format!("gets {} from {node} as {what}", revisions(&value["changes"]["events"])),
-        (Kind::Ok, _) => format!("gets ok from {node} for {what}"),
-        (Kind::Fail, _) => format!("gets a refusal from {node} for {what}"),
-        (Kind::Info, _) => format!("gets no reply from {node} about {what}"),
-    }
+        _ => return None,
+    })
 }
 
 /// A request without words of its own: `asks n1: transfer amount 3, from 0, to 1`.

@@ -20,7 +20,7 @@ const LINES: usize = 12;
 pub struct Executions {
     /// By client: the beginning of its open one, and its name if it judges.
     open: BTreeMap<u32, (Moment, Option<String>)>,
-    /// The latest success of each test, by its name.
+    /// The beginning of the latest success of each test, by its name. A fault may have come after its last request.
     passed: BTreeMap<String, Moment>,
     /// The first and the last line of each that has ended.
     pub spans: Vec<(u64, u64)>,
@@ -55,7 +55,7 @@ pub struct Failure {
     pub lines: Vec<String>,
     /// The name and the message of the case.
     pub case: Option<(String, String)>,
-    /// The latest success of the same test.
+    /// The beginning of the latest success of the same test.
     pub passed: Option<Moment>,
     /// Whether a fault had begun.
     pub is_disturbed: bool,
@@ -90,7 +90,7 @@ impl Executions {
         // What a person types at a shell is no test.
         let is_test = judges || when != "script";
         match (kind, self.passed.get(name).copied()) {
-            (Kind::Ok, _) => drop(self.passed.insert(name.to_owned(), at)),
+            (Kind::Ok, _) => drop(self.passed.insert(name.to_owned(), began)),
             (Kind::Fail, passed) if is_test && (judges || !is_disturbed) => {
                 let lines = Vec::from_iter(text("output").lines().filter(|line| !line.trim().is_empty()));
                 let lines = lines[lines.len().saturating_sub(LINES)..].iter().map(|line| (*line).to_owned()).collect();

@@ -88,7 +88,7 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
     // The witness shows the faults between its first step and its last.
     let mut points = Vec::from_iter(match passed.filter(|passed| passed.index < began.index) {
         _ if is_under_fault => None,
-        Some(passed) => Some(Point::known(passed, place, format!("passes {test}"), "it has passed before")),
+        Some(passed) => Some(Point::known(passed, place, format!("starts {test}"), "this time it passes")),
         None if failure.is_disturbed => {
             Some(Point::find(OpRef::Line(end.ledger.nodes.get(*node).started), "the faults come after this"))
         }

@@ -44,7 +44,7 @@ fn main() -> Result<()> {
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let (begun, busy) = (Instant::now(), busy_ms()?);
         // The first start has a part of the states.
-        let summary = explore(system, states + (states / 6).max(50), folder.path())?;
+        let summary = explore(system, states + (states / 6).max(80), folder.path())?;
         let (minutes, cpu_ms) = (begun.elapsed().as_secs_f64() / 60.0, busy_ms()? - busy);
         let counts = &summary["matrix"][0]["reached"]["explored"];
         let count = |key: &str| counts[key].as_f64().unwrap_or_default();

@@ -154,7 +154,8 @@ fn library() {
     temblor.run("new system mine --library").expect(0);
     let check = Check::by(temblor.file("mine-test/mine.toml").to_str().unwrap()).results(temblor.file("runs"));
     assert!(check.explore(20).with_lost_data > 0);
-    temblor.write("mine-test/mine.py", temblor.read("mine-test/mine.py").replace("= extra", "= off"));
+    let adapter = "mine-test/mine-adapter.py";
+    temblor.write(adapter, temblor.read(adapter).replace("= extra", "= off"));
     let error = check.try_explore(5_000).unwrap_err().to_string();
     assert!(error.contains("What each file kept") && error.contains("crash"), "{error}");
 }
@@ -167,7 +168,9 @@ fn sqlite() {
 
 fn no_calls() {
     let temblor = store("fsync", "");
-    describe(&temblor, "adapter.command = ['sh', '-c', 'TEMBLOR_DATA_DIR=/tmp exec {here}/store.py fsync']");
+    // A machine's /tmp would end with it, and lose the data.
+    let start = "export TEMBLOR_DATA_DIR={data}.other; mkdir -p $TEMBLOR_DATA_DIR; exec {here}/store.py fsync";
+    describe(&temblor, &format!("adapter.command = ['sh', '-c', '{start}']"));
     assert_says(&temblor.run(&format!("explore store.toml {FLAGS}")).expect(3), "is the data elsewhere?");
 }
 
