@@ -121,9 +121,13 @@ class Cluster:
         """The same for all faults."""
         self.request("heal")
 
-    def run(self, node: str, *command: str, seconds: float = 60) -> str:
-        """Runs a command on a node, and returns the end of its output. It has to succeed."""
-        reply = self.request("exec", node=node, command=command, limit_us=round(seconds * 1e6))
+    def run(self, node: str, *command: str, seconds: float = 60, within: str | None = None) -> str:
+        """Runs a command on a node, or in the container of one of its daemons. It has to succeed.
+
+        Returns the end of its output.
+        """
+        place = {"node": node} if within is None else {"node": node, "in": within}
+        reply = self.request("exec", command=command, limit_us=round(seconds * 1e6), **place)
         if reply["status"] != "code 0":
             raise ControlError(f"{command[0]} ended with {reply['status']}: {reply['output']}")
         return str(reply["output"])

@@ -227,10 +227,11 @@ impl Regression {
     }
 }
 
-/// The hash of a program, or those of both versions, if they can be read.
+/// The hash of a program, or those of both versions, and those of their images, if they can be read.
 fn hash_of(launch: &Launch) -> Option<String> {
     let hash = |version: &Launch| info::program(&version.program).ok()?["hash"].as_str().map(str::to_owned);
-    Some(launch.versions().map(hash).collect::<Option<Vec<_>>>()?.join(" "))
+    let images = launch.versions().flat_map(|version| version.images().into_values());
+    Some(launch.versions().map(hash).chain(images.map(Some)).collect::<Option<Vec<_>>>()?.join(" "))
 }
 
 fn is_zero(count: &u32) -> bool {

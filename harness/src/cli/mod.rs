@@ -2,6 +2,7 @@
 
 pub mod commands;
 pub mod doctor;
+mod examples;
 mod of_campaigns;
 mod of_clusters;
 mod of_explorations;
@@ -23,6 +24,12 @@ use clap::{Args as _, CommandFactory, FromArgMatches, Parser, Subcommand as _};
 use temblor_node::NodeArgs;
 
 use crate::systems::System;
+use examples::{
+    CAMPAIGN_EXAMPLES, CHECK_EXAMPLES, DEMO_EXAMPLES, DIFF_EXAMPLES, DOCTOR_EXAMPLES, EXITS, EXPLAIN_EXAMPLES,
+    EXPORT_EXAMPLES, HUNT_EXAMPLES, LECTURES_EXAMPLES, MERGE_EXAMPLES, NEW_EXAMPLES, PLAN_EXAMPLES, PRUNE_EXAMPLES,
+    REGRESSIONS_EXAMPLES, REPLAY_EXAMPLES, REPORT_EXAMPLES, RUN_EXAMPLES, SERVE_EXAMPLES, SHRINK_EXAMPLES,
+    TEST_EXAMPLES,
+};
 use of_clusters::ClusterVerb;
 use of_searches::SearchArgs;
 
@@ -130,9 +137,9 @@ pub enum Verb {
 #[derive(Debug, Default)]
 struct Flags {
     search: SearchArgs,
-    /// Those of `new system`.
-    test: Option<String>,
-    is_library: bool,
+    system: of_nodes::SystemFlags,
+    /// `prune --images`
+    prunes_images: bool,
 }
 
 /// What a command line asks for.
@@ -160,6 +167,7 @@ fn extended() -> clap::Command {
     ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
         name if of_searches::VERBS.contains(&name) => extend(verb),
         "new" => verb.mut_subcommands(|what| if what.get_name() == "system" { of_nodes::extended(what) } else { what }),
+        "prune" => of_campaigns::with_images(verb),
         _ => verb,
     })
 }
@@ -215,6 +223,7 @@ pub fn read() -> Result<Cli, clap::Error> {
 
 fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     crate::host::info::play_temblor();
+    crate::testbed::images::run_if_asked();
     let words: Vec<OsString> = std::env::args_os().collect();
     if let Some(node) = node(&words) {
         return Ok(Asked::Verb(Box::new(Cli { verb: Verb::Node(node) }), Flags::default()));
@@ -248,9 +257,9 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     };
     let Some((_, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
         let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
-        let test = system.and_then(|flags| flags.try_get_one::<String>("test").ok()?).cloned();
-        let is_library = system.is_some_and(|flags| flags.try_get_one("library").is_ok_and(|of| of == Some(&true)));
-        return Ok(Asked::Verb(Box::new(cli), Flags { test, is_library, ..Flags::default() }));
+        let system = system.map(of_nodes::SystemFlags::of).unwrap_or_default();
+        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| of_nodes::is_set(flags, "images"));
+        return Ok(Asked::Verb(Box::new(cli), Flags { system, prunes_images, ..Flags::default() }));
     };
     let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
     let search = SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? };
@@ -296,203 +305,3 @@ fn negative(words: &[OsString]) -> Option<String> {
     let pair = words.windows(2).find(|pair| pair[0].starts_with("--") && is_negative(&pair[1]))?;
     Some(format!("{} {}: no option takes a negative number\n", pair[0], pair[1]))
 }
-
-const NEW_EXAMPLES: &str = "\
-Examples:
-  temblor new node --lang python
-  temblor new node --lang go my-broadcast
-  temblor new node --lang rust -w lin-kv my-store
-  temblor new system my-store -- ./my-store --listen={address}:8080
-  temblor new system my-store --test 'pytest tests' -- ./my-store {address}:80
-  temblor new system my-store --library --lang rust
-  temblor new system my-store --lang go -- python3 store.py --peers={peers}
-
-Each node of a system has its own {address} and its own folder, {data}. {peers}
-are the addresses of all nodes.";
-
-const CAMPAIGN_EXAMPLES: &str = "\
-Examples:
-  temblor campaign smoke                     # takes a minute
-  temblor campaign nightly --seed-from date  # the same plans all day
-  temblor campaign my.toml --jobs 8
-  temblor campaign my.toml --shard 2/7       # part 2 of 7
-  temblor campaign --resume results/20261124T020000Z-campaign-nightly-7
-
-`temblor schema campaign` describes the file. A campaign shrinks each failure
-and stores it in regressions/; the next campaign tries these plans first.
-`temblor --help` lists the exit codes. If the campaign misses the bug that it
-planted as a canary, the exit code is 3. If nothing ran, it is 4.";
-
-const MERGE_EXAMPLES: &str = "\
-Examples:
-  temblor merge shard-*/results/*-campaign-nightly-* --out results
-
-If shards are missing, temblor lists them and exits with code 3 or worse.";
-
-const REGRESSIONS_EXAMPLES: &str = "\
-Examples:
-  temblor regressions list
-  temblor regressions add results/latest  # keep this run's failure
-  temblor regressions verify              # run them all
-  temblor regressions verify --close      # after a fix: delete what is fixed";
-
-const PRUNE_EXAMPLES: &str = "\
-Examples:
-  temblor prune --keep 20     # keeps the 20 newest runs, and all violations
-  temblor prune --older-than 720h --violations";
-
-const EXITS: &str = "\
-Exit codes:
-  0  everything ran, and every promise held
-  1  a violation: a promise was broken
-  2  wrong command line or plan file, or a missing path
-  3  inconclusive: a promise could not be judged, the history is incomplete,
-     a requested fault had no effect, or you interrupted the run
-  4  nothing ran, or there was nothing to judge
-  5  the harness failed, or the input is not a history
-If several apply, the first of 1, 5, 4, 3 wins.
-
-Results go to stdout; progress, notes and errors go to stderr.";
-
-const RUN_EXAMPLES: &str = "\
-Examples:
-  temblor run fifo --nemesis partition,kill,pause --seed 7
-  temblor run eager --runs 20 --time-limit 2s
-  temblor run retransmit --bug no-deduplication
-  temblor run fifo --plan my-plan.json
-  temblor run kv --nemesis partition,kill -x sim --runs 100
-  temblor run etcd --for 30m
-  temblor run etcd --bin old/etcd --upgrade-to new/etcd
-
-The run's files are in results/latest/.";
-
-const TEST_EXAMPLES: &str = "\
-Examples:
-  temblor test -w echo --bin ./echo --node-count 1 --time-limit 10
-  temblor test -w broadcast --bin ./broadcast --node-count 25 --rate 100 \\
-    --latency 100
-  temblor test -w lin-kv --bin ./kv --nemesis partition --time-limit 60
-  temblor test -w lin-kv --bin ./kv-1.0 --upgrade-to ./kv
-  temblor test fifo -x sim --runs 2
-
-It takes the options of Maelstrom and of `temblor run`. The defaults are
-Maelstrom's, so there are no faults without --nemesis.";
-
-const CHECK_EXAMPLES: &str = "\
-Examples:
-  temblor check results/latest
-  temblor check history.jsonl.zst --require fifo-order,no-creation
-  zstdcat history.jsonl.zst | temblor check -
-  temblor check store/latest                      # from Jepsen or Maelstrom
-  temblor check history.edn --consistency-models snapshot-isolation";
-
-const REPORT_EXAMPLES: &str = "\
-Examples:
-  temblor report                                  # results/latest/report.html
-  temblor report results/latest --open
-  temblor report history.jsonl.zst --out why.html
-
-The page is a single file and needs no server and no network. Every run with a
-violation already has one.";
-
-const SERVE_EXAMPLES: &str = "\
-Examples:
-  temblor serve                                   # results, on any free port
-  temblor serve nightly --port 8080
-
-The page lists all runs. You can filter them by algorithm, fault, verdict and
-seed, compare two of them, or download one as a zip. The server only answers
-requests from this machine, and never changes a file.";
-
-const EXPORT_EXAMPLES: &str = "\
-Examples:
-  temblor export --format zip                     # to send the run to others
-  temblor explain 20261123T081500Z-fifo-7.zip
-  temblor export --format mermaid                 # for an issue on GitHub
-  temblor export --format perfetto --out run.json
-  temblor export --format jepsen-edn | temblor check -
-
-DuckDB and pandas can read a history directly, since it is JSON Lines:
-  DuckDB:  select * from 'results/latest/history.jsonl'
-  pandas:  pandas.read_json('results/latest/history.jsonl', lines=True)";
-
-const EXPLAIN_EXAMPLES: &str = "\
-Examples:
-  temblor explain results/latest
-  temblor explain history.jsonl.zst --all
-  temblor explain results/latest --ascii | mail -s 'why' you@example.org
-
-The diagram shows the messages between nodes if messages.jsonl is in the same
-folder as the history. Set NO_COLOR to turn colours off.";
-
-const PLAN_EXAMPLES: &str = "\
-Examples:
-  temblor plan fifo --seed 7 --nemesis kill > my-plan.json
-  temblor run fifo --plan my-plan.json";
-
-const REPLAY_EXAMPLES: &str = "\
-In virtual time (lockstep, sim) the new history must be identical, byte for
-byte. On real processes, temblor counts how often the violation returns. It
-then repeats the run in lockstep, message by message, from messages.jsonl.
-After an upgrade of temblor the history may differ; then the verdict decides.
-
-Examples:
-  temblor replay results/latest
-  temblor replay results/latest --times 20
-  temblor replay results/latest --executor lockstep";
-
-const SHRINK_EXAMPLES: &str = "\
-temblor removes operations, faults, nodes and messages as long as the run still
-breaks the same promise in the same way. RUN/shrunk.json always has the
-smallest plan so far. At the end, temblor runs that plan and explains it.
-
-Examples:
-  temblor shrink results/latest
-  temblor run fifo --bug ignores-numbers --plan results/latest/shrunk.json";
-
-const DIFF_EXAMPLES: &str = "\
-temblor ignores times. On real processes the order between nodes varies from
-run to run, so temblor also compares each process by itself. The exit code is 0
-if the runs are the same, and 3 if not.
-
-Examples:
-  temblor diff results/monday results/tuesday
-  temblor diff old/history.jsonl new/history.jsonl";
-
-const DOCTOR_EXAMPLES: &str = "\
-temblor tries each feature. The exit code is 0 if runs on real processes work,
-and 5 if not. Features marked as limited do not prevent any run.
-
-Examples:
-  temblor doctor
-  temblor doctor --out /data/results --json";
-
-const LECTURES_EXAMPLES: &str = "\
-The scenes are those of Martin Kleppmann's lectures on distributed systems. Each
-is a run of a few steps, and ends with its picture.
-
-Examples:
-  temblor lectures
-  temblor lectures consensus
-  temblor lectures overtaken
-  temblor lectures split-brain -x processes";
-
-const DEMO_EXAMPLES: &str = "\
-This is `temblor campaign demo` with a few options. Each cell of the matrix is
-one run of about a second. The exit code is 3 if a cell was not tested, or if
-temblor missed a planted bug. It is 1 if a correct algorithm broke a promise.
-
-Examples:
-  temblor demo
-  temblor demo --algorithms fifo,causal --executor sim
-  temblor demo --full --seed 7";
-
-const HUNT_EXAMPLES: &str = "\
-For each bug and each starting seed, temblor runs random plans until the bug
-breaks the expected promise, then shrinks the plan. The planner never knows the
-bug. The exit code is 1 after a false alarm, and 3 if temblor missed a bug.
-
-Examples:
-  temblor hunt
-  temblor hunt --bug ignores-numbers,skips-gap --starts 20
-  temblor hunt --executor lockstep --starts 5 --quiet-runs 500";

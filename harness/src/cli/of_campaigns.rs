@@ -144,3 +144,12 @@ pub struct PruneArgs {
     #[arg(long)]
     pub dry_run: bool,
 }
+
+/// `prune` with the flag that [`PruneArgs`] lacks.
+pub(super) fn with_images(prune: clap::Command) -> clap::Command {
+    let help = "Clear the cache of images, and leave the runs; with --older-than, only images that were not used since";
+    let images = clap::Arg::new("images").long("images").action(clap::ArgAction::SetTrue).help(help);
+    prune
+        .arg(images.conflicts_with_all(["results", "keep", "violations"]))
+        .mut_args(|arg| if arg.get_id() == "keep" { arg.required_unless_present("images") } else { arg })
+}

@@ -76,6 +76,9 @@ pub(crate) struct CtlArgs {
     /// The role or the process that the fault is for: db, db.patroni
     #[arg(long, value_name = "AIM")]
     pub on: Option<String>,
+    /// The daemon in whose container exec runs the command
+    #[arg(long = "in", value_name = "PROCESS")]
+    pub within: Option<String>,
     /// The socket, or the folder of the run [default: `$TEMBLOR_SOCKET`, or
     /// results/latest]
     #[arg(long, value_name = "PATH")]
@@ -106,6 +109,7 @@ Examples:
   temblor ctl lift 3
   temblor ctl heal
   temblor ctl exec n2 -- etcdctl endpoint status
+  temblor ctl exec db1 --in postgres -- psql
   temblor ctl send '{\"op\":\"status\"}'
 
 It returns when the fault is in force. The exit code is 2 if the request was

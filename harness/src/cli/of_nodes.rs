@@ -59,12 +59,42 @@ pub(super) fn extended(system: clap::Command) -> clap::Command {
     let test = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
     let help = "The store is a library, so it has no command; in Python or Rust";
     let library = clap::Arg::new("library").long("library").action(clap::ArgAction::SetTrue).help(help);
+    let help = "Translate a compose file, or the JSON of `docker compose config`; --test may name a service";
+    let from = clap::Arg::new("from").long("from").value_name("FILE").value_parser(clap::value_parser!(PathBuf));
+    let from = from.conflicts_with_all(["library", "lang", "command"]).help(help);
+    let help = "Let the compose file use this variable of your shell; its value is written to the description";
+    let env = clap::Arg::new("env").long("env").value_name("NAME[=VALUE]").action(clap::ArgAction::Append);
+    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from"]);
     system
         .arg(test.value_parser(clap::builder::NonEmptyStringValueParser::new()))
         .arg(library.conflicts_with_all(["test", "command"]))
-        .mut_args(
-            |arg| if arg.get_id() == "command" { arg.required(false).required_unless_present("library") } else { arg },
-        )
+        .args([from, env.requires("from").help(help)])
+        .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
+}
+
+/// The values of those flags.
+#[derive(Debug, Default)]
+pub(super) struct SystemFlags {
+    pub test: Option<String>,
+    pub is_library: bool,
+    pub from: Option<PathBuf>,
+    pub variables: Vec<String>,
+}
+
+impl SystemFlags {
+    pub fn of(flags: &clap::ArgMatches) -> Self {
+        Self {
+            test: flags.try_get_one("test").ok().flatten().cloned(),
+            is_library: is_set(flags, "library"),
+            from: flags.try_get_one("from").ok().flatten().cloned(),
+            variables: flags.try_get_many::<String>("env").ok().flatten().into_iter().flatten().cloned().collect(),
+        }
+    }
+}
+
+/// Whether a flag was given. The command line may not have it.
+pub(super) fn is_set(flags: &clap::ArgMatches, name: &str) -> bool {
+    flags.try_get_one(name).is_ok_and(|value| value == Some(&true))
 }
 
 /// A name that is also valid as a file name everywhere.

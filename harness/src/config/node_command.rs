@@ -50,6 +50,7 @@ impl NodeCommand {
     pub fn placed(&self, folder: &Path) -> Self {
         self.with_paths(|bin| {
             let is_path = bin.components().count() > 1 || bin.starts_with(".");
+            let is_path = is_path && (!has_tag(bin) || bin.starts_with(".") || folder.join(bin).exists());
             if is_path { folder.join(bin) } else { bin.to_owned() }
         })
     }
@@ -116,6 +117,11 @@ impl NodeCommand {
             (old, Some(new)) => format!("upgrade from {old} to {new}"),
         }
     }
+}
+
+/// Whether a value ends as the reference of an image does, with a tag or a digest.
+pub(crate) fn has_tag(value: &Path) -> bool {
+    value.file_name().is_some_and(|name| name.as_encoded_bytes().contains(&b':'))
 }
 
 #[cfg(test)]

@@ -74,8 +74,8 @@ pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && is_watched()
 }
 
-/// stdout and stderr for a command that the user has typed. It may control the terminal, as it may anywhere.
-pub(super) fn unfiltered() -> (Box<dyn Write + Send>, Box<dyn Write + Send>) {
+/// stdout and stderr for a command that the user has typed. It may control the terminal, as it may anywhere. In a container's outer process, they are a log.
+pub(crate) fn unfiltered() -> (Box<dyn Write + Send>, Box<dyn Write + Send>) {
     (Box::new(io::stdout()), Box::new(io::stderr()))
 }
 

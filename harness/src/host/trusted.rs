@@ -39,14 +39,18 @@ pub(crate) fn insert(hash: &str) {
 
 /// The possible folders for hashes, the best one first.
 fn folders() -> Vec<PathBuf> {
+    own_folders("XDG_STATE_HOME", ".local/state")
+}
+
+/// temblor's folder below the one in this variable, or else below this one in the home; and then one among the temporary files.
+pub(crate) fn own_folders(name: &str, in_home: &str) -> Vec<PathBuf> {
     let variable = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")));
-    let own = state.map(|state| state.join("temblor"));
+    let own = variable(name).or_else(|| Some(variable("HOME")?.join(in_home))).map(|all| all.join("temblor"));
     own.into_iter().chain([std::env::temp_dir().join(format!("temblor-{}", geteuid()))]).collect()
 }
 
 /// Whether a folder belongs to this user alone. Anybody could create one with this name among the temporary files.
-fn is_ours(folder: &Path) -> bool {
+pub(crate) fn is_ours(folder: &Path) -> bool {
     let ours = |facts: fs::Metadata| facts.is_dir() && facts.uid() == geteuid().as_raw() && facts.mode() & 0o022 == 0;
     fs::symlink_metadata(folder).is_ok_and(ours)
 }

@@ -39,7 +39,7 @@ enum Request {
     Heal {},
     Quiet { for_us: u64 },
     Status {},
-    Exec { node: String, command: Vec<String>, limit_us: Option<u64> },
+    Exec { node: String, command: Vec<String>, limit_us: Option<u64>, r#in: Option<String> },
     Stop {},
     Invoke(Invocation),
     Ok(Completion),
@@ -131,7 +131,10 @@ impl Conductor<'_> {
             Request::Heal {} => Ok(self.lift_for(connection, Vec::from_iter(self.faults.keys().copied()))),
             Request::Quiet { for_us } => Ok(self.pause_faults(connection, for_us)),
             Request::Status {} => Ok(Some(self.status())),
-            Request::Exec { node, command, limit_us } => self.exec(connection, &node, command, limit_us).map(|()| None),
+            Request::Exec { node, command, limit_us, r#in } => {
+                let command = crate::testbed::images::beside(r#in.as_deref().filter(|_| !command.is_empty()), command);
+                self.exec(connection, &node, command, limit_us).map(|()| None)
+            }
             Request::Stop {} if !self.is_scripted() => Err("only `temblor up` can be stopped".to_owned()),
             Request::Stop {} => {
                 self.end_script();

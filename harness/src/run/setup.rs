@@ -23,6 +23,8 @@ pub(super) const BELOW_STEPS: u32 = u32::MAX - 100_000;
 pub(super) struct Startup {
     /// The roles that have been started.
     started: BTreeSet<usize>,
+    /// Their nodes that wait for their turn.
+    waiting: BTreeSet<usize>,
     /// The set-up steps that have succeeded, by their positions in the layout.
     done: BTreeSet<usize>,
     /// Those that are being tried; a role has one at a time.
@@ -59,15 +61,19 @@ impl Conductor<'_> {
         if !is_starting && (!self.is_in_first_start() || self.is_over()) {
             return;
         }
-        let mut starting = BTreeSet::new();
         for role in 0..self.layout.roles.len() {
             let is_due = self.layout.roles[role].after.iter().all(|before| self.is_set_up(*before));
             if is_due && self.startup.started.insert(role) {
-                self.startup.progress_ns = self.now_ns;
-                starting.extend(self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node)));
+                let members =
+                    Vec::from_iter(self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node)));
+                self.startup.waiting.extend(members);
             }
         }
-        starting.into_iter().for_each(|node| self.begin_life(node));
+        for node in Vec::from_iter(self.startup.waiting.iter().copied().filter(|node| self.has_turn(*node))) {
+            self.startup.waiting.remove(&node);
+            self.startup.progress_ns = self.now_ns;
+            self.begin_life(node);
+        }
         self.startup.started.clone().into_iter().for_each(|role| self.try_next_step(role));
         if !is_starting {
             return;
@@ -139,6 +145,12 @@ impl Conductor<'_> {
         Some((node, format!("did not complete set-up step {number} within {within} s; {last}")))
     }
 
+    fn has_turn(&self, node: usize) -> bool {
+        let role = &self.layout.roles[self.layout.role_of(node)];
+        let mut before = role.nodes.iter().filter(|other| **other < node && self.is_member(**other));
+        !role.in_turn || before.all(|other| self.nodes[*other].stage == Stage::Ready)
+    }
+
     fn is_set_up(&self, role: usize) -> bool {
         let mut members = self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node));
         members.all(|node| self.nodes[*node].stage == Stage::Ready) && self.next_step(role).is_none()
@@ -150,7 +162,8 @@ impl Conductor<'_> {
 
     /// A machine takes the command once its daemons have started.
     fn try_next_step(&mut self, role: usize) {
-        let Some(at) = self.next_step(role) else { return };
+        let is_waiting = self.layout.roles[role].nodes.iter().any(|node| self.startup.waiting.contains(node));
+        let Some(at) = self.next_step(role).filter(|_| !is_waiting) else { return };
         let (now_ns, step) = (self.now_ns, &self.layout.setup[at]);
         let trial = self.startup.tried.entry(at).or_insert(Trial {
             begun_ns: now_ns,

@@ -10,6 +10,7 @@ use crate::config::node_command::NodeCommand;
 use crate::host::exit::usage;
 use crate::systems::program::searched;
 use crate::systems::upgrade::VERSION;
+use crate::testbed::images::is_image_file;
 
 /// Watches whether anything opens or executes these files.
 pub(super) struct BinWatch {
@@ -21,6 +22,8 @@ impl BinWatch {
     /// Leaves out the files that the kernel refuses to watch.
     pub fn begin(command: &NodeCommand) -> Self {
         let watch = |file: PathBuf| {
+            // An image is opened before the run, and a daemon always starts from it.
+            (!is_image_file(&file)).then_some(())?;
             let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok()?;
             inotify.add_watch(&searched(&file), AddWatchFlags::IN_OPEN | AddWatchFlags::IN_ONESHOT).ok()?;
             Some((file, inotify))

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf, absolute};
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use serde::Deserialize;
+use serde_json::Value;
 use temblor_workloads::plan::{Plan, TIME_MAX_US};
 use temblor_workloads::validity::check_against;
 use tempfile::TempDir;
@@ -18,7 +19,8 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, RECORD_MAX, is_there, read_text};
 use crate::host::info;
-use crate::host::text::{quoted, quoted_path};
+use crate::host::terminal::note;
+use crate::host::text::{quoted, quoted_path, wrap};
 use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, unpacked, unzipped};
 use crate::systems::daemons::test_commands::Script;
@@ -59,6 +61,8 @@ pub struct PastRun {
     pub(crate) init_timeout_us: Option<u64>,
     /// The command that has asked for its faults, if it is a run of `temblor up` with one.
     pub(crate) script: Option<Script>,
+    /// What `run.json` says of the images of each version.
+    images: [Value; 2],
     /// Whether the user has chosen other programs, and allowed them.
     is_admitted: bool,
     /// The unpacked files of an archive.
@@ -81,6 +85,8 @@ struct Record {
     #[serde(default)]
     bin_env: BTreeMap<String, String>,
     node: Option<Program>,
+    #[serde(default)]
+    system: Value,
     upgrade: Option<Upgrade>,
     run: Option<RunFacts>,
     script: Option<Script>,
@@ -90,6 +96,8 @@ struct Record {
 struct Upgrade {
     bin: Option<PathBuf>,
     node: Program,
+    #[serde(default)]
+    system: Value,
 }
 
 #[derive(Deserialize)]
@@ -126,6 +134,8 @@ impl PastRun {
         let read = read.map_err(|error| usage(format!("{} is not a run.json: {error}", record.display())))?;
         let executor = Executor::from_str(&read.executor, false)
             .map_err(|_| usage(format!("{} names an unknown executor, {}", record.display(), read.executor)))?;
+        let images = [&read.system, read.upgrade.as_ref().map_or(&Value::Null, |new| &new.system)]
+            .map(|of| of["images"].clone());
         let (upgrade_to, new_hash) = read.upgrade.map(|new| (new.bin, new.node.hash)).unzip();
         let foreign = NodeCommand::of(read.bin, upgrade_to.flatten());
         Ok(Self {
@@ -144,6 +154,7 @@ impl PastRun {
             entered: None,
             init_timeout_us: read.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
             script: read.script.filter(|script| !script.command.is_empty()),
+            images,
             is_admitted: false,
             _unpacked: None,
         })
@@ -233,6 +244,8 @@ impl PastRun {
     /// The program is gone; or it is somebody else's, the run may be too, and nobody has said that it may be started.
     pub fn launch(&self, system: &System, consent: Consent) -> Result<Launch> {
         let launch = Launch { in_machines: self.in_machines, ..system.launch(self.foreign.as_ref())? };
+        // Before the question of trust, which has this reason.
+        self.changed_images(&launch).iter().for_each(|text| note(&wrap(text, 0)));
         if !self.is_admitted && (self.foreign.is_some() || launch.is_described()) {
             admit([&launch], &self.origin, consent)?;
         }
@@ -261,6 +274,19 @@ impl PastRun {
             }
         }
         Ok(changed)
+    }
+
+    /// A sentence for each image whose content is not that of the run.
+    fn changed_images(&self, launch: &Launch) -> Vec<String> {
+        let today = launch
+            .versions()
+            .zip(&self.images)
+            .flat_map(|(of, then)| of.images().into_iter().map(move |it| (it, then)));
+        let changed = today.filter_map(|((name, now), then)| {
+            let then = then[&name]["content"].as_str().filter(|then| *then != now)?;
+            Some(format!("the image {name} has changed since the run: it was {then:.19}, and is {now:.19}"))
+        });
+        changed.collect()
     }
 
     /// Whether its nodes were upgraded.

@@ -270,7 +270,14 @@ pub fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
 
 /// The content of a file from its beginning. Its first bytes show whether it is compressed, not its name.
 pub fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {
-    let (from_start, head) = (FromStart { file, at: 0 }, magic(file)?);
+    unpacked_from(FromStart { file, at: 0 })
+}
+
+/// The same for any bytes.
+pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let mut head = Vec::with_capacity(4);
+    bytes.by_ref().take(4).read_to_end(&mut head)?;
+    let from_start = io::Cursor::new(head.clone()).chain(bytes);
     if let Some((name, _)) = OTHER_MAGIC.iter().find(|(_, magic)| head.starts_with(magic)) {
         let why = format!("it is compressed by {name}; temblor only unpacks gzip and zstd");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));

@@ -190,7 +190,8 @@ impl System {
     /// How long its nodes may take until they are ready, in us, if known.
     pub fn ready_us(&self) -> u64 {
         let of = |Real { description, .. }: &Real| {
-            description.adapters().map(|adapter| adapter.ready).fold(description.adapter.ready, u64::max)
+            let limits = description.roles.iter().flat_map(|role| role.all_ready()).filter_map(|ready| ready.limit);
+            description.adapters().map(|adapter| adapter.ready).chain(limits).fold(description.adapter.ready, u64::max)
         };
         self.real().map_or(0, of)
     }
@@ -217,9 +218,13 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>) -> Re
             let why = "its description has the arguments and the environment";
             return Err(usage(format!("{name} is a real system: {why}, so --bin only chooses the program")));
         }
-        Some(command) => &Arc::new(with_files(name, real, &chosen_files("--bin", real, command.files())?)?),
+        Some(command) => {
+            let real = with_images("--bin", real, &command.files())?;
+            &Arc::new(with_files(name, &real, &chosen_files("--bin", &real, command.files())?)?)
+        }
         None => real,
     };
+    real.check_images()?;
     let missing = real.missing();
     if !missing.is_empty() {
         let install = &real.description.install;
@@ -238,6 +243,12 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>) -> Re
     Ok(Launch { program, in_machines: true, real: Some(Arc::clone(real)), ..Launch::default() })
 }
 
+/// A real system with the images among the values of an option.
+pub(super) fn with_images(option: &str, real: &Real, named: &[(Option<String>, PathBuf)]) -> Result<Real> {
+    let mut images = named.iter().filter(|(_, value)| real.takes_as_image(value));
+    images.try_fold(real.clone(), |real, (name, value)| real.with_image(option, name.as_deref(), value))
+}
+
 /// The files that an option names, each with the name of the program that it replaces.
 pub(super) fn chosen_files(
     option: &str,
@@ -245,10 +256,11 @@ pub(super) fn chosen_files(
     named: Vec<(Option<String>, PathBuf)>,
 ) -> Result<Vec<(String, PathBuf)>> {
     let mut files = Vec::new();
-    for (name, path) in named {
+    for (name, path) in named.into_iter().filter(|(_, value)| !real.takes_as_image(value)) {
         let file = absolute(searched(&path)).ok().filter(|file| file.is_file());
-        let file =
-            file.ok_or_else(|| usage(format!("the program {} does not exist, or is not a file", path.display())))?;
+        let hint = if real.description.has_images() { "; an image needs its tag, as in store:latest" } else { "" };
+        let file = file
+            .ok_or_else(|| usage(format!("the program {} does not exist, or is not a file{hint}", path.display())))?;
         let name = name.unwrap_or_else(|| file.file_name().unwrap_or_default().to_string_lossy().into_owned());
         if files.iter().any(|(earlier, _)| *earlier == name) {
             return Err(usage(format!("{option} names two files for {name}; a run uses only one")));

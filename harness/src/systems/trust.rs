@@ -113,12 +113,17 @@ fn shown(launch: &Launch) -> String {
     if let Some(real) = launch.real.as_ref().filter(|_| launch.is_described()) {
         let command = |words: &[String]| words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
         let commands = real.commands().map(command).collect::<Vec<_>>().join("; ");
-        return in_one_line(&(commands + &with_files(real.chosen_files())));
+        return in_one_line(&(commands + &with_files(real.chosen_files()) + &in_images(launch)));
     }
     let set = launch.environment.iter().map(|(name, value)| format!("{name}={}", quoted(value)));
     let program = quoted(&launch.program.display().to_string());
     let words: Vec<String> = set.chain([program]).chain(launch.arguments.iter().map(|word| quoted(word))).collect();
-    in_one_line(&(words.join(" ") + &with_files(other_files(launch))))
+    in_one_line(&(words.join(" ") + &with_files(other_files(launch)) + &in_images(launch)))
+}
+
+fn in_images(launch: &Launch) -> String {
+    let images = Vec::from_iter(launch.images().iter().map(|(name, digest)| format!("{} {digest:.19}", quoted(name))));
+    if images.is_empty() { String::new() } else { format!(" (images: {})", images.join(", ")) }
 }
 
 fn with_files<'a>(files: impl Iterator<Item = &'a PathBuf>) -> String {
@@ -149,6 +154,7 @@ fn hash(launch: &Launch) -> String {
     launch.environment.iter().flat_map(|(name, value)| [name, value]).for_each(|word| add(OsStr::new(word)));
     launch.real.iter().filter_map(|real| real.own_text()).for_each(|text| add(OsStr::new(text)));
     other_files(launch).for_each(|file| add(file.as_os_str()));
+    launch.images().values().for_each(|digest| add(OsStr::new(digest)));
     format!("{:x}", hash.finalize())
 }
 

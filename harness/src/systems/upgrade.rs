@@ -49,6 +49,7 @@ impl System {
 
     /// A real system with the new files. What they leave alone stays as in the old version.
     fn upgraded(&self, described: &Real, command: &NodeCommand) -> Result<Real> {
+        let described = &with_new_images(described, command)?;
         let old = real::chosen_files("--bin", described, command.files())?;
         let new = real::chosen_files("--upgrade-to", described, new_files(described, command))?;
         real::with_files(self.name, described, &new)?;
@@ -87,8 +88,13 @@ impl System {
     /// The roles that start one of the new programs; none if the system has no roles.
     fn upgraded_roles(&self, command: &NodeCommand) -> Vec<&str> {
         let Some(described) = self.real() else { return Vec::new() };
-        let names = new_files(described, command).into_iter().filter_map(|(name, _)| name);
-        let roles: BTreeSet<&str> = names.flat_map(|name| described.roles_using(&name)).collect();
+        let files = new_files(described, command).into_iter().filter(|(_, value)| !described.takes_as_image(value));
+        let mut roles: BTreeSet<&str> =
+            files.filter_map(|(name, _)| name).flat_map(|name| described.roles_using(&name)).collect();
+        // The start of a run reports what is wrong with an image.
+        if let Ok(new) = real::with_images("--upgrade-to", described, &new_files(described, command)) {
+            roles.extend(described.roles_with_other_images(&new));
+        }
         roles.into_iter().collect()
     }
 
@@ -138,7 +144,8 @@ impl Launch {
     pub(crate) fn version_texts(&self) -> Result<BTreeMap<String, String>> {
         let Some(new) = self.upgrade.as_deref() else { return Ok(BTreeMap::new()) };
         let said = |launch: &Self| Some(launch.real.as_ref()?.identity()["version"].as_str()?.to_owned());
-        let texts = match said(self).zip(said(new)).and_then(|(old, new)| first_difference(&old, &new)) {
+        let lines = said(self).zip(said(new)).and_then(|(old, new)| first_difference(&old, &new));
+        let texts = match lines.or_else(|| other_images(self.real.as_ref()?, new.real.as_ref()?)) {
             Some(lines) => lines,
             None => {
                 let mut files = self.programs().into_iter().zip(new.programs());
@@ -148,6 +155,12 @@ impl Launch {
             }
         };
         Ok(["old", "new"].map(str::to_owned).into_iter().zip(texts).collect())
+    }
+
+    /// The digest of each of its images, by the name that the description or the user gave it.
+    pub(crate) fn images(&self) -> BTreeMap<String, String> {
+        let all = self.real.iter().flat_map(|real| real.image_identities());
+        all.filter_map(|(name, image)| Some((name, image["content"].as_str()?.to_owned()))).collect()
     }
 
     /// The files of its programs.
@@ -211,6 +224,9 @@ fn new_files(described: &Real, command: &NodeCommand) -> Vec<(Option<String>, Pa
     let named = |(name, file): (Option<String>, PathBuf)| {
         let own = |file: &PathBuf| Some(file.file_name()?.to_string_lossy().into_owned());
         let name = name.or_else(|| match &command.files()[..] {
+            [(name, _)] if described.takes_as_image(&file) => name.clone(),
+            _ if described.takes_as_image(&file) => None,
+            [(_, old)] if described.takes_as_image(old) => own(&file),
             [(name, old)] if !is_listed(&file) => name.clone().or_else(|| own(old)),
             _ => own(&file),
         });
@@ -219,10 +235,28 @@ fn new_files(described: &Real, command: &NodeCommand) -> Vec<(Option<String>, Pa
     command.new_version().iter().flat_map(NodeCommand::files).map(named).collect()
 }
 
+/// A real system with the images of the new version, and with those of the old one that these leave alone.
+fn with_new_images(described: &Real, command: &NodeCommand) -> Result<Real> {
+    // The programs of a description without images come from one image, or from the host.
+    let old = if described.description.has_images() { command.files() } else { Vec::new() };
+    real::with_images("--upgrade-to", &real::with_images("--bin", described, &old)?, &new_files(described, command))
+}
+
 /// The first lines in which two outputs of a `version` command differ.
 fn first_difference(old: &str, new: &str) -> Option<[String; 2]> {
     let short = |line| abridged(line, TEXT_MAX);
     old.split("; ").map(short).zip(new.split("; ").map(short)).find(|(old, new)| old != new).map(Into::into)
+}
+
+/// An image that only the old version has, and one that only the new one has, each with the beginning of its digest.
+fn other_images(old: &Real, new: &Real) -> Option<[String; 2]> {
+    let only = |ours: &Real, other: &Real| {
+        let others = other.image_identities();
+        let (name, image) = ours.image_identities().into_iter().find(|(name, _)| !others.contains_key(name))?;
+        let digest = image["content"].as_str()?.trim_start_matches("sha256:");
+        Some(format!("{} ({digest:.8})", abridged(name.rsplit('/').next()?, TEXT_MAX)))
+    };
+    Some([only(old, new)?, only(new, old)?])
 }
 
 /// `v2/store (5f3a90c1)`

@@ -1,7 +1,8 @@
-//! What nodes run on: the proxy between processes, machines with their network, and disks.
+//! What nodes run on: the proxy between processes, machines with their network, disks, and images.
 
 pub(crate) mod clock;
 pub mod disk;
+pub(crate) mod images;
 pub mod machines;
 pub mod proxy;
 mod seccomp;

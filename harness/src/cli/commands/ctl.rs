@@ -13,6 +13,7 @@ use crate::config::durations::parse_us;
 use crate::host::exit::{Exit, UsageError, usage};
 use crate::host::files::by_short_path;
 use crate::host::relay::Relay;
+use crate::testbed::images::beside;
 use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE, line};
 
 /// Sends the request, prints the reply, and returns the exit code.
@@ -33,7 +34,10 @@ fn ask(args: &CtlArgs) -> Result<u8> {
         // Each machine has its own pids.
         let folder = tempfile::tempdir_in(socket.parent().unwrap_or(Path::new(".")))?.path().to_owned();
         let name = folder.file_name().unwrap_or_default().to_string_lossy();
-        request["command"] = json!(relay.command(&args.command, &format!("{CONTROL_INSIDE}/{name}")));
+        // An image may have no shell, so the pipes are opened outside.
+        request.as_object_mut().map(|fields| fields.remove("in"));
+        let command = beside(args.within.as_deref(), args.command.clone());
+        request["command"] = json!(relay.command(&command, &format!("{CONTROL_INSIDE}/{name}")));
         relay.begin(&folder, None).context("failed to connect the command")?;
     }
     (&stream).write_all(&line(&request)).context("failed to send the request")?;
@@ -65,8 +69,11 @@ fn request(args: &CtlArgs) -> Result<Value> {
     let CtlArgs { what, words, length, to, on, command, .. } = args;
     let wrong = |form: &str| Err(usage(format!("write `temblor ctl {form}`")));
     let request = match (what.as_str(), words.as_slice()) {
-        ("exec", [node]) if !command.is_empty() => json!({ "op": "exec", "node": node, "command": command }),
+        ("exec", [node]) if !command.is_empty() => {
+            json!({ "op": "exec", "node": node, "command": command, "in": args.within })
+        }
         ("exec", _) => return wrong("exec NODE -- COMMAND"),
+        _ if args.within.is_some() => return Err(usage("only exec takes --in".to_owned())),
         _ if !command.is_empty() => return Err(usage("only exec takes a command".to_owned())),
         ("status" | "heal" | "stop", []) => json!({ "op": what }),
         ("status" | "heal" | "stop", _) => return wrong(what),

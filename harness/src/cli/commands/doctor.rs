@@ -35,7 +35,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
     die_of_panics();
     let mut checks = block_on(with_nodes())?;
     checks.extend(examine(&probe, &args.out));
-    checks.extend([doctor::machines(&machines), doctor::disks(), doctor::clocks()]);
+    checks.extend([doctor::machines(&machines), doctor::disks(), doctor::clocks(), doctor::images(&args.out)]);
     let nodes = nodes_allowed();
     let works = !checks.iter().any(Diagnosis::prevents_runs);
     if args.json {

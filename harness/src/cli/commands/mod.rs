@@ -72,7 +72,10 @@ pub(super) fn begin_on_cluster(verb: &ClusterVerb) -> u8 {
 
 fn contained(work: impl FnOnce() -> Exit) -> u8 {
     match ContainmentMode::from_environment() {
-        Ok(mode) => contain(mode, || work().code()),
+        Ok(mode) => {
+            crate::testbed::images::start_helper();
+            contain(mode, || work().code())
+        }
         Err(text) => {
             note(&format!("error: {text}"));
             Exit::Usage.code()
@@ -106,6 +109,7 @@ fn execute_with(cli: Cli, flags: &Flags) -> Exit {
         Verb::Campaign(args) => campaign::campaign(&args),
         Verb::Merge(args) => merge::merge(&args),
         Verb::Regressions(args) => regressions::regressions(&args),
+        Verb::Prune(args) if flags.prunes_images => prune::images(&args),
         Verb::Prune(args) => prune::prune(&args),
         Verb::Diff(args) => diff::diff(&args),
         Verb::Completions(args) => shell::completions(&args),

@@ -1,5 +1,6 @@
 //! `temblor new`: creates a node, or the description of a system, to start from.
 
+pub(crate) mod compose;
 mod system;
 
 use std::fs;
@@ -82,8 +83,11 @@ fn lin_kv(language: Language) -> Template {
 pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => node(args),
-        NewWhat::System(args) if flags.is_library => system::library(args),
-        NewWhat::System(args) => system::system(args, flags.test.as_deref()),
+        NewWhat::System(args) if flags.system.is_library => system::library(args),
+        NewWhat::System(args) => match &flags.system.from {
+            Some(from) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
+            None => system::system(args, flags.system.test.as_deref()),
+        },
     }
 }
 

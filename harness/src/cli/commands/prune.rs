@@ -1,4 +1,4 @@
-//! `temblor prune`: deletes old runs from a results folder, except for violations.
+//! `temblor prune`: deletes old runs from a results folder, except for violations; or images from the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_text};
 use crate::host::text::counted;
 use crate::store::folder::stamp;
+use crate::testbed::images;
 
 /// The length of the date at the beginning of a folder's name: `20261124T081500Z`.
 const STAMP: usize = 16;
@@ -51,6 +52,17 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
         String::new()
     };
     note(&format!("{} {verb}, {} left{kept}", counted(gone, "folder", "folders"), folders.len() - gone));
+    Ok(Exit::Clean)
+}
+
+/// Deletes the images that no run is using.
+pub(super) fn images(args: &PruneArgs) -> Result<Exit> {
+    let age = Duration::from_micros(args.older_than.unwrap_or(0));
+    let gone = images::prune(|used| used.elapsed().unwrap_or_default() >= age, args.dry_run)?;
+    gone.iter().try_for_each(|path| answer(&format!("{}\n", path.display())))?;
+    let (_, count, _) = images::cache_usage()?;
+    let (verb, left) = if args.dry_run { ("would go", count.saturating_sub(gone.len())) } else { ("gone", count) };
+    note(&format!("{} {verb}, {left} left", counted(gone.len(), "image", "images")));
     Ok(Exit::Clean)
 }
 

@@ -6,6 +6,7 @@
 mod clocks;
 mod cores;
 mod disks;
+mod images;
 mod kernel;
 mod limits;
 mod machines;
@@ -23,6 +24,7 @@ use crate::host::containment::Probe;
 
 pub(crate) use clocks::clocks;
 pub(crate) use disks::disks;
+pub(crate) use images::images;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 

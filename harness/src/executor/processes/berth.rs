@@ -15,7 +15,8 @@ use crate::testbed::clock::WallClock;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::served::ServedDisk;
-use crate::testbed::machines::{self, BOOT_VARIABLE, Blueprint, Namespace, Program, address, boot_id};
+use crate::testbed::images::WritableLayers;
+use crate::testbed::machines::{self, BOOT_VARIABLE, Blueprint, HOSTS_VARIABLE, Namespace, Program, address, boot_id};
 
 /// The variable that tells adapters and commands the workload.
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
@@ -26,6 +27,8 @@ pub struct Berth<'a> {
     blueprint: PathBuf,
     /// The variables of the user that must not reach it.
     unset: Vec<OsString>,
+    /// The host names of all machines that have some of their own, as JSON.
+    hosts: String,
     disk: Option<&'a ServedDisk>,
     clock: Option<&'a WallClock>,
     /// Decides its boot id.
@@ -53,6 +56,7 @@ impl<'a> Berth<'a> {
             if mark.exists() {
                 disk.inspect(|disk| disk.erase());
                 Directory::new(&data).clear()?;
+                WritableLayers::of(&logs, name).erase()?;
             }
             let is_new = disk.map_or_else(is_empty, ServedDisk::is_empty);
             std::fs::create_dir_all(&data)?;
@@ -63,7 +67,8 @@ impl<'a> Berth<'a> {
             }
             blueprint.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
             disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&blueprint.data))?;
-            return Ok(Some(Self { unset: real.unset(), disk, ..Self::begin(network, plan.seed, node, &blueprint)? }));
+            let (unset, hosts) = (real.unset(), serde_json::to_string(&real.hosts(&plan.nodes))?);
+            return Ok(Some(Self { unset, hosts, disk, ..Self::begin(network, plan.seed, node, &blueprint)? }));
         }
         let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
         let blueprint = Blueprint {
@@ -82,7 +87,7 @@ impl<'a> Berth<'a> {
         let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
         std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
         let (network, seed) = (network.begin_life(node)?, mix(seed, &[node as u64]));
-        Ok(Self { network, blueprint: path, unset: Vec::new(), disk: None, clock: None, seed })
+        Ok(Self { network, blueprint: path, unset: Vec::new(), hosts: String::new(), disk: None, clock: None, seed })
     }
 
     /// The same, with a clock of its own if there is one.
@@ -98,7 +103,7 @@ impl<'a> Berth<'a> {
     /// The command that starts the machine.
     pub fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("machine").arg(self.blueprint);
+        command.arg("machine").arg(self.blueprint).env(HOSTS_VARIABLE, self.hosts);
         command.env(BOOT_VARIABLE, boot_id(u128::from(self.seed) << 64 | u128::from(mix(self.seed, &[0]))));
         for name in self.unset {
             command.env_remove(name);

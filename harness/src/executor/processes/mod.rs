@@ -13,6 +13,7 @@ mod disks;
 mod dispatch;
 mod events;
 mod interrupts;
+mod layers;
 mod log_times;
 mod logs;
 mod network;
@@ -332,7 +333,8 @@ impl Machine<'_> {
         let traced = self.network.trace_failure();
         let unmatched = self.unmatched_leader_texts();
         // Thousands of continued runs hold, so their caller keeps the files of the others.
-        let unkept = if continuation.is_some() { Vec::new() } else { self.keep_files() };
+        let mut unkept = if continuation.is_some() { Vec::new() } else { self.keep_files() };
+        unkept.extend(self.remove_layers());
         continuation.into_iter().for_each(|continuation| continuation.recorded = self.take_recorded());
         let mut troubles =
             [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();

@@ -63,16 +63,7 @@ impl<'a> Machine<'a> {
                 let bites = self.network.reset(fault, &links);
                 self.notify(order::Event::Bitten { fault, bites });
             }
-            Order::Damage { fault, node, kind, mut synced } => {
-                let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
-                let files = match self.disks.of(node) {
-                    Some(disk) => {
-                        disk.damage(fault, &kind, self.conductor.aim_of(fault).and_then(|aim| aim.file.as_deref()))
-                    }
-                    None => inflict(&kind, &mut directory, &mut synced),
-                };
-                self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
-            }
+            Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
                 _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind, None))
@@ -100,6 +91,18 @@ impl<'a> Machine<'a> {
             }
             Order::Weigh => self.weigh(),
         }
+    }
+
+    fn damage(&mut self, fault: u32, node: usize, kind: &Kind, mut synced: order::Synced) {
+        let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
+        let mut files = match self.disks.of(node) {
+            Some(disk) => disk.damage(fault, kind, self.conductor.aim_of(fault).and_then(|aim| aim.file.as_deref())),
+            None => inflict(kind, &mut directory, &mut synced),
+        };
+        if matches!(kind, Kind::Wipe { .. }) {
+            files.extend(self.wipe_layers(node));
+        }
+        self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
     }
 
     /// Tells the conductor how late the harness and the nodes were.

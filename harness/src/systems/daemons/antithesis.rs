@@ -10,11 +10,14 @@ use temblor_workloads::chance::mix;
 use toml::Spanned;
 
 use super::Real;
+use super::containers::{Placement, Within};
 use super::description::duration;
+use super::site::{Life, Site, Written};
 use super::test_commands::{Manner, Test, When, usual_limit};
 use crate::host::text::quoted_path;
+use crate::testbed::images::Image;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SDK_VARIABLE, STOP_FAULTS};
-use crate::testbed::machines::seen_inside;
+use crate::testbed::machines::{Program, seen_inside};
 
 /// The property that judges the assertions.
 pub(crate) const ASSERTIONS_HOLD: &str = "assertions-hold";
@@ -28,6 +31,9 @@ const PREFIXES: [(&str, When, Manner); 7] = [
     ("eventually_", When::After, Manner::Eventually),
     ("finally_", When::After, Manner::Finally),
 ];
+/// Where an image has its test commands, and the name of its container.
+const IN_IMAGE: &str = "/opt/antithesis/test/v1";
+const COMPANION: &str = "antithesis";
 /// The most parallel drivers at a time.
 const WIDTH_MAX: u64 = 4;
 
@@ -37,6 +43,10 @@ const WIDTH_MAX: u64 = 4;
 pub(crate) struct Antithesis {
     /// A folder of test commands, or of such folders.
     pub tests: Option<String>,
+    /// The image that has this folder, or the daemon whose image has it.
+    pub image: Option<Spanned<String>>,
+    #[serde(rename = "in")]
+    pub within: Within,
     /// Where they run, as for a test.
     pub on: Option<Spanned<String>>,
     #[serde(deserialize_with = "duration")]
@@ -48,7 +58,8 @@ pub(crate) struct Antithesis {
 
 impl Default for Antithesis {
     fn default() -> Self {
-        Self { tests: None, on: None, limit: usual_limit(), environment: BTreeMap::new(), setup_event: true }
+        let (tests, image, within, on, environment) = Default::default();
+        Self { tests, image, within, on, limit: usual_limit(), environment, setup_event: true }
     }
 }
 
@@ -73,7 +84,9 @@ pub(super) fn key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<A
         }
 
         fn visit_map<M: serde::de::MapAccess<'de>>(self, map: M) -> Result<Self::Value, M::Error> {
-            Antithesis::deserialize(serde::de::value::MapAccessDeserializer::new(map)).map(Some)
+            let mut key = Antithesis::deserialize(serde::de::value::MapAccessDeserializer::new(map))?;
+            key.tests = key.tests.or_else(|| key.image.as_ref().or(key.within.as_ref()).map(|_| IN_IMAGE.to_owned()));
+            Ok(Some(key))
         }
     }
     deserializer.deserialize_any(Visitor)
@@ -94,6 +107,32 @@ impl Real {
         all.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
+    /// The container in which the test commands run, if this node has it. As at that service, its entrypoint runs first.
+    pub(super) fn companion(&self, site: &Site<'_>, names: &[String]) -> std::io::Result<Option<Program>> {
+        let Some(key) = self.description.antithesis.as_ref().filter(|key| key.image.is_some()) else { return Ok(None) };
+        let (role, which) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
+        let mut nodes = self.description.nodes_of(role, names).into_iter().enumerate();
+        if !nodes.any(|(nth, node)| which.has(nth) && names[node] == site.node) {
+            return Ok(None);
+        }
+        let placement = Placement { image: key.image.as_ref(), ..Placement::default() };
+        let written =
+            Written { name: COMPANION, command: &[], environment: &key.environment, placement, life: Life::Companion };
+        site.program(&written, self.sdk_environment(site.logs, site.node, COMPANION).into_iter().collect()).map(Some)
+    }
+
+    /// The image that has the test commands, if one does.
+    fn image_of_tests(&self, key: &Antithesis) -> Result<Option<std::sync::Arc<Image>>, String> {
+        let (role, _) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
+        let mut daemons = self.description.daemons_in_all_forms(&self.description.roles[role]).into_iter();
+        let of_daemon = key.within.as_ref().and_then(|name| daemons.find(|of| of.name == *name.get_ref())?.image);
+        key.image
+            .as_ref()
+            .or(of_daemon.as_ref())
+            .map(|image| self.image(image).map_err(|error| format!("{error:#}")))
+            .transpose()
+    }
+
     /// The test commands of the run with this seed. They are of one template, with one `first_` and at most one singleton driver.
     pub(super) fn test_commands(&self, seed: u64) -> Result<Vec<Test>, String> {
         let Some((key, folder)) = self.description.antithesis.as_ref().and_then(|key| Some((key, key.tests.as_ref()?)))
@@ -101,7 +140,8 @@ impl Real {
             return Ok(Vec::new());
         };
         let drawn = |what: u64, count: usize| (mix(seed, &[what]) % count.max(1) as u64) as usize;
-        let mut templates = templates(Path::new(&self.own_words().fill(folder)))?;
+        let image = self.image_of_tests(key)?;
+        let mut templates = templates(Path::new(&self.own_words().fill(folder)), image.as_deref())?;
         let mut tests = templates.swap_remove(drawn(0, templates.len()));
         let one_of = |what, tests: &[Test], is_meant: &dyn Fn(&Test) -> bool| {
             let meant = Vec::from_iter(tests.iter().filter(|test| is_meant(test)));
@@ -120,6 +160,7 @@ impl Real {
         });
         for test in &mut tests {
             (test.on, test.limit, test.environment) = (key.on.clone(), key.limit, key.environment.clone());
+            test.within = key.image.as_ref().map(|_| Spanned::new(0..0, COMPANION.to_owned())).or(key.within.clone());
             test.copies = (test.manner == Manner::Parallel).then(|| 1 + drawn(4, WIDTH_MAX as usize));
         }
         Ok(tests)
@@ -127,13 +168,14 @@ impl Real {
 }
 
 /// The templates in a folder, which may itself be one.
-fn templates(folder: &Path) -> Result<Vec<Vec<Test>>, String> {
+fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, String> {
     if !folder.is_absolute() {
         return Err(format!("has the relative path {} in antithesis.tests; write {{here}}/...", folder.display()));
     }
-    let own = commands(folder)?;
-    let below = entries(folder)?.into_iter().filter(|entry| entry.is_dir() && own.is_empty());
-    let mut templates = below.map(|folder| Ok((commands(&folder)?, folder))).collect::<Result<Vec<_>, String>>()?;
+    let own = commands(folder, image)?;
+    let below = entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_dir() && own.is_empty());
+    let mut templates =
+        below.map(|folder| Ok((commands(&folder, image)?, folder))).collect::<Result<Vec<_>, String>>()?;
     templates.push((own, folder.to_owned()));
     templates.retain(|(tests, _)| !tests.is_empty());
     match templates.iter().find(|(tests, _)| tests.iter().all(|test| test.when != When::During)) {
@@ -146,14 +188,14 @@ fn templates(folder: &Path) -> Result<Vec<Vec<Test>>, String> {
     }
 }
 
-fn commands(folder: &Path) -> Result<Vec<Test>, String> {
+fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
     let mut tests = Vec::new();
-    for file in entries(folder)?.into_iter().filter(|entry| entry.is_file()) {
+    for file in entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_file()) {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let Some((_, when, manner)) = PREFIXES.into_iter().find(|(prefix, ..)| name.starts_with(prefix)) else {
             continue;
         };
-        if file.metadata().is_ok_and(|facts| facts.permissions().mode() & 0o111 == 0) {
+        if on_host(&file, image).metadata().is_ok_and(|facts| facts.permissions().mode() & 0o111 == 0) {
             return Err(format!("needs {name}, which is not executable; try chmod +x {}", quoted_path(&file)));
         }
         let mut test = Test::new(&name, vec![file.to_string_lossy().into_owned()], when);
@@ -163,10 +205,15 @@ fn commands(folder: &Path) -> Result<Vec<Test>, String> {
     Ok(tests)
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries =
-        fs::read_dir(folder).map_err(|error| format!("can't read its tests in {}: {error}", folder.display()))?;
-    let mut entries = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+/// Where a path lies that may be one of an image.
+fn on_host(path: &Path, image: Option<&Image>) -> PathBuf {
+    image.map_or_else(|| path.to_owned(), |image| image.find(path).unwrap_or_default())
+}
+
+fn entries(folder: &Path, image: Option<&Image>) -> Result<Vec<PathBuf>, String> {
+    let entries = fs::read_dir(on_host(folder, image))
+        .map_err(|error| format!("can't read its tests in {}: {error}", folder.display()))?;
+    let mut entries = Vec::from_iter(entries.flatten().map(|entry| folder.join(entry.file_name())));
     entries.sort();
     Ok(entries)
 }

@@ -83,6 +83,8 @@ pub struct Real {
     pub(super) folder: Option<PathBuf>,
     /// The files that take the places of some of its `programs`, if another version was chosen.
     pub(super) chosen: BTreeMap<String, PathBuf>,
+    /// The files of those that come from an image, if one was chosen in their place.
+    pub(super) in_image: BTreeMap<String, PathBuf>,
     /// What exactly it is, once that was asked.
     pub(super) identity: OnceLock<Value>,
     /// The Python that has its modules, once that was looked for.
@@ -110,8 +112,8 @@ impl Real {
     }
 
     fn new(description: Description, text: String, folder: Option<PathBuf>) -> Self {
-        let (chosen, identity, python) = Default::default();
-        Self { description, text, folder, chosen, identity, python }
+        let (chosen, in_image, identity, python) = Default::default();
+        Self { description, text, folder, chosen, in_image, identity, python }
     }
 
     /// Whether its description is the user's own file.

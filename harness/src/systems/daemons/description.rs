@@ -12,9 +12,11 @@ use temblor_workloads::workloads;
 use toml::{Spanned, Table, Value};
 
 use super::antithesis::Antithesis;
+use super::containers::{Ready, Within};
 use super::features::{Disk, Rate, Support};
 use super::guarantees::{DiskError, Lock, Majority};
 use super::mistakes::{near, of_reader};
+use super::nodes::ListedNode;
 use super::roles::{MemberCommands, Role, RoleTable, SetupStep, TOP, some_duration};
 use super::test_commands::{Script, Test};
 use super::upgrades::Upgrade;
@@ -96,7 +98,13 @@ pub struct Description {
     #[serde(default = "no_adapter")]
     pub adapter: Adapter,
     /// Without an adapter: the command that shows whether a node is ready.
-    pub(super) ready: Option<Spanned<Vec<String>>>,
+    pub(super) ready: Option<Spanned<Ready>>,
+    /// What each of these nodes has of its own.
+    #[serde(default)]
+    pub(super) node: Vec<ListedNode>,
+    /// Whether each of them starts when the one before it is ready.
+    #[serde(default)]
+    pub(super) in_turn: bool,
     /// The roles that start before these nodes.
     pub(super) after: Option<Spanned<Value>>,
     /// The commands that change its members.
@@ -161,6 +169,8 @@ pub struct File {
     /// More content for every node except the first.
     #[serde(default)]
     pub others: String,
+    /// A file or a folder of the host that is copied, in place of a text.
+    pub(super) source: Option<String>,
     /// Its permissions.
     #[serde(default, deserialize_with = "mode")]
     pub(crate) mode: Option<u32>,
@@ -181,6 +191,17 @@ pub struct Prepare {
     /// On every node, before those.
     #[serde(default)]
     pub(crate) all: Vec<String>,
+    /// These are as for a daemon. Its volumes are those of the first daemon.
+    #[serde(default)]
+    pub(super) environment: BTreeMap<String, String>,
+    pub(super) image: Option<Spanned<String>>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) user: Option<String>,
+    pub(super) folder: Option<String>,
+    #[serde(default)]
+    pub(super) data: Vec<String>,
+    #[serde(default)]
+    pub(super) file: Vec<File>,
     #[serde(skip, default = "top")]
     pub(crate) role: String,
 }
@@ -191,8 +212,22 @@ pub struct Prepare {
 pub struct Process {
     /// Its name in logs.
     pub name: String,
-    /// The program and its arguments.
+    /// The program and its arguments. With an image, it replaces that image's command.
+    #[serde(default)]
     pub command: Vec<String>,
+    /// The image in which it runs, and what differs from that image's settings.
+    pub(super) image: Option<Spanned<String>>,
+    pub(super) entrypoint: Option<Vec<String>>,
+    pub(super) user: Option<String>,
+    pub(super) folder: Option<String>,
+    #[serde(rename = "stop-signal")]
+    pub(super) stop_signal: Option<String>,
+    /// The paths of the image that lie on the node's disk, beside its volumes.
+    #[serde(default)]
+    pub(super) data: Vec<String>,
+    /// The files that it finds in the image.
+    #[serde(default)]
+    pub(super) file: Vec<File>,
     /// Environment variables.
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
@@ -226,6 +261,9 @@ pub(crate) struct Action {
     pub name: Spanned<String>,
     /// The program and its arguments.
     pub command: Vec<String>,
+    /// The daemon in whose container it runs.
+    #[serde(rename = "in")]
+    pub within: Within,
     /// The nodes that it is for.
     #[serde(default)]
     pub on: setting::Role,
@@ -336,7 +374,9 @@ impl Description {
             return Err(Mistake::at(module, "write the name that a script imports, up to its first dot"));
         }
         self.check_tests()?;
+        self.check_nodes(text)?;
         self.check_commands(text)?;
+        self.check_containers(text)?;
         self.check_workloads()?;
         let is_bundled = |name: &&Spanned<String>| self.own_workload(name.get_ref()).is_none();
         let names = self.adapter.asks.iter().chain(self.promises.keys());

@@ -32,13 +32,17 @@ impl Real {
         let programs = self.description.programs.iter().filter_map(|name| self.located(name));
         // An unreadable one is not the first thing to report: the run can't begin.
         let programs: Vec<Value> = programs.filter_map(|path| info::program(&path).ok()).collect();
-        json!({
+        let mut identity = json!({
             "version": self.version(),
             "programs": programs,
             "description": info::hash(self.text.as_bytes()),
             "adapter": self.adapter(),
             "notable": self.notable(),
-        })
+        });
+        if self.description.has_images() {
+            identity["images"] = json!(self.image_identities());
+        }
+        identity
     }
 
     /// For each daemon, the texts whose lines help to explain a violation.
@@ -57,8 +61,19 @@ impl Real {
         if !self.chosen.is_empty() && PACKAGE_MANAGERS.contains(&file_name(program)) {
             return None;
         }
-        let mut command = Command::new(self.located(program)?);
-        command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words())));
+        // A script of the description can only speak of the host.
+        let is_on_host =
+            !self.in_image.is_empty() && !self.in_image.keys().any(|its| file_name(its) == file_name(program));
+        let in_image = self.in_main_image(&self.description.version);
+        if in_image.is_some() && (is_on_host || !info::is_temblor()) {
+            return None;
+        }
+        let mut command =
+            Command::new(in_image.as_ref().map_or_else(|| self.located(program), |of| Some(of[0].clone().into()))?);
+        match &in_image {
+            Some(words) => command.args(&words[1..]),
+            None => command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words()))),
+        };
         // Java says it on stderr.
         let said = output_of(self.prepared(command)).map(|(out, err)| out + &err)?;
         let said = String::from_iter(said.chars().take(SAID_MAX));

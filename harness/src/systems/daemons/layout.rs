@@ -46,6 +46,8 @@ pub(crate) struct RoleLayout {
     pub has_daemons: bool,
     /// Whether a command shows that they are ready.
     pub has_ready: bool,
+    /// Whether each of them starts when the one before it is ready.
+    pub in_turn: bool,
     /// The positions of the roles that have to be ready and set up before it starts.
     pub after: Vec<usize>,
     /// The fewest members that it needs.
@@ -149,7 +151,8 @@ impl Description {
             nodes: self.nodes_of(at, names),
             serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
             has_daemons: self.processes_of(role).next().is_some(),
-            has_ready: !role.ready.is_empty(),
+            has_ready: role.all_ready().any(|ready| !ready.command.is_empty()),
+            in_turn: role.in_turn,
             after: (0..self.roles.len()).filter(|other| role.after.contains(&self.roles[*other].name)).collect(),
             min_members: role.membership.as_ref().map_or(0, |commands| commands.min_members),
             adds: role.membership.as_ref().is_some_and(|commands| !commands.add.is_empty()),

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf, absolute};
-use std::{env, fs, io};
+use std::sync::LazyLock;
+use std::{env, io};
 
-use super::description::Process;
+use super::containers::Placement;
+use super::description::{Prepare, Process};
 use super::folders::expanded;
 use super::forbidden::Forbidden;
-use super::roles::Role;
+use super::roles::{MemberCommands, Role};
+use super::site::{Life, Site, Written};
 use super::words::Words;
 use super::{Claims, MemberView, Real};
 use crate::testbed::machines::{Blueprint, EXITED, Program, address, seen_inside};
@@ -24,6 +25,10 @@ const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 const HERE: &str = "TEMBLOR_HERE";
 /// The variable with the paths that tests name, so that their machine sees them.
 const PATHS: &str = "TEMBLOR_PATHS";
+/// The same for the cache of images.
+const IMAGES: &str = "TEMBLOR_IMAGES";
+/// A command that succeeds.
+static ALWAYS: LazyLock<Vec<String>> = LazyLock::new(|| vec!["true".to_owned()]);
 /// The script of a node without an adapter. Its arguments are the command that shows whether the node is ready.
 const STAND_IN: &str = r#"read -r init
 until [ $# = 0 ] || (cd "$TEMBLOR_DATA_DIR" && exec "$@") >&2 </dev/null; do sleep 0.2; done
@@ -75,56 +80,67 @@ impl Real {
         data: PathBuf,
         logs: PathBuf,
     ) -> io::Result<Blueprint> {
-        let (description, Membership { names, node, is_new }) = (&self.description, cluster);
+        let Membership { names, node, is_new } = cluster;
         let (role, here) = (self.role(&names[node]), self.unpack(&logs)?);
         let is_first = self.members(role, names, view, node).first() == Some(&node);
         let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
+        let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
         if is_new {
             let outside = self.words(cluster, view, &data, &here);
-            for file in description.file.iter().filter(|file| file.role == role.name) {
-                let text = format!("{}{}", file.text, if is_first { "" } else { &file.others });
-                // Daemons start in the data directory, so that is what a relative path means.
-                write(&data.join(outside.fill(&file.path)), &self.with_chosen(&text, &words), file.mode)?;
-            }
+            // Daemons start in the data directory, so that is what a relative path means.
+            self.files_on(names, node).try_for_each(|file| site.write(file, &data.join(outside.fill(&file.path))))?;
         }
         let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
-        let program = |name: &str, command: &[String], base, own: &BTreeMap<String, String>| {
-            self.program(name, command, with_first(base, renamed.as_deref()), own, &words)
-        };
-        let preparations = description.prepare.iter().filter(|prepare| is_new && prepare.role == role.name);
-        let preparations = (1..).zip(preparations).flat_map(|(number, prepare)| {
-            let commands = [&prepare.all, if is_first { &prepare.first } else { &prepare.others }];
-            commands.into_iter().filter(|command| !command.is_empty()).map(move |command| (number, command))
-        });
-        let prepare = |(number, command): (usize, &Vec<String>)| {
-            program(&format!("prepare-{number}"), command, self.environment(), &BTreeMap::new())
-        };
-        let daemon = |(_, of): (usize, &Process)| {
+        let base = |environment| with_first(environment, renamed.as_deref());
+        let (written, mut daemons) = (self.daemons_on(names, node), Vec::new());
+        for of in &written {
             let joined = if view.joined.contains_key(&node) { &of.joined[..] } else { &[] };
-            let mut environment = self.environment();
-            environment.extend(self.sdk_environment(&logs, &names[node], &of.name));
-            program(&of.name, &[&of.command[..], joined].concat(), environment, &of.environment)
-        };
+            let (name, command, placement) = (&*of.name, &[&of.command[..], joined].concat(), of.placement());
+            let mut environment = base(self.environment());
+            environment.extend(self.sdk_environment(&logs, &names[node], name));
+            let daemon = Written { name, command, environment: &of.environment, placement, life: Life::Daemon };
+            daemons.push(site.program(&daemon, environment)?);
+        }
+        daemons.extend(self.companion(&site, names)?);
+        let preparations =
+            self.preparations(&site, written.first().map_or("", |of| &of.name), &base(self.environment()))?;
         let mut adapter = match &role.adapter {
-            Some(adapter) => program("adapter", &adapter.command, self.environment_of(role), &adapter.environment),
-            // A machine sees only those folders of /tmp that it names, and its actions may need the description's.
-            None => stand_in(program(
-                "ready",
-                &role.ready,
-                self.environment_of(role),
-                &[(HERE.to_owned(), "{here}".to_owned())].into(),
-            )),
+            Some(of) => self.program("adapter", &of.command, base(self.environment_of(role)), &of.environment, &words),
+            None => {
+                let ready = self.ready_of(names, node);
+                let mut environment = base(self.environment_of(role));
+                // A machine sees only those folders of /tmp that it names, and its actions may need the description's.
+                environment.insert(HERE.to_owned(), words.fill("{here}"));
+                stand_in(
+                    site.program(
+                        &Written::once("ready", &ready.command, Placement::within(&ready.within)),
+                        environment,
+                    )?,
+                )
+            }
         };
         adapter.environment.extend(self.paths_of_tests().map(|paths| (PATHS.to_owned(), words.fill(&paths))));
-        Ok(Blueprint {
-            name: names[node].clone(),
-            hosts: names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect(),
-            preparations: preparations.map(prepare).collect(),
-            daemons: description.processes_of(role).map(daemon).collect(),
-            adapter,
-            data,
-            logs,
-        })
+        let roots =
+            self.description.images().filter_map(|image| Some(self.image(image).ok()?.root().display().to_string()));
+        adapter.environment.extend(roots.last().map(|root| (IMAGES.to_owned(), root)));
+        let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
+        Ok(Blueprint { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
+    }
+
+    /// What runs before the first start of a node whose first daemon has this name.
+    fn preparations(&self, site: &Site<'_>, daemon: &str, base: &BTreeMap<String, String>) -> io::Result<Vec<Program>> {
+        let role = &self.role(site.node).name;
+        let all = self.description.prepare.iter().filter(|prepare| site.is_new && prepare.role == *role);
+        let commands =
+            (1..).zip(all).flat_map(|(number, of)| of.commands(site.is_first).map(move |it| (number, of, it)));
+        let program = |(number, of, command): (usize, &Prepare, &Vec<String>)| {
+            let (name, life) = (&format!("prepare-{number}"), Life::Preparation(daemon));
+            site.program(
+                &Written { name, command, environment: &of.environment, placement: of.placement(), life },
+                base.clone(),
+            )
+        };
+        commands.map(program).collect()
     }
 
     /// An operator's command on a node with this data directory. It gets the adapter's environment.
@@ -137,22 +153,35 @@ impl Real {
     ) -> io::Result<Program> {
         let (description, role) = (&self.description, self.role(&cluster.names[cluster.node]));
         let changes = role.membership.as_ref();
+        let of_members = |command: fn(&MemberCommands) -> &Vec<String>| {
+            changes.map(|of| (command(of), Placement::within(&of.within)))
+        };
+        let step = if let AdminCommand::Setup(step) = which { description.setup.get(*step) } else { None };
         let (name, command) = match which {
             AdminCommand::Action(name) => {
                 let action =
                     description.action.iter().find(|action| action.name.get_ref() == name && action.role == role.name);
-                (format!("action-{name}"), action.map(|action| &action.command))
+                (format!("action-{name}"), action.map(|action| (&action.command, Placement::within(&action.within))))
             }
-            AdminCommand::Setup(step) => {
-                (format!("setup-{}", step + 1), description.setup.get(*step).map(|step| &step.command))
+            AdminCommand::Setup(at) => {
+                (format!("setup-{}", at + 1), step.map(|step| (&step.command, step.placement())))
             }
-            AdminCommand::Upgrade(key) => (format!("upgrade-{key}"), description.upgrade.command(key)),
-            AdminCommand::Ready => ("ready".to_owned(), Some(&role.ready)),
-            AdminCommand::Remove => ("member-remove".to_owned(), changes.map(|of| &of.remove)),
-            AdminCommand::Add => ("member-add".to_owned(), changes.map(|of| &of.add)),
-            AdminCommand::Promote => ("member-promote".to_owned(), changes.map(|of| &of.promote)),
+            AdminCommand::Upgrade(key) => {
+                let placement = Placement::within(&description.upgrade.within);
+                (format!("upgrade-{key}"), description.upgrade.command(key).map(|command| (command, placement)))
+            }
+            AdminCommand::Ready => {
+                let ready = self.ready_of(cluster.names, cluster.node);
+                // Other nodes of its role have one.
+                let command = if ready.command.is_empty() { &*ALWAYS } else { &ready.command };
+                ("ready".to_owned(), Some((command, Placement::within(&ready.within))))
+            }
+            AdminCommand::Remove => ("member-remove".to_owned(), of_members(|of| &of.remove)),
+            AdminCommand::Add => ("member-add".to_owned(), of_members(|of| &of.add)),
+            AdminCommand::Promote => ("member-promote".to_owned(), of_members(|of| &of.promote)),
         };
-        let command = command.ok_or_else(|| io::Error::other(format!("the description has no command for {name}")))?;
+        let (command, placement) =
+            command.ok_or_else(|| io::Error::other(format!("the description has no command for {name}")))?;
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
         let mut words = self
@@ -163,11 +192,15 @@ impl Real {
         if changes.is_some() {
             words = words.with("peer.generation", view.generation(peer).to_string());
         }
-        let (mut base, none) = (self.client_environment(role, logs)?, BTreeMap::new());
-        if matches!(which, AdminCommand::Setup(_)) {
-            base.extend(self.sdk_environment(logs, &cluster.names[cluster.node], &name));
+        let (mut base, node) = (self.client_environment(role, logs)?, &cluster.names[cluster.node]);
+        let adapter = role.adapter.as_ref().filter(|_| placement.is_on_host());
+        let mut own = adapter.map(|adapter| adapter.environment.clone()).unwrap_or_default();
+        if let Some(step) = step {
+            base.extend(self.sdk_environment(logs, node, &name));
+            own.extend(step.environment.clone());
         }
-        Ok(self.program(&name, command, base, role.adapter.as_ref().map_or(&none, |of| &of.environment), &words))
+        let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
+        site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)
     }
 
     /// The environment of an operator or a test on a node of this role.
@@ -285,12 +318,4 @@ fn with_first(mut environment: BTreeMap<String, String>, folder: Option<&Path>) 
 fn stand_in(mut ready: Program) -> Program {
     ready.command.splice(..0, ["/bin/sh", "-c", STAND_IN, "ready"].map(str::to_owned));
     ready
-}
-
-fn write(path: &Path, text: &str, mode: Option<u32>) -> io::Result<()> {
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder)?;
-    }
-    fs::write(path, text)?;
-    mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode)))
 }

@@ -90,7 +90,11 @@ impl Real {
 
     /// Where a program or a file that it needs is.
     pub fn located(&self, name: &str) -> Option<PathBuf> {
-        self.chosen.get(name).cloned().or_else(|| search(&self.own_words().fill(name), &self.environment()))
+        self.in_image
+            .get(name)
+            .or(self.chosen.get(name))
+            .cloned()
+            .or_else(|| search(&self.own_words().fill(name), &self.environment()))
     }
 
     /// The path of its first daemon.
@@ -117,24 +121,30 @@ impl Real {
             ));
         }
         let none = BTreeMap::new();
-        let prepared = description.prepare.iter().flat_map(|prepare| [&prepare.all, &prepare.first, &prepare.others]);
-        let prepared = prepared.map(|command| (command, self.environment(), &none));
-        let daemons = description.process.iter().map(|of| (&of.command, self.environment(), &of.environment));
+        let prepared = description.prepare.iter().filter(|prepare| prepare.image.is_none());
+        let prepared =
+            prepared.flat_map(|of| [&of.all, &of.first, &of.others].map(|command| (command, &of.environment)));
+        let prepared = prepared.map(|(command, own)| (command, self.environment(), own));
+        let daemons = Vec::from_iter(description.all_daemons().filter(|daemon| daemon.image.is_none()));
+        let daemons = daemons.iter().map(|of| (&of.command, self.environment(), &of.environment));
+        let is_on_host =
+            |command: &&Vec<String>| description.commands_of_clients().any(|its| std::ptr::eq(its, *command));
         let clients = description.roles.iter().enumerate().flat_map(|(at, role)| {
             let (adapter, actions) =
                 (role.adapter.as_ref(), description.action.iter().filter(|of| of.role == role.name));
             let steps =
                 description.setup.iter().filter(move |step| description.place_of(step).is_ok_and(|(its, _)| its == at));
-            let commands = (adapter.map(|adapter| &adapter.command).into_iter().chain([&role.ready]))
+            let commands = (adapter.map(|adapter| &adapter.command).into_iter())
+                .chain(role.all_ready().map(|ready| &ready.command))
                 .chain(actions.map(|action| &action.command))
                 .chain(steps.map(|step| &step.command))
                 .chain(role.membership.iter().flat_map(|of| [&of.remove, &of.add, &of.promote]))
                 .chain(description.upgrade.commands().filter(move |_| at == 0));
             let own = adapter.map_or(&none, |adapter| &adapter.environment);
-            commands.map(move |command| (command, self.environment_of(role), own))
+            commands.filter(is_on_host).map(move |command| (command, self.environment_of(role), own))
         });
         // A relative path counts from the folder of its test.
-        let tests = description.test.iter().filter(|test| !is_relative(&test.command[0]));
+        let tests = description.test.iter().filter(|of| of.placement().is_on_host() && !is_relative(&of.command[0]));
         let tests = tests.map(|test| (&test.command, self.adapter_environment(), &test.environment));
         let unstartable =
             prepared.chain(daemons).chain(clients).chain(tests).find_map(|(command, mut environment, own)| {

@@ -10,9 +10,11 @@ use temblor_workloads::workloads::TESTS;
 use toml::{Spanned, Value};
 
 use super::Description;
+use super::containers::{Ready, Within};
 use super::description::{Action, Adapter, File, Prepare, Process, duration, faulty};
 use super::features::check_name;
 use super::mistakes::near;
+use super::nodes::ListedNode;
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
@@ -40,7 +42,9 @@ pub(super) struct RoleTable {
     process: Vec<Process>,
     action: Vec<Action>,
     adapter: Option<Adapter>,
-    ready: Option<Spanned<Vec<String>>>,
+    ready: Option<Spanned<Ready>>,
+    node: Vec<ListedNode>,
+    in_turn: bool,
     membership: Option<Spanned<MemberCommands>>,
 }
 
@@ -57,6 +61,8 @@ pub(crate) struct MemberCommands {
     pub promote: Vec<String>,
     #[serde(default = "two")]
     pub min_members: usize,
+    #[serde(rename = "in")]
+    pub within: Within,
 }
 
 /// A command that runs once for the cluster.
@@ -65,7 +71,19 @@ pub(crate) struct MemberCommands {
 pub(crate) struct SetupStep {
     /// Its role and which of the nodes: `db.first`.
     pub on: Option<Spanned<String>>,
+    #[serde(default)]
     pub command: Vec<String>,
+    #[serde(default)]
+    pub environment: BTreeMap<String, String>,
+    /// The daemon in whose container it runs; or an image of its own, with the keys of a daemon.
+    #[serde(rename = "in")]
+    pub within: Within,
+    pub image: Option<Spanned<String>>,
+    pub entrypoint: Option<Vec<String>>,
+    pub user: Option<String>,
+    pub folder: Option<String>,
+    #[serde(default)]
+    pub file: Vec<File>,
     /// How long it is retried, in us.
     #[serde(default, deserialize_with = "some_duration")]
     pub limit: Option<u64>,
@@ -100,7 +118,10 @@ pub(crate) struct Role {
     pub each: BTreeMap<String, String>,
     pub adapter: Option<Adapter>,
     /// The command that shows whether a node without an adapter is ready.
-    pub ready: Vec<String>,
+    pub ready: Ready,
+    /// Its first nodes, if they differ, and whether each starts when the one before it is ready.
+    pub listed: Vec<ListedNode>,
+    pub in_turn: bool,
     pub membership: Option<MemberCommands>,
     /// The length of the longest chain of roles that start before it.
     pub depth: usize,
@@ -116,6 +137,7 @@ impl RoleTable {
             || self.ready.is_some()
             || self.faulty.is_some()
             || self.min_nodes.is_some()
+            || !self.node.is_empty()
     }
 }
 
@@ -244,17 +266,22 @@ impl Description {
                 ("[[action]]", !self.action.is_empty()),
                 ("[membership]", self.membership.is_some()),
                 ("ready", self.ready.is_some()),
+                ("[[node]]", !self.node.is_empty()),
+                ("in-turn", self.in_turn),
             ];
             let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(None) };
             let message = format!("{key} at the top level belongs to no node; move it into a role");
             return Err(near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message));
         }
         check_ready(self.ready.as_ref(), adapter.is_some())?;
+        let listed = count_of(&self.node);
         Ok(Some(Role {
             name: TOP.to_owned(),
-            nodes: self.nodes,
-            min_nodes: self.min_nodes,
-            max_nodes: self.max_nodes,
+            nodes: self.nodes.or(listed),
+            min_nodes: self.min_nodes.or(listed),
+            max_nodes: self.max_nodes.or(listed),
+            listed: std::mem::take(&mut self.node),
+            in_turn: self.in_turn,
             faulty: self.model.faulty,
             after: self.after.iter().flat_map(names).flatten().collect(),
             each: std::mem::take(&mut self.each),
@@ -272,11 +299,14 @@ impl Description {
         self.prepare.extend(table.prepare.into_iter().map(|prepare| Prepare { role: name.clone(), ..prepare }));
         self.process.extend(table.process.into_iter().map(|process| Process { role: name.clone(), ..process }));
         self.action.extend(table.action.into_iter().map(|action| Action { role: name.clone(), ..action }));
+        let listed = count_of(&table.node);
         self.roles.push(Role {
             name,
-            nodes: table.nodes.map(Spanned::into_inner).or(table.min_nodes).or(Some(1)),
-            min_nodes: table.min_nodes,
-            max_nodes: table.max_nodes,
+            nodes: table.nodes.map(Spanned::into_inner).or(listed).or(table.min_nodes).or(Some(1)),
+            min_nodes: table.min_nodes.or(listed),
+            max_nodes: table.max_nodes.or(listed),
+            listed: table.node,
+            in_turn: table.in_turn,
             faulty: table.faulty.unwrap_or(usual),
             after: table.after.iter().flat_map(names).flatten().collect(),
             each: table.each,
@@ -350,10 +380,18 @@ fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tes
     if let Some(nodes) = table.nodes.as_ref().filter(|nodes| !sizes.contains(nodes.get_ref())) {
         return Err(Mistake::at(nodes, format!("{text} can have {} to {} nodes", sizes.start(), sizes.end())));
     }
+    if table.node.len() > NODES_MAX.into() {
+        return refused(format!("{text} can have at most {NODES_MAX} nodes"));
+    }
     check_ready(table.ready.as_ref(), table.adapter.is_some())
 }
 
-fn check_ready(ready: Option<&Spanned<Vec<String>>>, has_adapter: bool) -> Result<(), Mistake> {
+/// The size of a role that lists its nodes.
+fn count_of(listed: &[ListedNode]) -> Option<u16> {
+    Some(u16::try_from(listed.len()).unwrap_or(u16::MAX)).filter(|count| *count > 0)
+}
+
+fn check_ready(ready: Option<&Spanned<Ready>>, has_adapter: bool) -> Result<(), Mistake> {
     match ready {
         Some(ready) if has_adapter => {
             Err(Mistake::at(ready, "these nodes are ready when their adapter answers `init`; remove `ready`"))

@@ -9,9 +9,11 @@ use temblor_workloads::workloads::TESTS;
 use toml::Spanned;
 
 use super::commands::is_relative;
-use super::description::duration;
+use super::containers::Within;
+use super::description::{File, duration};
 use super::features::check_name;
 use super::roles::Which;
+use super::site::{Site, Written};
 use super::{Description, MemberView, Membership, Real};
 use crate::config::diagnostic::Mistake;
 use crate::systems::launch::Launch;
@@ -32,7 +34,16 @@ pub(crate) const LIMIT_MAX_US: u64 = temblor_workloads::plan::TIME_MAX_US;
 pub(crate) struct Test {
     /// Entries with one name are one test at different times.
     pub name: Spanned<String>,
+    #[serde(default)]
     pub command: Vec<String>,
+    /// The daemon in whose container it runs; or an image of its own, with the keys of a daemon.
+    #[serde(rename = "in")]
+    pub within: Within,
+    pub image: Option<Spanned<String>>,
+    pub entrypoint: Option<Vec<String>>,
+    pub user: Option<String>,
+    #[serde(default)]
+    pub file: Vec<File>,
     #[serde(default)]
     pub when: When,
     /// Its role and which of the nodes, as for a set-up step; a client machine if absent.
@@ -124,7 +135,24 @@ impl Test {
     pub(crate) fn new(name: &str, command: Vec<String>, when: When) -> Self {
         let (name, (on, copies, folder, environment, manner)) =
             (Spanned::new(0..0, name.to_owned()), Default::default());
-        Self { name, command, when, on, copies, judges: Some(true), limit: LIMIT_MAX_US, folder, environment, manner }
+        let ((within, image, entrypoint, user, file), judges, limit) = (Default::default(), Some(true), LIMIT_MAX_US);
+        Self {
+            name,
+            command,
+            within,
+            image,
+            entrypoint,
+            user,
+            file,
+            when,
+            on,
+            copies,
+            judges,
+            limit,
+            folder,
+            environment,
+            manner,
+        }
     }
 
     pub(crate) fn judging(self, judges: bool) -> Self {
@@ -134,7 +162,9 @@ impl Test {
     fn check(&self) -> Result<(), Mistake> {
         let name = check_name(&self.name)?;
         let why = match self.copies {
-            _ if self.command.first().is_none_or(String::is_empty) => "has no command".to_owned(),
+            _ if self.command.first().is_none_or(String::is_empty) && self.image.is_none() => {
+                "has no command".to_owned()
+            }
             _ if !(1..=LIMIT_MAX_US).contains(&self.limit) => "needs a limit above 0, and of at most a year".to_owned(),
             _ if self.judges == Some(false) && self.when != When::During => {
                 "always judges, unless it has when = \"during\"".to_owned()
@@ -142,7 +172,7 @@ impl Test {
             _ if self.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) => {
                 "has a relative folder; write {here}/... or an absolute one".to_owned()
             }
-            _ if is_relative(&self.command[0]) && self.folder.is_none() => {
+            _ if self.placement().is_on_host() && is_relative(&self.command[0]) && self.folder.is_none() => {
                 format!("starts {}, a relative path; write {{here}}/... or give it a `folder`", self.command[0])
             }
             Some(_) if self.when != When::During => "can have copies only with when = \"during\"".to_owned(),
@@ -218,7 +248,7 @@ impl Real {
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Self {
         let mut real = self.clone();
         let description = &mut real.description;
-        description.antithesis.iter_mut().for_each(|key| key.tests = None);
+        description.antithesis.iter_mut().for_each(|key| (key.tests, key.image) = (None, None));
         description.test = vec![test];
         description.add_clients();
         description.add_workload_of_tests();
@@ -268,12 +298,15 @@ impl Real {
         base.extend(self.sdk_environment(logs, &names[cluster.node], &format!("test-{name}@{id}")));
         // Whoever types a command on a server wants what its operator has.
         let own = role.adapter.as_ref().map(|adapter| &adapter.environment).filter(|_| test.when == When::Script);
-        let mut program =
-            self.program(&format!("test-{name}"), &test.command, base, own.unwrap_or(&test.environment), &words);
+        let (node, name) = (&names[cluster.node], &format!("test-{name}"));
+        let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
+        let written = Written::once(name, &test.command, test.placement());
+        let mut program = site.program(&Written { environment: own.unwrap_or(&test.environment), ..written }, base)?;
         if test.when == When::Script {
             program.command.clone_from(&test.command);
         }
         let folder = match (&test.folder, test.when) {
+            _ if !test.placement().is_on_host() => "/".into(),
             (Some(folder), When::Script) => folder.into(),
             (None, When::Script) => seen_inside(logs, &data),
             (folder, _) => folder.as_ref().map_or(here, |folder| words.fill(folder).into()),

@@ -19,6 +19,9 @@ pub(crate) struct Upgrade {
     /// How long each of these commands is retried, in us.
     #[serde(deserialize_with = "some_duration")]
     pub limit: Option<u64>,
+    /// The daemon in whose container they run.
+    #[serde(rename = "in")]
+    pub within: super::containers::Within,
 }
 
 impl Upgrade {

@@ -49,8 +49,13 @@ impl Real {
                 .with(&format!("{prefix}majority"), (members.len() / 2 + 1).to_string())
         };
         let named_roles = || description.roles.iter().filter(|_| description.has_roles());
-        let shared =
+        let mut shared =
             named_roles().fold(Words::default(), |words, role| of_role(role, &format!("{}.", role.name), words));
+        // A name that several nodes have means the first.
+        for (at, host) in (0..names.len()).rev().flat_map(|at| self.hosts_of(names, at).map(move |host| (at, host))) {
+            shared = shared.with(&format!("{host}.address"), address(at).to_string());
+        }
+        let shared = if description.has_braces() { shared.with("brace", "{") } else { shared };
         let of_node = |at: usize| {
             let role = self.role(&names[at]);
             let words = of_role(role, "", shared.clone())
@@ -58,6 +63,8 @@ impl Real {
                 .with("number", self.number(names, at).to_string())
                 .with("address", address(at).to_string())
                 .with("address6", address6(at).to_string());
+            let host = || self.hosts_of(names, at).next().unwrap_or(&names[at]);
+            let words = if description.lists_nodes() { words.with("host", host()) } else { words };
             let words = if description.has_roles() { words.with("role", &role.name) } else { words };
             if role.membership.is_some() { words.with("generation", view.generation(at).to_string()) } else { words }
         };

@@ -27,6 +27,7 @@ impl Description {
 /// Applies a variant to a description: its values replace the old ones, but commands are appended to those of the process or action
 /// with the same name, texts to the file with the same path, and tests to the others.
 fn merge(table: &mut Table, changes: &Table) {
+    extend_listed(table, changes);
     for (key, change) in changes {
         match (table.get_mut(key), change) {
             (Some(Value::Table(old)), Value::Table(new)) if key == "role" => merge_roles(old, new),
@@ -39,6 +40,16 @@ fn merge(table: &mut Table, changes: &Table) {
             _ => drop(table.insert(key.clone(), change.clone())),
         }
     }
+}
+
+/// A node with a command of its own gets the further arguments of its role's first process too.
+fn extend_listed(table: &mut Table, changes: &Table) -> Option<()> {
+    let first = table.get("process")?.get(0)?.get("name")?;
+    let change = changes.get("process")?.as_array()?.iter().find(|change| change.get("name") == Some(first))?;
+    let more = change.get("command")?.as_array()?;
+    let nodes = table.get_mut("node")?.as_array_mut()?.iter_mut();
+    nodes.filter_map(|node| node.get_mut("command")?.as_array_mut()).for_each(|words| words.extend(more.clone()));
+    Some(())
 }
 
 /// The same for each role.

@@ -71,8 +71,18 @@ impl Description {
         );
         let has_tests = self.has_tests() || self.variant.values().any(|changes| changes.contains_key("test"));
         known.extend(["seed", "junit"].map(str::to_owned).into_iter().filter(|_| has_tests));
+        // Only descriptions with the keys for images or listed nodes have these words.
+        known.extend(self.lists_nodes().then(|| "host".to_owned()));
+        let hosts = self.roles.iter().flat_map(|role| &role.listed).flat_map(|node| node.hosts());
+        known.extend(hosts.map(|host| format!("{host}.address")));
+        known.extend(self.has_braces().then(|| "brace".to_owned()));
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
         misspelt(text, &known, &roles).or_else(|| self.misplaced(text)).map_or(Ok(()), Err)
+    }
+
+    /// Whether `{brace}` stands for an opening brace.
+    pub(super) fn has_braces(&self) -> bool {
+        self.lists_nodes() || self.has_images()
     }
 
     /// The first list that a role uses without having it.
@@ -82,7 +92,7 @@ impl Description {
             let files =
                 self.file.iter().filter(|file| file.role == role.name).flat_map(|file| [&file.text, &file.others]);
             let adapter = role.adapter.iter().flat_map(|of| of.command.iter().chain(of.environment.values()));
-            let mut words = daemons.chain(files).chain(adapter).chain(&role.ready).flat_map(|written| {
+            let mut words = daemons.chain(files).chain(adapter).chain(&role.ready.command).flat_map(|written| {
                 in_braces(written)
                     .filter(|(at, _)| !written[..*at].ends_with('$'))
                     .map(move |(_, word)| (written, word))

@@ -81,6 +81,8 @@ impl Namespace {
         for (setting, value) in [("addr_gen_mode", "1"), ("router_solicitations", "0"), ("accept_ra", "0")] {
             let _ = fs::write(format!("/proc/sys/net/ipv6/conf/default/{setting}"), value);
         }
+        // As in Docker, anybody may listen on port 80.
+        let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
         Ok(Self(File::open("/proc/thread-self/ns/net")?.into()))
     }
 

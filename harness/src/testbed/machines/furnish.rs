@@ -1,7 +1,9 @@
 //! Turns a process into a machine: a user who is not root, a host name, and separate files where daemons would otherwise meet.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
@@ -24,10 +26,12 @@ const PLAIN: &str = "/tmp/temblor-nodes";
 /// The longest name that it keeps, in bytes.
 const PLAIN_MAX: usize = 70;
 
+/// The variable with the host names that some machines have beside their names, as JSON.
+pub(crate) const HOSTS_VARIABLE: &str = "TEMBLOR_HOSTS";
 /// The variable with a machine's boot id.
 pub(crate) const BOOT_VARIABLE: &str = "TEMBLOR_BOOT_ID";
 /// Where programs read it. Some stores trust their unsynced pages as long as it stays the same.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+pub(crate) const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The boot id for this random number, as the kernel writes one: a UUID of version 4.
 pub(crate) fn boot_id(bits: u128) -> String {
@@ -49,13 +53,15 @@ pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
 /// Moves this process into new namespaces: user, mounts, host name, shared memory and, for its children, processes. It already
 /// has its network.
 pub fn part() -> Result<(), Refusal> {
-    let ((uid, gid), inside) = ((geteuid().as_raw(), getegid().as_raw()), user_inside());
-    let namespaces = CloneFlags::CLONE_NEWUSER
-        | CloneFlags::CLONE_NEWPID
-        | CloneFlags::CLONE_NEWNS
-        | CloneFlags::CLONE_NEWUTS
-        | CloneFlags::CLONE_NEWIPC;
-    unshare(namespaces).map_err(|error| Refusal::of("create a user namespace", error))?;
+    let namespaces =
+        CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC;
+    become_user(user_inside(), namespaces)
+}
+
+/// Moves this process into these new namespaces, and into one that has only this user and group.
+pub(crate) fn become_user(inside: (u32, u32), namespaces: CloneFlags) -> Result<(), Refusal> {
+    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    unshare(CloneFlags::CLONE_NEWUSER | namespaces).map_err(|error| Refusal::of("create a user namespace", error))?;
     let write = |file: &str, text: String| {
         let path = format!("/proc/self/{file}");
         fs::write(&path, text).map_err(|error| Refusal::of(&format!("write {path}"), error))
@@ -67,7 +73,8 @@ pub fn part() -> Result<(), Refusal> {
 
 /// Gives the machine its name and its own files. Its first process calls this.
 pub fn furnish(blueprint: &Blueprint) -> Result<(), Refusal> {
-    sethostname(&blueprint.name).map_err(|error| Refusal::of("set the host name", error))?;
+    let own = own_hosts().remove(&blueprint.name).and_then(|hosts| hosts.into_iter().next());
+    sethostname(own.as_ref().unwrap_or(&blueprint.name)).map_err(|error| Refusal::of("set the host name", error))?;
     own_files(blueprint).map_err(|(path, error)| Refusal::of(&format!("mount {}", path.display()), error))
 }
 
@@ -164,8 +171,18 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn hosts(blueprint: &Blueprint) -> String {
-    let others: String = blueprint.hosts.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
-    format!("127.0.0.1 localhost\n{others}")
+    let own = own_hosts();
+    let line = |(name, address): (&String, &Ipv4Addr)| {
+        // A name that the description gives to one machine must not lead to another.
+        let usual = Some(name).filter(|name| own.values().all(|hosts| !hosts.contains(name)));
+        let names = Vec::from_iter(own.get(name).into_iter().flatten().chain(usual).map(String::as_str));
+        format!("{address} {}\n", names.join(" "))
+    };
+    format!("127.0.0.1 localhost\n{}", String::from_iter(blueprint.hosts.iter().map(line)))
+}
+
+fn own_hosts() -> BTreeMap<String, Vec<String>> {
+    std::env::var(HOSTS_VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default()
 }
 
 /// The system's users, with the same name for this user in every machine, because databases name their first user after it.

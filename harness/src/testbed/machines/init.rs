@@ -24,7 +24,7 @@ use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
 
 use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, SDK_VARIABLE, VARIABLE};
-use super::furnish::{BOOT_VARIABLE, furnish, part, seen_inside};
+use super::furnish::{BOOT_VARIABLE, HOSTS_VARIABLE, furnish, part, seen_inside};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::refusal::Refusal;
 use super::supervisor::Supervisor;
@@ -173,6 +173,7 @@ fn command(program: &Program) -> Command {
         .env_remove(VARIABLE)
         .env_remove(DISK_VARIABLE)
         .env_remove(BOOT_VARIABLE)
+        .env_remove(HOSTS_VARIABLE)
         .env_remove(CLOCK_VARIABLE)
         .envs(&program.environment);
     command

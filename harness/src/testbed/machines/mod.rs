@@ -44,7 +44,7 @@ pub use refusal::Refusal;
 pub use switchboard::{Losses, SwitchboardSettings};
 pub use trial::{examine, examine_contained};
 
-pub(crate) use furnish::{BOOT_VARIABLE, boot_id};
+pub(crate) use furnish::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, boot_id};
 pub(crate) use furnish::{seen_inside, user_inside};
 pub(crate) use init::EXITED;
 pub(crate) use init::ended_daemon;

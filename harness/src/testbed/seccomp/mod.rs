@@ -63,21 +63,32 @@ impl Call {
     }
 }
 
+/// Lets the calls that change an owner or an identity succeed and do nothing, in this process and its future descendants.
+pub(crate) fn ignore_changes_of_identity() -> io::Result<()> {
+    use libc::{SYS_fchown, SYS_fchownat, SYS_setgid, SYS_setgroups, SYS_setregid, SYS_setresgid};
+    let mut calls = vec![SYS_fchown, SYS_fchownat, SYS_setgid, SYS_setgroups, SYS_setregid, SYS_setresgid];
+    calls.extend([libc::SYS_setresuid, libc::SYS_setreuid, libc::SYS_setuid]);
+    #[cfg(target_arch = "x86_64")]
+    calls.extend([libc::SYS_chown, libc::SYS_lchown]);
+    apply(&Vec::from_iter(calls.into_iter().map(|number| Rule::ignore(Abi::Native, number))), 0).map(drop)
+}
+
+/// Adds a filter to this process. Returns what the kernel does.
+fn apply(rules: &[Rule], flags: libc::c_ulong) -> io::Result<libc::c_long> {
+    let mut code = filter::compile(rules)?;
+    let program = libc::sock_fprog { len: code.len().try_into().map_err(io::Error::other)?, filter: code.as_mut_ptr() };
+    // Without SPEC_ALLOW, older kernels slow the programs down with their defences against speculation.
+    let flags = flags | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+    // SAFETY: `program` and the code that it points to are valid for reads during the call.
+    let done = unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program) };
+    Ok(Errno::result(done)?)
+}
+
 impl Listener {
     /// Applies the rules to this process and its future descendants. It must never make such a call itself, because nobody
     /// would answer. This needs `CAP_SYS_ADMIN` in its user namespace.
     pub fn install(rules: &[Rule], signals: Signals) -> io::Result<Self> {
-        let mut code = filter::compile(rules)?;
-        let program =
-            libc::sock_fprog { len: code.len().try_into().map_err(io::Error::other)?, filter: code.as_mut_ptr() };
-        let install = |flags: libc::c_ulong| {
-            // Without SPEC_ALLOW, older kernels slow the programs down with their defences against speculation.
-            let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
-            // SAFETY: `program` and the code that it points to are valid for reads during the call.
-            Errno::result(unsafe {
-                libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)
-            })
-        };
+        let install = |flags: libc::c_ulong| apply(rules, flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER);
         let fd = match signals {
             Signals::Interrupt => install(0),
             Signals::Wait => install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0)),

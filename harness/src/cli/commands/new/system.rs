@@ -141,18 +141,7 @@ fn with_test(
     (command, test): (&[String], &str),
     values: &[(&str, String)],
 ) -> Result<Exit> {
-    let is_plain = |c: char| c.is_alphanumeric() || " -_./:=,@+{}".contains(c);
-    let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
-    let needs_shell = !test.chars().all(is_plain) || words.first().is_none_or(|word| word.contains('='));
-    let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
-    let mut keys = format!(
-        "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
-        list(&words),
-        list(&[placed_in(folder, ".")?])
-    );
-    if test.contains("pytest") {
-        keys += "\nenvironment = { PYTEST_ADDOPTS = \"--junitxml={junit}\" }";
-    }
+    let keys = test_keys(folder, test)?;
     let ready = |port| {
         format!(r#"ready = ["bash", "-c", "exec 2>&- 3<>/dev/tcp/{{address}}/{port}"]  # succeeds when a node serves"#)
     };
@@ -182,14 +171,31 @@ fn with_test(
     Ok(Exit::Clean)
 }
 
+/// The keys of a `[[test]]` that runs a command which was typed here, for a description in `folder`.
+pub(super) fn test_keys(folder: &Path, test: &str) -> Result<String> {
+    let is_plain = |c: char| c.is_alphanumeric() || " -_./:=,@+{}".contains(c);
+    let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
+    let needs_shell = !test.chars().all(is_plain) || words.first().is_none_or(|word| word.contains('='));
+    let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
+    let mut keys = format!(
+        "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
+        list(&words),
+        list(&[placed_in(folder, ".")?])
+    );
+    if test.contains("pytest") {
+        keys += "\nenvironment = { PYTEST_ADDOPTS = \"--junitxml={junit}\" }";
+    }
+    Ok(keys)
+}
+
 /// Replaces the placeholders of a template. The values are the user's text, so they are not searched again.
-fn filled(template: &str, values: &[(&str, String)]) -> String {
+pub(super) fn filled(template: &str, values: &[(&str, String)]) -> String {
     let Some(((placeholder, value), others)) = values.split_first() else { return template.to_owned() };
     template.split(placeholder).map(|part| filled(part, others)).collect::<Vec<_>>().join(value)
 }
 
 /// A path as one word for a shell, which no program takes for an option.
-fn argument(path: &Path) -> String {
+pub(super) fn argument(path: &Path) -> String {
     let path = path.display().to_string();
     quoted(&if path.starts_with('-') { format!("./{path}") } else { path })
 }
@@ -231,7 +237,7 @@ fn port(command: &[String]) -> Option<u16> {
 }
 
 /// Words as a list in TOML, without its brackets.
-fn list(words: &[String]) -> String {
+pub(super) fn list(words: &[String]) -> String {
     let words: Vec<String> = words.iter().map(|word| toml::Value::from(word.as_str()).to_string()).collect();
     words.join(", ")
 }

@@ -21,6 +21,8 @@ pub(super) fn import(folder: &Path, volume: &mut Volume) -> io::Result<Vec<Strin
         let ino = volume.create((*directory, name), facts.mode())?;
         if facts.is_dir() {
             directories.insert(path, ino);
+        } else if facts.is_symlink() {
+            volume.touch(ino)?.target = fs::read_link(path)?.into_os_string();
         } else {
             volume.write_mapped(ino, 0, &fs::read(path)?)?;
             paths.push(volume.path(ino));

@@ -1,0 +1,145 @@
+//! `temblor new system --from`: the description of a system, from its compose file (`harness/docs/compose.md`).
+//!
+//! Compose itself resolves the file to JSON. Its services are sorted into daemons, one-time jobs and the test. The daemons are grouped
+//! into roles, and the jobs are placed among those. Nothing is written until the result has been parsed as a description.
+
+mod checks;
+mod container;
+mod description;
+mod jobs;
+mod kinds;
+mod mounts;
+mod project;
+mod remarks;
+mod resolve;
+mod roles;
+mod sources;
+mod texts;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, anyhow};
+
+use self::checks::Workload;
+use self::description::Outline;
+use self::project::Project;
+use self::remarks::Remarks;
+use self::sources::{COPIES, Sources};
+use super::system::{argument, filled, list, test_keys};
+use super::write_all;
+use crate::cli::NewSystemArgs;
+use crate::cli::commands::{answer, schema};
+use crate::host::exit::{Exit, usage};
+use crate::host::paths::seen_from;
+use crate::host::text::{counted, suggested};
+use crate::systems::daemons::Description;
+
+const CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
+
+/// A description, and what its reader has to know.
+struct Translation {
+    text: String,
+    /// The number of nodes of each role.
+    sizes: Vec<(String, usize)>,
+    remarks: Remarks,
+}
+
+/// Creates the files, and prints what was guessed or dropped. Each of the `variables` is `NAME` or `NAME=VALUE`.
+pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, variables: &[String]) -> Result<Exit> {
+    let name = &args.name;
+    let folder = args.folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+    let mut remarks = Remarks::default();
+    let resolved = resolve::resolved(from, variables, &mut remarks)?;
+    let mut sources = Sources::new(from, &folder)?;
+    let refused = |why: String| usage(format!("{}: {why}", texts::one_line(&from.display().to_string())));
+    let project = project::read(resolved).map_err(|why| refused(texts::one_line(&why)))?;
+    let workload = match test {
+        None => Workload::Checks,
+        Some(test) if project.service(test).is_some() => Workload::Service(test.to_owned()),
+        Some(test) => {
+            check_command(test, &project).map_err(refused)?;
+            Workload::Command(test_keys(&folder, test)?)
+        }
+    };
+    let translation = translate(name, project, &workload, &mut sources, remarks);
+    let translation = translation.map_err(|why| refused(texts::one_line(&why)))?;
+    if let Err(mistake) = Description::parse(&translation.text, None) {
+        let place = mistake.span.and_then(|span| translation.text.get(span)).unwrap_or_default();
+        let why = texts::one_line(&format!("{} (at `{place}`)", mistake.message));
+        return Err(refused(format!("its translation is not a valid description: {why}")));
+    }
+    write(name, &folder, &translation, &sources)?;
+    answer(&report(&argument(&folder.join(format!("{name}.toml"))), &translation))?;
+    Ok(Exit::Clean)
+}
+
+/// Refuses a single word that is no program, since it was meant as a service.
+fn check_command(test: &str, project: &Project) -> Result<(), String> {
+    let is_word = test.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    if !is_word || resolve::program(test).is_some() {
+        return Ok(());
+    }
+    let meant = suggested(test, project.services.iter().map(|service| &*service.name));
+    Err(texts::one_line(&format!("--test {test} is neither one of its services nor a program in PATH{meant}")))
+}
+
+fn translate(
+    name: &str,
+    mut project: Project,
+    workload: &Workload,
+    sources: &mut Sources,
+    mut remarks: Remarks,
+) -> Result<Translation, String> {
+    kinds::sort(&mut project, workload.service(), &mut remarks)?;
+    mounts::locate(&mut project, sources);
+    jobs::share_volumes(&mut project, sources, &mut remarks);
+    project.check(&mut remarks)?;
+    let mut roles = roles::grouped(&project, &mut remarks)?;
+    let jobs = jobs::placed(&project, &mut roles, &mut remarks);
+    let outline = Outline { name, project: &project, roles: &roles, jobs: &jobs, workload };
+    let text = description::written(outline, sources, &mut remarks)?;
+    let sizes = roles.iter().map(|role| (role.name.clone(), role.nodes.len())).collect();
+    Ok(Translation { text, sizes, remarks })
+}
+
+/// Writes all files, or none.
+fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources) -> Result<()> {
+    let regressions = list(&[seen_from(folder, Path::new("regressions"))?.display().to_string()]);
+    let mut campaign = CAMPAIGN.to_owned();
+    if translation.sizes.iter().map(|(_, size)| size).sum::<usize>() == 1 {
+        // Nothing can part a node from itself.
+        campaign = campaign.replace("\"partition\", ", "").replace("partition,", "");
+    }
+    let campaign = filled(&campaign, &[("%NAME%", name.to_owned()), ("%REGRESSIONS%", regressions)]);
+    let files = [
+        (format!("{name}.toml"), translation.text.clone(), false),
+        ("campaign.toml".to_owned(), campaign, false),
+        ("description.schema.json".to_owned(), schema::DESCRIPTION.to_owned(), false),
+    ];
+    let copies = folder.join(COPIES);
+    if sources.has_copies() && copies.symlink_metadata().is_ok() {
+        let why = format!("{} already exists, and temblor never overwrites it; name another folder", copies.display());
+        return Err(usage(why));
+    }
+    let was_there = folder.exists();
+    write_all(folder, files.to_vec())?;
+    sources.copy(&copies).map_err(|why| {
+        // The first failure is the one to report.
+        let _ = fs::remove_dir_all(if was_there { &copies } else { folder });
+        files.iter().for_each(|(file, ..)| drop(fs::remove_file(folder.join(file))));
+        anyhow!(texts::one_line(&why))
+    })
+}
+
+fn report(description: &str, Translation { sizes, remarks, .. }: &Translation) -> String {
+    let roles = Vec::from_iter(sizes.iter().map(|(role, size)| format!("{role} ({})", counted(size, "node", "nodes"))));
+    format!(
+        "Wrote {description}, with {}.\n\n{}\
+         Run it first without faults, then search for bugs:\n\
+         \x20 temblor run {description} --nemesis none\n\
+         \x20 temblor run {description} --for 10m\n",
+        roles.join(", "),
+        remarks.printed()
+    )
+}

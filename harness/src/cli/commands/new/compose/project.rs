@@ -1,0 +1,432 @@
+//! The services of a resolved compose file. Each key is taken out as it is read, so whatever remains is known to be dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::kinds::Kind;
+use super::mounts::{self, Mount};
+use super::remarks::{Level, Remarks};
+use super::resolve::Resolved;
+use super::texts::mentions;
+
+/// The most services of a file.
+const SERVICES_MAX: usize = 200;
+/// The label by which a user corrects what a service is taken for.
+pub(super) const LABEL: &str = "temblor.as";
+
+/// A compose file.
+#[derive(Debug)]
+pub(super) struct Project {
+    pub name: String,
+    /// In the order of their names, with numbers by their values.
+    pub services: Vec<Service>,
+    /// The names of its networks in Docker, which are domains too.
+    pub networks: Vec<String>,
+    /// The fixed IPv4 subnets of its networks.
+    pub subnets: Vec<String>,
+    /// The variables that have no value.
+    unset: BTreeSet<String>,
+}
+
+/// A service. Its texts are as its container would get them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Service {
+    pub name: String,
+    pub kind: Kind,
+    pub image: String,
+    /// What its image is built from, as JSON.
+    pub build: Option<String>,
+    pub entrypoint: Option<Vec<String>>,
+    pub command: Option<Vec<String>>,
+    pub user: Option<String>,
+    pub folder: Option<String>,
+    pub stop_signal: Option<String>,
+    pub environment: BTreeMap<String, String>,
+    pub mounts: Vec<Mount>,
+    pub needs: BTreeMap<String, Condition>,
+    pub health: Option<Health>,
+    pub hostname: Option<String>,
+    /// Its other names, besides that of the service.
+    pub aliases: Vec<String>,
+    /// Its fixed IPv4 addresses.
+    pub addresses: Vec<String>,
+    /// Its TCP ports in the container.
+    pub ports: Vec<u16>,
+    pub replicas: usize,
+    /// The service whose network it uses.
+    pub beside: Option<String>,
+    /// Whether Docker would restart it even after an exit with 0.
+    pub always_restarts: bool,
+    pub has_terminal: bool,
+    /// Its profiles, if they are all off.
+    pub off_profiles: Option<Vec<String>>,
+    /// The value of [`LABEL`].
+    pub label: Option<String>,
+    /// The keys that would give it a part of the host.
+    pub refused: Vec<String>,
+    /// They count only if the service is kept.
+    pub remarks: Vec<(Level, String)>,
+    /// The names that it gives to others, each with a service or an address.
+    given_names: Vec<(String, String)>,
+}
+
+/// What a service waits for in another, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Condition {
+    Started,
+    Healthy,
+    Completed,
+}
+
+/// A health check.
+#[derive(Clone, Debug)]
+pub(super) struct Health {
+    pub command: Vec<String>,
+    /// How long Docker would wait for its first success, in seconds.
+    pub limit_s: u64,
+}
+
+/// The keys of an object that have not been read yet.
+pub(super) struct Keys {
+    /// The path to the object, for errors.
+    place: String,
+    rest: Map<String, Value>,
+}
+
+/// Reads a resolved file.
+pub(super) fn read(mut resolved: Resolved) -> Result<Project, String> {
+    undouble(&mut resolved.json);
+    let services = resolved.json["services"].as_object().filter(|services| !services.is_empty());
+    let services = services.ok_or("it has no services")?;
+    if services.len() > SERVICES_MAX {
+        return Err(format!("it has {} services, and the limit is {SERVICES_MAX}", services.len()));
+    }
+    let name = resolved.json["name"].as_str().unwrap_or("compose").to_owned();
+    let services = services.iter().map(|(service, json)| read_service(&name, service, json, &resolved));
+    let mut services = services.collect::<Result<Vec<_>, _>>()?;
+    services.sort_by_cached_key(|service| by_numbers(&service.name));
+    let networks = resolved.json["networks"].as_object().into_iter().flat_map(Map::values);
+    let ranges = networks.clone().filter_map(|network| network["ipam"]["config"].as_array()).flatten();
+    let subnets = ranges.filter_map(|range| range["subnet"].as_str()).filter(|subnet| subnet.contains('.'));
+    let networks = networks.filter_map(|network| Some(network["name"].as_str()?.to_owned())).collect();
+    let mut project =
+        Project { name, services, networks, subnets: subnets.map(str::to_owned).collect(), unset: resolved.unset };
+    project.give_names();
+    mounts::inherit(&mut project.services);
+    for service in &project.services {
+        if let Some(other) = service.beside.as_ref().filter(|other| project.service(other).is_none()) {
+            return Err(format!("services.{}.network_mode: there is no service {other}", service.name));
+        }
+    }
+    Ok(project)
+}
+
+impl Project {
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.name == name)
+    }
+
+    /// Refuses what no node can have, and passes on the remarks of the services that are left.
+    pub fn check(&self, remarks: &mut Remarks) -> Result<(), String> {
+        let refused =
+            self.services.iter().flat_map(|of| of.refused.iter().map(|key| format!("services.{}.{key}", of.name)));
+        let refused = Vec::from_iter(refused);
+        if !refused.is_empty() {
+            return Err(format!(
+                "{}: a node gets no privileges, devices, sockets or namespaces of the host. Remove that, or leave the \
+                 service out with the label {LABEL}=nothing",
+                refused.join("; ")
+            ));
+        }
+        for service in &self.services {
+            let image = &service.image;
+            if image.is_empty() || image.starts_with('-') || image.ends_with([':', '/', '@']) || image.contains(":-") {
+                let unset = String::from_iter(self.unset.iter().map(|name| format!(" --env {name}=VALUE")));
+                let hint = if unset.is_empty() { unset } else { format!("; pass the missing variables:{unset}") };
+                return Err(format!("services.{}.image: \"{image}\" names no image{hint}", service.name));
+            }
+            service.remarks.iter().for_each(|(level, text)| remarks.add(*level, &service.name, text));
+            if service.texts().any(|text| text.contains("host.docker.internal")) {
+                let text =
+                    "host.docker.internal does not resolve. Where it leads to a node, write that node's name and port";
+                remarks.add(Level::Open, &service.name, text);
+            }
+        }
+        Ok(())
+    }
+
+    /// Turns `links` and `extra_hosts` into aliases.
+    fn give_names(&mut self) {
+        for giver in 0..self.services.len() {
+            for (name, target) in std::mem::take(&mut self.services[giver].given_names) {
+                match self.services.iter().position(|of| of.name == target || of.addresses.contains(&target)) {
+                    Some(at) => self.services[at].aliases.push(name),
+                    None => self.services[giver].drop_key(&format!("extra_hosts {name}"), "it names no service"),
+                }
+            }
+        }
+    }
+}
+
+impl Service {
+    /// Its entrypoint and its command.
+    pub fn words(&self) -> impl Iterator<Item = &String> {
+        self.entrypoint.iter().chain(&self.command).flatten()
+    }
+
+    /// The texts in which it may name others.
+    pub fn texts(&self) -> impl Iterator<Item = &String> {
+        self.words().chain(self.environment.values()).chain(self.health.iter().flat_map(|health| &health.command))
+    }
+
+    /// The names by which others reach it, its host name first.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.hostname.iter().chain([&self.name]).chain(&self.aliases)
+    }
+
+    /// Whether a text has one of its names or addresses.
+    pub fn is_named_in(&self, text: &str) -> bool {
+        self.names().chain(&self.addresses).any(|name| mentions(text, name))
+    }
+
+    /// Whether it depends on another service, or names it.
+    pub fn uses(&self, other: &Service) -> bool {
+        let is_beside = self.beside.as_ref() == Some(&other.name);
+        self.name != other.name
+            && (is_beside || self.needs.contains_key(&other.name) || self.texts().any(|text| other.is_named_in(text)))
+    }
+
+    /// Its image without the tag or the digest.
+    pub fn repository(&self) -> &str {
+        let image = self.image.split('@').next().unwrap_or_default();
+        image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(repository, _)| repository)
+    }
+
+    /// The last part of that.
+    pub fn product(&self) -> &str {
+        self.repository().rsplit('/').next().unwrap_or_default()
+    }
+
+    pub fn drop_key(&mut self, key: &str, why: &str) {
+        self.remarks.push((Level::Dropped, format!("{key} ({why})")));
+    }
+}
+
+impl Keys {
+    pub fn new(place: String, json: &Value) -> Result<Self, String> {
+        match json {
+            Value::Object(rest) => Ok(Self { place, rest: rest.clone() }),
+            Value::Null => Ok(Self { place, rest: Map::new() }),
+            _ => Err(format!("{place}: this is not an object, as `docker compose config --format json` writes it")),
+        }
+    }
+
+    /// Takes a key out; an absent one has the default of its type.
+    pub fn take<T: DeserializeOwned + Default>(&mut self, key: &str) -> Result<T, String> {
+        let Some(value) = self.rest.shift_remove(key).filter(|value| !value.is_null()) else { return Ok(T::default()) };
+        let source = "as `docker compose config --format json` writes it";
+        serde_json::from_value(value).map_err(|error| format!("{}.{key}: {error}, {source}", self.place))
+    }
+
+    /// The same for a list of objects.
+    pub fn take_each(&mut self, key: &str) -> Result<Vec<Keys>, String> {
+        let entries = self.take::<Vec<Value>>(key)?;
+        entries.iter().enumerate().map(|(at, json)| Keys::new(format!("{}.{key}[{at}]", self.place), json)).collect()
+    }
+
+    fn take_object(&mut self, key: &str) -> Result<Keys, String> {
+        Keys::new(format!("{}.{key}", self.place), &self.take(key)?)
+    }
+
+    fn take_text(&mut self, key: &str) -> Result<Option<String>, String> {
+        Ok(self.take::<Option<String>>(key)?.filter(|text| !text.is_empty()))
+    }
+
+    /// The keys that are left and say something.
+    fn left(&self) -> impl Iterator<Item = &String> {
+        let is_blank =
+            |value: &Value| value.is_null() || *value == false || value.as_object().is_some_and(Map::is_empty);
+        self.rest.iter().filter(move |(_, value)| !is_blank(value)).map(|(key, _)| key)
+    }
+}
+
+fn read_service(project: &str, name: &str, json: &Value, resolved: &Resolved) -> Result<Service, String> {
+    let mut keys = Keys::new(format!("services.{name}"), json)?;
+    let mut service = Service { name: name.to_owned(), ..Service::default() };
+    service.build = keys.take::<Option<Value>>("build")?.map(|build| build.to_string());
+    let built = service.build.as_ref().map(|_| format!("{project}-{name}"));
+    service.image = keys.take_text("image")?.or(built).unwrap_or_default();
+    let profiles = keys.take("profiles")?;
+    service.off_profiles = resolved.inactive.contains(name).then_some(profiles);
+    read_process(&mut service, &mut keys)?;
+    read_life(&mut service, &mut keys)?;
+    read_network(&mut service, &mut keys)?;
+    read_ports(&mut service, &mut keys)?;
+    mounts::read(&mut service, &mut keys, resolved)?;
+    let mut labels = keys.take_object("labels")?;
+    service.label = labels.take_text(LABEL)?;
+    let others = labels.left().next().map(|_| "labels".to_owned());
+    for key in keys.left().chain(&others) {
+        match (&**key, keys.rest.get(key).and_then(Value::as_str)) {
+            ("privileged" | "devices" | "device_cgroup_rules" | "gpus" | "use_api_socket", _) => {
+                service.refused.push(key.clone())
+            }
+            ("pid" | "ipc" | "uts" | "userns_mode" | "cgroup", Some("host")) => {
+                service.refused.push(format!("{key} is host"))
+            }
+            ("pre_start" | "post_start", _) => {
+                service
+                    .remarks
+                    .push((Level::Open, format!("{key} does not run. Write its commands as [[setup]] steps")));
+            }
+            ("init", _) => service.drop_key(key, "the entrypoint is process 1"),
+            _ => service.drop_key(key, "a description has no such key"),
+        }
+    }
+    Ok(service)
+}
+
+fn read_process(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
+    service.entrypoint = keys.take("entrypoint")?;
+    service.entrypoint.iter_mut().filter(|words| **words == [""]).for_each(Vec::clear);
+    // Docker takes an empty command for none.
+    service.command = keys.take::<Option<Vec<String>>>("command")?.filter(|words| !words.is_empty());
+    service.folder = keys.take_text("working_dir")?;
+    service.stop_signal = keys.take_text("stop_signal")?.map(|signal| match signal.to_ascii_uppercase() {
+        name if name.starts_with("SIG") => name,
+        name => name
+            .parse::<i32>()
+            .ok()
+            .and_then(|number| nix::sys::signal::Signal::try_from(number).ok())
+            .map_or(format!("SIG{name}"), |signal| signal.to_string()),
+    });
+    service.user = keys.take_text("user")?;
+    if service.user.take_if(|user| matches!(user.split(':').next(), Some("0" | "root" | ""))).is_some() {
+        service.drop_key("user", "a daemon is never root; its user owns all files of the image");
+    }
+    for (name, value) in keys.take::<BTreeMap<String, Option<String>>>("environment")? {
+        match value {
+            Some(value) => drop(service.environment.insert(name, value)),
+            None => service.drop_key(&format!("environment.{name}"), "it comes from the shell; pass it with --env"),
+        }
+    }
+    for key in ["tty", "stdin_open"] {
+        if keys.take(key)? {
+            service.has_terminal = true;
+            service.drop_key(key, "a daemon has no terminal");
+        }
+    }
+    Ok(())
+}
+
+/// Reads when a service starts, how often, and when it is healthy.
+fn read_life(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
+    for (name, need) in keys.take::<BTreeMap<String, Value>>("depends_on")? {
+        let condition = match need["condition"].as_str() {
+            Some("service_healthy") => Condition::Healthy,
+            Some("service_completed_successfully") => Condition::Completed,
+            _ => Condition::Started,
+        };
+        service.needs.insert(name, condition);
+    }
+    let mut deploy = keys.take_object("deploy")?;
+    service.replicas = keys.take::<Option<usize>>("scale")?.or(deploy.take("replicas")?).unwrap_or(1);
+    let policy = deploy.take::<Value>("restart_policy")?["condition"].as_str().map(str::to_owned);
+    if let Some(restart) = keys.take_text("restart")?.or(policy).filter(|restart| !["no", "none"].contains(&&**restart))
+    {
+        service.always_restarts = !restart.starts_with("on-failure");
+        service.drop_key("restart", "temblor restarts what it kills; a daemon that exits by itself is a violation");
+    }
+    deploy.left().for_each(|key| service.drop_key(&format!("deploy.{key}"), "a description has no such key"));
+    let mut check = keys.take_object("healthcheck")?;
+    let command = match check.take::<Vec<String>>("test")?.split_first() {
+        Some((form, words)) if form == "CMD" => words.to_vec(),
+        Some((form, words)) if form == "CMD-SHELL" => vec!["/bin/sh".to_owned(), "-c".to_owned(), words.join(" ")],
+        _ => Vec::new(),
+    };
+    let mut seconds =
+        |key: &str, usual: u64| Ok::<_, String>(check.take_text(key)?.map_or(usual, |text| seconds(&text)));
+    let (start, interval) = (seconds("start_period", 0)?, seconds("interval", 30)?);
+    let limit_s = start.saturating_add(interval.saturating_mul(check.take::<Option<u64>>("retries")?.unwrap_or(3)));
+    let is_on = !check.take::<bool>("disable")? && !command.is_empty();
+    service.health = is_on.then_some(Health { command, limit_s });
+    Ok(())
+}
+
+fn read_network(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
+    service.hostname = keys.take_text("hostname")?;
+    service.aliases.extend(keys.take_text("container_name")?);
+    if let Some(domain) = keys.take_text("domainname")? {
+        service.aliases.push(format!("{}.{domain}", service.hostname.as_ref().unwrap_or(&service.name)));
+    }
+    let networks = keys.take::<BTreeMap<String, Value>>("networks")?;
+    if networks.keys().any(|name| name != "default") {
+        service.drop_key("networks", "all nodes are in one network");
+    }
+    for (name, json) in &networks {
+        let mut network = Keys::new(format!("{}.networks.{name}", keys.place), json)?;
+        service.aliases.extend(network.take::<Vec<String>>("aliases")?);
+        service.addresses.extend(network.take_text("ipv4_address")?);
+        network.left().for_each(|key| service.drop_key(key, "temblor sets up the network"));
+    }
+    match keys.take_text("network_mode")? {
+        Some(mode) if mode == "host" || mode.starts_with("container:") => {
+            service.refused.push(format!("network_mode is {mode}"))
+        }
+        Some(mode) if mode.starts_with("service:") => {
+            service.beside = mode.split_once(':').map(|(_, name)| name.to_owned())
+        }
+        Some(_) => service.drop_key("network_mode", "all nodes are in one network"),
+        None => {}
+    }
+    for link in keys.take::<Vec<String>>("links")? {
+        service.given_names.extend(link.split_once(':').map(|(target, name)| (name.to_owned(), target.to_owned())));
+    }
+    for host in keys.take::<Vec<String>>("extra_hosts")? {
+        service
+            .given_names
+            .extend(host.split_once(['=', ':']).map(|(name, target)| (name.to_owned(), target.to_owned())));
+    }
+    Ok(())
+}
+
+fn read_ports(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
+    for mut port in keys.take_each("ports")? {
+        let is_tcp = port.take_text("protocol")?.is_none_or(|protocol| protocol == "tcp");
+        service.ports.extend(port.take::<Option<u16>>("target")?.filter(|_| is_tcp));
+        service.drop_key("ports", "nodes and tests reach every port, and the host reaches none");
+    }
+    for port in keys.take::<Vec<String>>("expose")? {
+        service.ports.extend(port.trim_end_matches("/tcp").parse::<u16>());
+        service.drop_key("expose", "nodes and tests reach every port");
+    }
+    Ok(())
+}
+
+/// A duration as Go writes it, `1m30s`, without fractions of a second.
+fn seconds(duration: &str) -> u64 {
+    let parts = duration.split_inclusive(['h', 'm', 's']).filter(|_| !duration.ends_with("ms"));
+    let values = parts.filter_map(|part| {
+        let unit = [('h', 3600), ('m', 60), ('s', 1)].into_iter().find(|(unit, _)| part.ends_with(*unit))?.1;
+        Some(part[..part.len() - 1].split('.').next()?.parse::<u64>().ok()?.saturating_mul(unit))
+    });
+    values.fold(0, u64::saturating_add)
+}
+
+/// A key by which `n2` comes before `n10`.
+fn by_numbers(name: &str) -> Vec<(usize, Vec<u8>)> {
+    let runs = name.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    runs.map(|run| (if run[0].is_ascii_digit() { run.len() } else { 0 }, run.to_vec())).collect()
+}
+
+/// Compose doubles each `$` in its output.
+fn undouble(json: &mut Value) {
+    match json {
+        Value::String(text) => *text = text.replace("$$", "$"),
+        Value::Array(values) => values.iter_mut().for_each(undouble),
+        Value::Object(values) => values.values_mut().for_each(undouble),
+        _ => {}
+    }
+}

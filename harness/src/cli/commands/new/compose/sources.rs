@@ -1,0 +1,180 @@
+//! The files of the host that a compose file names. Only those below its folder are read, and they are copied, never bound.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Component, Path, PathBuf, absolute};
+
+use crate::host::paths::seen_from;
+
+/// The folder of the copies, beside the description.
+pub(super) const COPIES: &str = "files";
+/// The most bytes and entries of all copies, and the deepest folder.
+const BYTES_MAX: u64 = 64 << 20;
+const ENTRIES_MAX: usize = 10_000;
+const DEPTH_MAX: usize = 32;
+/// The largest file that is searched for fixed addresses.
+const TEXT_MAX: u64 = 256 << 10;
+
+/// The folder of the compose file, and what is to be copied from it.
+#[derive(Debug)]
+pub(super) struct Sources {
+    /// That folder without links, and as it was named.
+    base: PathBuf,
+    named: PathBuf,
+    /// The folder of the description.
+    output: PathBuf,
+    /// By their paths from `base`.
+    copies: BTreeMap<PathBuf, Entry>,
+}
+
+/// What is at a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Found {
+    Nothing,
+    /// A folder with nothing but placeholders for git.
+    Empty,
+    Something,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Entry {
+    Folder,
+    File { bytes: u64, mode: u32 },
+}
+
+impl Sources {
+    pub fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
+        let named = plain(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
+        let output = output.canonicalize().or_else(|_| absolute(output))?;
+        Ok(Self { base: named.canonicalize()?, named, output, copies: BTreeMap::new() })
+    }
+
+    /// A path from the folder of the compose file, if it is below that; else an absolute one, or one that begins with `~`.
+    pub fn located(&self, path: &Path) -> PathBuf {
+        let whole = plain(&self.named.join(path));
+        let below = whole.strip_prefix(&self.named).or_else(|_| whole.strip_prefix(&self.base));
+        below.map_or_else(|_| whole.clone(), Path::to_owned)
+    }
+
+    /// Whether a located path is below the folder of the compose file.
+    pub fn is_inside(path: &Path) -> bool {
+        path.is_relative() && !path.starts_with("~")
+    }
+
+    pub fn look(&self, path: &Path) -> Found {
+        let path = self.base.join(path);
+        let is_placeholder = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|entry| [".gitkeep", ".keep", ".gitignore"].iter().any(|name| entry.file_name() == *name))
+        };
+        match fs::read_dir(&path).map(|mut entries| entries.all(is_placeholder)) {
+            Ok(true) => Found::Empty,
+            Err(_) if path.symlink_metadata().is_err() => Found::Nothing,
+            _ => Found::Something,
+        }
+    }
+
+    pub fn is_folder(&self, path: &Path) -> bool {
+        self.base.join(path).is_dir()
+    }
+
+    /// The way from the description to the archive or OCI layout that an `image` names, if it names one.
+    pub fn image(&self, image: &str) -> Option<PathBuf> {
+        let path = self.base.join(image);
+        let has_ending = [".tar", ".tar.gz", ".tgz", ".tar.zst"].iter().any(|ending| image.ends_with(ending));
+        let is_image = (has_ending && path.is_file()) || path.join("oci-layout").is_file();
+        is_image.then(|| if image.starts_with('/') { Some(path) } else { seen_from(&self.output, &path).ok() })?
+    }
+
+    /// Plans the copy of a file or a folder. If that fails, nothing of it is planned.
+    pub fn plan(&mut self, path: &Path) -> Result<(), String> {
+        let mut copies = self.copies.clone();
+        self.walk(path, &mut copies)?;
+        let bytes = copies.values().map(|entry| if let Entry::File { bytes, .. } = entry { *bytes } else { 0 });
+        if bytes.fold(0, u64::saturating_add) > BYTES_MAX {
+            return Err(format!(
+                "with ./{}, the copies exceed the limit of {} MB; mount less",
+                path.display(),
+                BYTES_MAX >> 20
+            ));
+        }
+        self.copies = copies;
+        Ok(())
+    }
+
+    /// The small text files that are planned at or below a path, each with its path from there and its mode.
+    pub fn texts(&self, path: &Path) -> impl Iterator<Item = (&Path, String, u32)> {
+        self.copies.iter().filter_map(move |(file, entry)| match (file.strip_prefix(path), entry) {
+            (Ok(rest), Entry::File { bytes: ..=TEXT_MAX, mode }) => {
+                Some((rest, fs::read_to_string(self.base.join(file)).ok()?, *mode))
+            }
+            _ => None,
+        })
+    }
+
+    pub fn has_copies(&self) -> bool {
+        !self.copies.is_empty()
+    }
+
+    /// Makes the planned copies in a folder.
+    pub fn copy(&self, folder: &Path) -> Result<(), String> {
+        self.copies.iter().try_for_each(|(path, entry)| {
+            let (from, to) = (self.base.join(path), folder.join(path));
+            let copied = match *entry {
+                Entry::Folder => fs::create_dir_all(&to),
+                Entry::File { bytes, mode } => fs::create_dir_all(to.parent().unwrap_or(folder)).and_then(|()| {
+                    let mut copy = File::create_new(&to)?;
+                    copy.set_permissions(Permissions::from_mode(mode))?;
+                    io::copy(&mut File::open(&from)?.take(bytes), &mut copy).map(drop)
+                }),
+            };
+            copied.map_err(|error| format!("failed to copy {} to {}: {error}", from.display(), to.display()))
+        })
+    }
+
+    /// Lists a path and all below it. Links are followed, as long as they stay in the folder.
+    fn walk(&self, path: &Path, copies: &mut BTreeMap<PathBuf, Entry>) -> Result<(), String> {
+        let shown = format!("./{}", path.display());
+        let failed = |error: io::Error| format!("failed to read {shown}: {error}");
+        let real = self.base.join(path).canonicalize().map_err(failed)?;
+        if !real.starts_with(&self.base) {
+            return Err(format!("{shown} is a link that leaves the folder of the compose file"));
+        }
+        if copies.len() >= ENTRIES_MAX || path.components().count() > DEPTH_MAX {
+            return Err(format!(
+                "at {shown}, the copies exceed the limit of {ENTRIES_MAX} files or {DEPTH_MAX} levels"
+            ));
+        }
+        let metadata = real.metadata().map_err(failed)?;
+        if metadata.is_file() {
+            File::open(&real).map_err(failed)?;
+            let mode = metadata.permissions().mode() & 0o777 | 0o400;
+            copies.insert(path.to_owned(), Entry::File { bytes: metadata.len(), mode });
+            return Ok(());
+        }
+        if !metadata.is_dir() {
+            return Err(format!("{shown} is a socket, a pipe or a device, which can't be copied"));
+        }
+        copies.insert(path.to_owned(), Entry::Folder);
+        for entry in fs::read_dir(&real).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            if entry.file_name() != ".git" && entry.path() != self.output {
+                self.walk(&path.join(entry.file_name()), copies)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An absolute path without `.` and `..`.
+fn plain(path: &Path) -> PathBuf {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
+        }
+    }
+    plain
+}

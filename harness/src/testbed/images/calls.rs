@@ -1,0 +1,97 @@
+//! Calls the tools that fetch images.
+//!
+//! The run of an ordinary user is contained in a user namespace, where neither Podman nor a confined Docker can get the privileges
+//! that it needs. So a helper that was started before, and ends with this process, makes the calls.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use nix::unistd::geteuid;
+use serde::{Deserialize, Serialize};
+
+use crate::host::containment::{end_with_parent, status_text};
+use crate::host::info::is_temblor;
+use crate::host::text::abridged;
+use crate::testbed::machines::control::line;
+
+/// The hidden verb of the helper.
+pub(super) const VERB: &str = "image-tools";
+/// So many characters of a tool's complaint are shown.
+const COMPLAINT_MAX: usize = 300;
+
+static HELPER: Mutex<Option<BufReader<UnixStream>>> = Mutex::new(None);
+
+/// One call of a tool.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Call {
+    words: Vec<String>,
+    /// Where it starts, and the file for its stdout.
+    pub folder: Option<PathBuf>,
+    pub output: Option<PathBuf>,
+}
+
+impl Call {
+    pub fn of<'a>(words: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { words: words.into_iter().map(str::to_owned).collect(), ..Self::default() }
+    }
+
+    /// Its stdout if it succeeds, and else its last complaint.
+    pub fn run(&self) -> Result<String> {
+        let mut helper = HELPER.lock().expect("a panic ends the process");
+        let Some(helper) = helper.as_mut() else { return self.run_here() };
+        let mut reply = String::new();
+        helper.get_mut().write_all(&line(self)).and_then(|()| helper.read_line(&mut reply))?;
+        let reply: Result<String, String> = serde_json::from_str(&reply).context("the call was interrupted")?;
+        reply.map_err(|why| anyhow!(why))
+    }
+
+    fn run_here(&self) -> Result<String> {
+        let mut command = Command::new(&self.words[0]);
+        command
+            .args(&self.words[1..])
+            .stdin(Stdio::null())
+            .current_dir(self.folder.as_deref().unwrap_or(Path::new(".")));
+        self.output.as_ref().map(|file| File::create(file).map(|file| _ = command.stdout(file))).transpose()?;
+        end_with_parent(&mut command);
+        let output = match command.output() {
+            Err(error) if error.kind() == ErrorKind::NotFound => bail!("it is not installed"),
+            output => output?,
+        };
+        let said = String::from_utf8_lossy(&output.stderr);
+        let last = said.lines().map(str::trim).rfind(|line| !line.is_empty());
+        let why = last.map_or_else(|| format!("it ended with {}", status_text(output.status)), str::to_owned);
+        ensure!(output.status.success(), abridged(&why, COMPLAINT_MAX));
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+}
+
+/// Starts the helper, if this user may need it. Call this on the main thread, before the containment.
+pub(crate) fn start_helper() {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let has_engine = || std::env::split_paths(&path).any(|of| of.join("docker").exists() || of.join("podman").exists());
+    let start = || -> io::Result<UnixStream> {
+        let ((ours, theirs), mut command) = (UnixStream::pair()?, Command::new(std::env::current_exe()?));
+        end_with_parent(command.arg(VERB).stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()));
+        command.spawn().map(|_| ours)
+    };
+    if !geteuid().is_root() && is_temblor() && has_engine() {
+        // Without it, the tools say themselves what they lack.
+        *HELPER.lock().expect("a panic ends the process") = start().ok().map(BufReader::new);
+    }
+}
+
+/// The main function of the helper.
+pub(super) fn serve() -> io::Result<()> {
+    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    for request in BufReader::new(socket.try_clone()?).lines() {
+        let reply = serde_json::from_str::<Call>(&request?)?.run_here().map_err(|error| format!("{error:#}"));
+        socket.write_all(&line(&reply))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! The configuration of an image: its layers, how it starts, and as whom.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::Signal;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::{Image, is_plain};
+use crate::host::files::{RECORD_MAX, read_text};
+
+/// This processor, as images name it.
+pub(super) const ARCHITECTURE: &str = match std::env::consts::ARCH.as_bytes() {
+    b"x86_64" => "amd64",
+    b"aarch64" => "arm64",
+    _ => std::env::consts::ARCH,
+};
+/// What Docker gives an image without a `PATH`.
+const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The most layers. Docker allows 125.
+const LAYERS_MAX: usize = 256;
+/// The user of an image that has only root.
+const ORDINARY: u32 = 1_000;
+
+/// All of a configuration that has an effect here.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Config {
+    /// The SHA-256 of each layer without compression, in hexadecimal.
+    pub layers: Vec<String>,
+    pub entrypoint: Vec<String>,
+    pub command: Vec<String>,
+    /// It always has a `PATH`.
+    pub environment: BTreeMap<String, String>,
+    pub user: String,
+    pub folder: String,
+    pub volumes: BTreeSet<String>,
+    pub stop_signal: String,
+}
+
+/// The same as an image has it. Each key may be null.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Written {
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    user: Option<String>,
+    working_dir: Option<String>,
+    volumes: Option<BTreeMap<String, Value>>,
+    stop_signal: Option<String>,
+}
+
+/// The only user of a container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Account {
+    pub uid: u32,
+    pub gid: u32,
+    pub home: String,
+}
+
+impl Config {
+    /// Reads the JSON of an image's configuration, or of `docker image inspect`.
+    pub(super) fn of(json: &Value) -> Result<Self> {
+        let key = |names: [&str; 2]| names.iter().find_map(|name| json.get(name)).unwrap_or(&Value::Null);
+        let platform = [key(["os", "Os"]), key(["architecture", "Architecture"])].map(|of| of.as_str().unwrap_or(""));
+        ensure!(
+            platform.iter().zip(["linux", ARCHITECTURE]).all(|(its, ours)| its.is_empty() || *its == ours),
+            "it is for {}, but this machine is linux/{ARCHITECTURE}",
+            platform.join("/")
+        );
+        let layers = json["rootfs"]["diff_ids"].as_array().or(json["RootFS"]["Layers"].as_array());
+        let layers = layers.context("its configuration lists no layers")?;
+        ensure!(layers.len() <= LAYERS_MAX, "it has {} layers; the limit is {LAYERS_MAX}", layers.len());
+        let written = Option::<Written>::deserialize(key(["config", "Config"])).context("its configuration")?;
+        let Written { entrypoint, cmd, env, user, working_dir, volumes, stop_signal } = written.unwrap_or_default();
+        let variables = env.iter().flatten().filter_map(|pair| pair.split_once('='));
+        let variables = [("PATH", PATH)].into_iter().chain(variables);
+        let volumes = volumes.into_iter().flatten().map(|(path, _)| format!("/{}", path.trim_matches('/')));
+        let volumes = BTreeSet::from_iter(volumes);
+        if let Some(path) = volumes.iter().find(|path| !is_plain(path)) {
+            bail!("its volume {path} is no folder within the image");
+        }
+        Ok(Self {
+            layers: layers.iter().map(|digest| hexadecimal(digest).map(str::to_owned)).collect::<Result<_>>()?,
+            entrypoint: entrypoint.unwrap_or_default(),
+            command: cmd.unwrap_or_default(),
+            environment: variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            user: user.unwrap_or_default(),
+            folder: format!("/{}", working_dir.unwrap_or_default().trim_start_matches('/')),
+            volumes,
+            stop_signal: stop_signal.unwrap_or_default(),
+        })
+    }
+
+    /// Identifies its files.
+    pub(super) fn key(&self) -> String {
+        format!("{:x}", Sha256::digest(self.layers.concat()))[..32].to_owned()
+    }
+
+    /// Identifies its files and all these settings.
+    pub fn digest(&self) -> String {
+        format!("sha256:{:x}", Sha256::digest(serde_json::to_vec(self).expect("it is plain data")))
+    }
+}
+
+/// The digits of a digest. They become a part of paths, so nothing else may pass.
+pub(super) fn hexadecimal(digest: &Value) -> Result<&str> {
+    let digits = digest.as_str().and_then(|digest| digest.strip_prefix("sha256:"));
+    digits.filter(|digits| is_sha256(digits)).with_context(|| format!("{digest} is not a digest of SHA-256"))
+}
+
+pub(super) fn is_sha256(digits: &str) -> bool {
+    digits.len() == 64 && digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// The signal that is written `SIGINT`, `INT` or `2`.
+pub(crate) fn stop_signal(text: &str) -> Option<Signal> {
+    let name = format!("SIG{}", text.to_uppercase().trim_start_matches("SIG"));
+    text.parse::<i32>().map_or(name.parse(), Signal::try_from).ok()
+}
+
+impl Image {
+    /// The user that was asked for, or else the image's. In place of root, that is the owner of one of these data paths, or a new user.
+    pub fn account<'a>(&self, wish: Option<&str>, data: impl Iterator<Item = &'a String>) -> Result<Account> {
+        let written = wish.unwrap_or(&self.config.user);
+        let (mut user, mut group) = written.split_once(':').unwrap_or((written, ""));
+        let ids: [String; 2];
+        if wish.is_none() && matches!(user, "" | "0" | "root") {
+            let owner = data.filter_map(|path| self.find(path)).find_map(|folder| self.entry.owner(&folder));
+            ids = owner.unwrap_or([ORDINARY; 2]).map(|id| id.to_string());
+            (user, group) = (&ids[0], &ids[1]);
+        }
+        let number = |text: &str| text.parse::<u32>().ok().filter(|id| *id < u32::MAX);
+        let row = self.row("/etc/passwd", user);
+        let uid = number(user).or_else(|| number(row.get(2)?)).or((user == "root").then_some(0));
+        let gid = match group {
+            "" => Some(row.get(3).and_then(|gid| number(gid)).unwrap_or(0)),
+            _ => number(group).or_else(|| number(self.row("/etc/group", group).get(2)?)),
+        };
+        Ok(Account {
+            uid: uid.with_context(|| format!("the image {} has no user {user}", self.name))?,
+            gid: gid.with_context(|| format!("the image {} has no group {group}", self.name))?,
+            home: row.get(5).cloned().unwrap_or_else(|| "/".to_owned()),
+        })
+    }
+
+    /// The fields of the line with this name or number in a file of names; none if there is no such line.
+    fn row(&self, file: &str, key: &str) -> Vec<String> {
+        let text = self.find(file).and_then(|file| read_text(&file, RECORD_MAX).ok()).unwrap_or_default();
+        let mut rows = text.lines().map(|line| Vec::from_iter(line.split(':').map(str::to_owned)));
+        rows.find(|row| row[0] == key || row.get(2).is_some_and(|id| id == key)).unwrap_or_default()
+    }
+}

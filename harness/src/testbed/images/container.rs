@@ -1,0 +1,295 @@
+//! `temblor container`: runs a command of a machine in an image. To the machine it is a program like any other.
+//!
+//! ```text
+//! the machine starts   `temblor container JSON COMMAND`, which passes on the output, SIGTERM and the exit status
+//!   whose child is     process 1 of a new PID namespace: it builds its root, and becomes the entrypoint
+//! ```
+//!
+//! With the machine's PID namespace, PostgreSQL would find a living process under the number in its old `postmaster.pid`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::{AsFd as _, RawFd};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, exit};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use nix::fcntl::OFlag;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sched::{CloneFlags, setns};
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::signal::{SigSet, Signal, kill, raise};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::unistd::{Pid, close, dup2_stderr, dup2_stdout, gethostname, pipe2};
+use serde::{Deserialize, Serialize};
+
+use super::config::{Account, stop_signal};
+use super::{Image, root};
+use crate::host::containment::{ANY, Wait, fork, open_pid, reap};
+use crate::host::files::replace;
+use crate::host::terminal::{note, unfiltered};
+use crate::testbed::machines::control::SDK_VARIABLE;
+use crate::testbed::machines::{UNFURNISHED, become_user};
+use crate::testbed::seccomp::ignore_changes_of_identity;
+
+/// The hidden verb.
+pub(super) const VERB: &str = "container";
+/// The folder of a machine in which each daemon's container is recorded.
+const RECORDS: &str = "/tmp/temblor-containers";
+/// What the machine sets for the Antithesis SDK at each start of a program.
+const OF_SDK: [&str; 2] = ["ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
+/// How long a daemon's container may take to appear. Without overlayfs, it copies its image first.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// The exit code for a command that can't be started, as in shells.
+const NOT_FOUND: i32 = 127;
+/// The namespaces of a container, beside that of its user.
+const OWN: CloneFlags = CloneFlags::CLONE_NEWNS.union(CloneFlags::CLONE_NEWPID);
+
+/// Where a command runs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Invocation {
+    /// As `docker run`.
+    New(Box<Container>),
+    /// As `docker exec`.
+    Beside(Beside),
+}
+
+/// A new container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Container {
+    /// The daemon's name, under which other commands find it.
+    pub name: Option<String>,
+    pub(super) root: PathBuf,
+    pub(super) mount_point: PathBuf,
+    /// The folder of its writable layer; without one, that is in memory.
+    pub layer: Option<PathBuf>,
+    pub mounts: Vec<Mount>,
+    pub(super) account: Account,
+    pub environment: BTreeMap<String, String>,
+    pub folder: String,
+    pub stop_signal: String,
+    /// Whether its programs may use the control socket.
+    pub has_control: bool,
+    /// Whether it stays when its command has ended.
+    pub stays: bool,
+}
+
+/// A file or a folder of the machine in a container.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Mount {
+    pub source: PathBuf,
+    pub target: PathBuf,
+    pub kind: MountKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum MountKind {
+    Writable,
+    ReadOnly,
+    /// Its source is the folder of all volumes, and it lies there at the path of its target. Links of the image may be on the way.
+    Volume,
+}
+
+/// The container of a daemon on the same machine.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Beside {
+    pub daemon: String,
+    /// In addition to the daemon's.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub environment: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+    /// Whether the description has this daemon, so that it is worth waiting for.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_known: bool,
+}
+
+/// What a command needs to join a container.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    pid: i32,
+    environment: BTreeMap<String, String>,
+    folder: String,
+}
+
+impl Container {
+    /// One with the settings of this image, and a layer in memory.
+    pub fn of(image: &Image, account: Account) -> Self {
+        let config = image.config.clone();
+        Self {
+            name: None,
+            root: image.root(),
+            mount_point: image.entry.mount_point(),
+            layer: None,
+            mounts: Vec::new(),
+            environment: [("HOME".to_owned(), account.home.clone())].into_iter().chain(config.environment).collect(),
+            account,
+            folder: config.folder,
+            stop_signal: config.stop_signal,
+            has_control: false,
+            stays: false,
+        }
+    }
+}
+
+impl Invocation {
+    /// What a machine has to start for this command. `temblor` is the name of this program there.
+    pub fn command(&self, temblor: &Path, command: &[String]) -> Vec<String> {
+        let json = serde_json::to_string(self).expect("the paths of a description are text");
+        [&[temblor.to_string_lossy().into_owned(), VERB.to_owned(), json], command].concat()
+    }
+}
+
+/// What a script has to start to run a command in the container of this daemon, if it names one.
+pub(crate) fn beside(daemon: Option<&str>, command: Vec<String>) -> Vec<String> {
+    let Some(daemon) = daemon.map(str::to_owned) else { return command };
+    Invocation::Beside(Beside { daemon, ..Beside::default() }).command(Path::new("temblor"), &command)
+}
+
+/// Runs a container and ends this process, if the arguments of the verb describe one.
+pub(super) fn main(mut words: impl Iterator<Item = String>) {
+    let Some(invocation) = words.next().and_then(|json| serde_json::from_str(&json).ok()) else { return };
+    close_inherited();
+    let command = Vec::from_iter(words);
+    let ended = match invocation {
+        Invocation::New(container) => run(*container, &command),
+        Invocation::Beside(beside) => join(beside, &command),
+    };
+    ended.map_or_else(|error| fail(&error, UNFURNISHED.into()), |status| end_as(status))
+}
+
+fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
+    container.environment.entry("HOSTNAME".to_owned()).or_insert(gethostname()?.to_string_lossy().into_owned());
+    container.environment.extend(of_sdk());
+    become_user((container.account.uid, container.account.gid), CloneFlags::CLONE_NEWPID)
+        .map_err(|refusal| anyhow!("{refusal}"))?;
+    let watched = SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]);
+    watched.thread_block()?;
+    // A program that opens its stdout by name would empty a log file. So it gets a pipe.
+    let ((output, pipe), (entered, entering)) = (pipe2(OFlag::O_CLOEXEC)?, pipe2(OFlag::O_CLOEXEC)?);
+    let Some(first) = fork()? else {
+        let built = prctl::set_pdeathsig(Signal::SIGKILL).and(dup2_stdout(&pipe)).and(dup2_stderr(&pipe));
+        if let Err(error) = built.map_err(Into::into).and_then(|()| root::enter(&container)) {
+            fail(&error, UNFURNISHED.into());
+        }
+        drop(entering);
+        if container.stays && fork()?.is_some() {
+            stay();
+        }
+        start(command, &container.environment, &container.folder);
+    };
+    drop((pipe, entering));
+    File::from(entered).read_to_end(&mut Vec::new())?;
+    if let Some(name) = &container.name {
+        let record = Record { pid: first.as_raw(), environment: container.environment, folder: container.folder };
+        fs::create_dir_all(RECORDS)?;
+        replace(&Path::new(RECORDS).join(name), &serde_json::to_vec(&record)?)?;
+    }
+    let signals = SignalFd::with_flags(&watched, SfdFlags::SFD_NONBLOCK)?;
+    attend(first, output.into(), &signals, stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM))
+}
+
+/// Passes the output and SIGTERM on, until process 1 has ended.
+fn attend(first: Pid, output: File, signals: &SignalFd, stop: Signal) -> Result<ExitStatus> {
+    let (mut log, mut piece, mut output) = (unfiltered().0, vec![0; 64 << 10], Some(output));
+    loop {
+        let inputs = [Some(signals.as_fd()), output.as_ref().map(File::as_fd)].into_iter().flatten();
+        let mut polled = Vec::from_iter(inputs.map(|input| PollFd::new(input, PollFlags::POLLIN)));
+        // A pause of the machine interrupts the call, which does no harm.
+        let _ = poll(&mut polled, PollTimeout::NONE);
+        if let (Some(true), Some(mut pipe)) = (polled.get(1).and_then(PollFd::any), output.as_ref()) {
+            match pipe.read(&mut piece)? {
+                0 => output = None,
+                // A daemon does not end because its log is full.
+                count => _ = log.write_all(&piece[..count]).and_then(|()| log.flush()),
+            }
+        }
+        while let Some(signal) = signals.read_signal()? {
+            if signal.ssi_signo == Signal::SIGTERM as u32 {
+                // It may have ended in this moment.
+                let _ = kill(first, stop);
+            } else if let Some((_, status)) = reap(first, Wait::Poll) {
+                let _ = output.map(|mut rest| io::copy(&mut rest, &mut log).and_then(|_| log.flush()));
+                return Ok(status);
+            }
+        }
+    }
+}
+
+/// The life of a process 1 that outlives its command.
+fn stay() -> ! {
+    loop {
+        while reap(ANY, Wait::Poll).is_some() {}
+        if SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]).wait() == Ok(Signal::SIGTERM) {
+            exit(0);
+        }
+    }
+}
+
+fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[String]) -> Result<ExitStatus> {
+    let (path, begun) = (Path::new(RECORDS).join(&daemon), Instant::now());
+    while is_known && !path.exists() && begun.elapsed() < PATIENCE {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    let Some(mut record) = fs::read(path).ok().and_then(|json| serde_json::from_slice::<Record>(&json).ok()) else {
+        let names = fs::read_dir(RECORDS).into_iter().flatten().flatten();
+        let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+        bail!("{daemon} is no daemon with an image on this node (known: {})", names.join(", "));
+    };
+    let entered = open_pid(Pid::from_raw(record.pid)).and_then(|first| setns(first, CloneFlags::CLONE_NEWUSER | OWN));
+    entered.with_context(|| format!("the container of {daemon} is not running"))?;
+    record.environment.extend(environment.into_iter().chain(of_sdk()));
+    let Some(child) = fork()? else {
+        prctl::set_pdeathsig(Signal::SIGKILL)?;
+        start(command, &record.environment, &folder.unwrap_or(record.folder));
+    };
+    // A terminal sends these to the command too, which decides what they mean.
+    SigSet::from_iter([Signal::SIGINT, Signal::SIGQUIT]).thread_block()?;
+    Ok(reap(child, Wait::Block).expect("it is a child until it has ended").1)
+}
+
+/// Becomes the command.
+fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &str) -> ! {
+    let Some((program, arguments)) = command.split_first() else { exit(0) };
+    let prepared = SigSet::all().thread_unblock().map_err(io::Error::from).and_then(|()| ignore_changes_of_identity());
+    if let Err(error) = prepared.and_then(|()| std::env::set_current_dir(folder)) {
+        fail(&anyhow!("failed to start {program} in the folder {folder} of its image: {error}"), NOT_FOUND);
+    }
+    let error = Command::new(program).args(arguments).env_clear().envs(environment).exec();
+    fail(&anyhow!("failed to start {program} in its image: {error}"), NOT_FOUND)
+}
+
+fn of_sdk() -> impl Iterator<Item = (String, String)> {
+    let names = OF_SDK.into_iter().filter(|_| std::env::var_os(SDK_VARIABLE).is_some());
+    names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)))
+}
+
+/// Whoever started temblor may have left descriptors of the host's files open.
+fn close_inherited() {
+    let names = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let numbers = Vec::from_iter(names.filter_map(|entry| entry.file_name().to_str()?.parse::<RawFd>().ok()));
+    // One of them was that of the listing.
+    numbers.into_iter().filter(|number| *number > 2).for_each(|number| _ = close(number));
+}
+
+/// Ends this process as its child has ended, so that a crash is known as one.
+fn end_as(status: ExitStatus) -> ! {
+    if let Some(signal) = status.signal().and_then(|signal| Signal::try_from(signal).ok()) {
+        let _ = setrlimit(Resource::RLIMIT_CORE, 0, 0).and(SigSet::all().thread_unblock());
+        // The standard library's handler of SIGSEGV takes the first one.
+        let _ = raise(signal).and(raise(signal));
+    }
+    exit(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
+}
+
+fn fail(error: &anyhow::Error, code: i32) -> ! {
+    note(&format!("error: {error:#}"));
+    exit(code)
+}

@@ -1,0 +1,86 @@
+//! What the containers of a node write outside their volumes. It lies beside the logs, survives a crash, and is removed when the run ends.
+//!
+//! It can't lie on a served disk, because overlayfs needs extended attributes and whiteouts.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use super::Image;
+use super::tree::remove;
+use crate::testbed::disk::directory::entries;
+
+/// What a layer has: the changes, with the work folder of overlayfs; or a whole copy of the image.
+pub(super) const UPPER: &str = "upper";
+pub(super) const WORK: &str = "work";
+pub(super) const COPY: &str = "copy";
+/// The file that is written when a layer is ready for its first program.
+pub(super) const BEGUN: &str = "begun";
+/// The files that temblor writes at each start.
+const OURS: [&str; 5] = ["etc/hosts", "etc/hostname", "etc/resolv.conf", "etc/passwd", "etc/group"];
+
+/// The writable layers of one node, and its copies of the files that containers get from the host.
+pub(crate) struct WritableLayers(PathBuf);
+
+/// What one daemon has written into one folder of its image.
+pub(crate) struct Written {
+    pub daemon: String,
+    pub folder: String,
+    pub bytes: u64,
+}
+
+impl WritableLayers {
+    pub fn of(logs: &Path, node: &str) -> Self {
+        Self(logs.join(format!("{node}.layers")))
+    }
+
+    /// The layer of a daemon. With another image it gets an empty one, as a new container does.
+    pub fn layer(&self, daemon: &str, image: &Image) -> io::Result<PathBuf> {
+        let all = self.0.join("daemons").join(daemon);
+        let layer = all.join(image.config.key());
+        if !layer.exists() {
+            remove(&all)?;
+            fs::create_dir_all(&layer)?;
+        }
+        Ok(layer)
+    }
+
+    /// The place for a copy of a file or a folder. Its parent exists.
+    pub fn copy(&self, key: u64) -> io::Result<PathBuf> {
+        let all = self.0.join("files");
+        fs::create_dir_all(&all).map(|()| all.join(format!("{key:016x}")))
+    }
+
+    /// What the daemons have written, the fullest folder first.
+    pub fn written(&self) -> Vec<Written> {
+        let list = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut all: BTreeMap<(String, String), u64> = BTreeMap::new();
+        for daemon in list(self.0.join("daemons")) {
+            let name = daemon.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            for (file, bytes) in list(daemon).flat_map(|layer| changed(&layer)) {
+                let folder = Path::new("/").join(file.parent().unwrap_or(Path::new("")));
+                *all.entry((name.clone(), folder.display().to_string())).or_default() += bytes;
+            }
+        }
+        let all = all.into_iter().filter(|(_, bytes)| *bytes > 0);
+        let mut all = Vec::from_iter(all.map(|((daemon, folder), bytes)| Written { daemon, folder, bytes }));
+        all.sort_by_key(|written| std::cmp::Reverse(written.bytes));
+        all
+    }
+
+    pub fn erase(&self) -> io::Result<()> {
+        remove(&self.0)
+    }
+}
+
+/// The files that programs have written in a layer, with their lengths.
+fn changed(layer: &Path) -> Vec<(PathBuf, u64)> {
+    let Ok(begun) = layer.join(BEGUN).metadata() else { return Vec::new() };
+    let root = Some(layer.join(COPY)).filter(|copy| copy.exists()).unwrap_or_else(|| layer.join(UPPER));
+    let is_new = |facts: &fs::Metadata| (facts.mtime(), facts.mtime_nsec()) >= (begun.mtime(), begun.mtime_nsec());
+    let files = entries(&root).into_iter().flatten().filter(|(_, facts)| facts.is_file() && is_new(facts));
+    let files = files.filter_map(|(path, facts)| Some((path.strip_prefix(&root).ok()?.to_owned(), facts.len())));
+    files.filter(|(path, _)| !OURS.iter().any(|ours| path == Path::new(ours))).collect()
+}

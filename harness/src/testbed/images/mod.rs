@@ -1,0 +1,98 @@
+//! Container images, without root or an engine (`harness/docs/images.md`).
+//!
+//! **Why does an image belong to a process, not to a machine?** The adapter and the operator's commands keep the host's files, and share
+//! the network, the data directory and the clock with the daemon. So router, disk and clock know nothing of images.
+//!
+//! **Why is nobody root in a container?** A user namespace without helpers has one user. That user owns every file, and calls that change
+//! an owner or an identity succeed and do nothing. Entrypoints then either skip their `chown` and `gosu`, or get past them.
+
+mod cache;
+mod calls;
+mod config;
+mod container;
+mod layers;
+mod root;
+mod sources;
+mod tools;
+mod tree;
+mod trial;
+mod unpack;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+pub(crate) use cache::{prune, usage as cache_usage};
+pub(crate) use calls::start_helper;
+pub(crate) use config::{Config, stop_signal};
+pub(crate) use container::{Beside, Container, Invocation, Mount, MountKind, beside};
+pub(crate) use layers::WritableLayers;
+pub(crate) use root::OWN_PROGRAMS;
+pub(crate) use sources::is_image_file;
+pub(crate) use tools::{TOOLS, is_reference};
+pub(crate) use tree::{copy, is_plain, resolve};
+pub(crate) use trial::{Support, examine};
+
+use cache::Entry;
+
+/// Carries out a hidden verb and ends this process, if its command line has one. Call this before there is any other thread.
+pub(crate) fn run_if_asked() {
+    let mut words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    match words.next().as_deref() {
+        Some(calls::VERB) => std::process::exit(calls::serve().is_err().into()),
+        Some(container::VERB) => container::main(words),
+        _ => {}
+    }
+}
+
+/// An unpacked image. Nobody can prune it while this lives.
+#[derive(Debug)]
+pub(crate) struct Image {
+    /// The reference or the path by which it was asked for.
+    pub name: String,
+    pub config: Config,
+    entry: Entry,
+}
+
+impl Image {
+    /// The image with this reference or absolute path. A name means one image for as long as this process lives, even if its tag moves.
+    pub fn open(name: &str) -> Result<Arc<Self>> {
+        static OPENED: Mutex<BTreeMap<String, Arc<Image>>> = Mutex::new(BTreeMap::new());
+        let mut opened = OPENED.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(image) = opened.get(name) {
+            return Ok(Arc::clone(image));
+        }
+        let found = if name.starts_with('/') { cache::of_file(Path::new(name)) } else { tools::fetch(name) };
+        let (config, entry) = found.with_context(|| format!("the image {name}"))?;
+        let image = Arc::new(Self { name: name.to_owned(), config, entry });
+        opened.insert(name.to_owned(), Arc::clone(&image));
+        Ok(image)
+    }
+
+    /// The folder with its files.
+    pub fn root(&self) -> PathBuf {
+        self.entry.root()
+    }
+
+    /// Where a path of the image lies on the host.
+    pub fn find(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
+        tree::resolve(&self.root(), path.as_ref()).ok().filter(|found| found.exists())
+    }
+
+    /// The path in the image of the program with this name: in its `PATH`, or beside its entrypoint.
+    pub fn program(&self, name: &str) -> Option<String> {
+        let first = self.config.entrypoint.iter().chain(&self.config.command).next();
+        let beside = first.and_then(|program| Some(program.rsplit_once('/')?.0));
+        let folders = self.config.environment["PATH"].split(':').chain(beside).chain([""]);
+        let mut paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
+        paths.find(|path| path.starts_with('/') && self.find(path).is_some_and(|file| file.is_file()))
+    }
+
+    /// What it is, for `run.json`. The digests of manifests change on the way through an archive, but these don't.
+    pub fn identity(&self) -> Value {
+        json!({ "name": self.name, "content": self.config.digest(), "config": self.config })
+    }
+}

@@ -1,0 +1,226 @@
+//! The root of a container: the image under a writable layer, with `/proc`, `/dev`, `/sys`, the volumes and the machine's names.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, Permissions};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::statvfs::{FsFlags, statvfs};
+use nix::unistd::{gethostname, pivot_root};
+
+use super::config::Account;
+use super::container::{Container, Mount, MountKind};
+use super::layers::{BEGUN, COPY, UPPER, WORK};
+use super::tree::{copy, open_up, remove, resolve, resolve_parent};
+use crate::host::text::quoted;
+use crate::testbed::machines::BOOT_ID;
+use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, STOP_FAULTS};
+
+/// The folder of a container that has `temblor` and `stop-faults`, if it may use the control socket.
+pub(crate) const OWN_PROGRAMS: &str = "/dev/temblor";
+/// With this variable, images are copied even where overlayfs works.
+pub(super) const COPY_VARIABLE: &str = "TEMBLOR_COPY_IMAGES";
+/// What a container gets of the machine's `/dev`.
+const DEVICES: [&str; 7] = ["null", "zero", "full", "random", "urandom", "tty", "shm"];
+const NONE: Option<&str> = None;
+
+/// Builds the root, and makes it that of this process.
+pub(super) fn enter(container: &Container) -> Result<()> {
+    unshare(CloneFlags::CLONE_NEWNS).context("failed to create a namespace for mounts")?;
+    mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE).context("failed to make the mounts private")?;
+    let scratch = &container.mount_point;
+    mount_new("tmpfs", scratch, "mode=700")?;
+    let root = &scratch.join("root");
+    fs::create_dir(root)?;
+    let layer = container.layer.as_ref().unwrap_or(scratch);
+    mount_image(&container.root, layer, root).context("failed to give the image a writable layer")?;
+    if !layer.join(BEGUN).exists() {
+        fs::write(layer.join(BEGUN), "")?;
+    }
+    write_names(root, &container.account).context("failed to write the container's /etc")?;
+    mount_system(root, scratch)?;
+    if container.has_control && Path::new(CONTROL_INSIDE).exists() {
+        bind(Path::new(CONTROL_INSIDE), root, Path::new(CONTROL_INSIDE))?;
+        add_own_programs(root).context("failed to bring temblor into the container")?;
+    }
+    let mut mounts = Vec::from_iter(&container.mounts);
+    mounts.sort_by_key(|mount| mount.target.components().count());
+    for Mount { source, target, kind } in mounts {
+        let mut source = source.clone();
+        if *kind == MountKind::Volume {
+            // A new version may have a new volume.
+            let created = resolve(&source, target).and_then(|folder| fs::create_dir_all(&folder).map(|()| folder));
+            source = created.with_context(|| format!("failed to create the volume {}", target.display()))?;
+        }
+        let place = bind(&source, root, target)?;
+        if *kind == MountKind::ReadOnly {
+            protect(&place).with_context(|| format!("failed to protect {}", target.display()))?;
+        }
+    }
+    let folder = resolve(root, Path::new(&container.folder)).and_then(fs::create_dir_all);
+    folder.with_context(|| format!("failed to create the folder {}", container.folder))?;
+    std::env::set_current_dir(root)?;
+    pivot_root(".", ".").and_then(|()| umount2(".", MntFlags::MNT_DETACH)).context("failed to enter the image")?;
+    Ok(std::env::set_current_dir("/")?)
+}
+
+/// A layer keeps the form with which it has begun.
+fn mount_image(image: &Path, layer: &Path, root: &Path) -> Result<()> {
+    let copied = layer.join(COPY);
+    if !copied.exists() {
+        if std::env::var_os(COPY_VARIABLE).is_none() {
+            let mounted = mount_overlay(image, layer, root);
+            if mounted.is_ok() || layer.join(BEGUN).exists() {
+                return mounted;
+            }
+        }
+        let draft = layer.join("draft");
+        remove(&draft).and_then(|()| copy(image, &draft)).and_then(|()| fs::rename(&draft, &copied))?;
+    }
+    Ok(mount(Some(&copied), root, NONE, MsFlags::MS_BIND, NONE)?)
+}
+
+fn mount_overlay(image: &Path, layer: &Path, root: &Path) -> Result<()> {
+    let (upper, work) = (layer.join(UPPER), layer.join(WORK));
+    // It has the mark of the last volatile mount.
+    remove(&work)?;
+    [&upper, &work].into_iter().try_for_each(fs::create_dir_all)?;
+    // By descriptor, because a path may have a comma or a colon.
+    let folders = [File::open(image)?, File::open(&upper)?, File::open(&work)?];
+    let [lower, upper, work_folder] = folders.each_ref().map(|of| format!("/proc/self/fd/{}", of.as_raw_fd()));
+    // Without `userxattr` nobody can replace a folder. Without `volatile` the end of a container syncs the host's whole file system.
+    let options = format!("lowerdir={lower},upperdir={upper},workdir={work_folder},userxattr,volatile,index=off");
+    let mounted = mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(&*options));
+    // The kernel closes its folders to everybody, and `rm -rf` would fail on a run that was killed.
+    open_up(&work);
+    mounted?;
+    if statvfs(root)?.flags().contains(FsFlags::ST_RDONLY) {
+        umount2(root, MntFlags::MNT_DETACH)?;
+        anyhow::bail!("overlayfs can't write to this file system");
+    }
+    Ok(())
+}
+
+/// Writes the files with the names of machines, and adds the user if the image lacks it.
+fn write_names(root: &Path, Account { uid, gid, home }: &Account) -> Result<()> {
+    let write = |file: &str, text: &str| {
+        let path = resolve_parent(root, Path::new(file))?;
+        fs::create_dir_all(path.parent().expect("it is in /etc"))?;
+        remove(&path).and_then(|()| fs::write(&path, text))
+    };
+    write("/etc/hosts", &fs::read_to_string("/etc/hosts").unwrap_or_default())?;
+    write("/etc/hostname", &format!("{}\n", gethostname()?.display()))?;
+    // Nothing listens there, so an unknown name fails at once.
+    write("/etc/resolv.conf", "nameserver 127.0.0.1\n")?;
+    let entries =
+        [("/etc/passwd", uid, format!("{uid}:{gid}::{home}:/bin/sh")), ("/etc/group", gid, format!("{gid}:"))];
+    for (file, id, entry) in entries {
+        let text = fs::read_to_string(resolve(root, Path::new(file))?).unwrap_or_default();
+        if !text.lines().any(|line| line.split(':').nth(2) == Some(&id.to_string())) {
+            let (name, others) =
+                (if *id == 0 { "root" } else { "temblor" }, text.lines().map(|line| format!("{line}\n")));
+            write(file, &format!("{}{name}:x:{entry}\n", String::from_iter(others)))?;
+        }
+    }
+    Ok(())
+}
+
+/// `/proc`, `/sys` and `/dev`.
+fn mount_system(root: &Path, scratch: &Path) -> Result<()> {
+    let folder = |name: &str| {
+        let folder = resolve(root, Path::new(name))?;
+        ensure!(folder != root, "{name} of the image is a link to /");
+        fs::create_dir_all(&folder).with_context(|| format!("failed to create {name}")).map(|()| folder)
+    };
+    if mount_new("proc", &folder("/proc")?, "").is_err() {
+        // A host with a masked /proc refuses a new one.
+        bind(Path::new("/proc"), root, Path::new("/proc"))?;
+    } else if let Ok(id) = fs::read(BOOT_ID) {
+        fs::write(scratch.join("boot"), id)?;
+        bind(&scratch.join("boot"), root, Path::new(BOOT_ID))?;
+    }
+    let dev = folder("/dev")?;
+    mount_new("tmpfs", &dev, "mode=755")?;
+    let shared = DEVICES.map(|name| Path::new("/dev").join(name)).into_iter().chain(["/sys".into()]);
+    shared.filter(|path| path.exists()).try_for_each(|path| bind(&path, root, &path).map(drop))?;
+    let links = [("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")];
+    links.iter().try_for_each(|(name, number)| symlink(format!("/proc/self/fd{number}"), dev.join(name)))?;
+    if mount_new("devpts", &folder("/dev/pts")?, "newinstance,ptmxmode=666").is_ok() {
+        symlink("pts/ptmx", dev.join("ptmx"))?;
+    }
+    Ok(())
+}
+
+/// Lets the container start this program, with the host's libraries: its own may be older, or missing.
+fn add_own_programs(root: &Path) -> Result<()> {
+    let (own, program) = (Path::new(OWN_PROGRAMS), std::env::current_exe()?);
+    let maps = fs::read_to_string("/proc/self/maps")?;
+    let mapped = maps.lines().filter_map(|line| Some(PathBuf::from(&line[line.find('/')?..])));
+    let libraries = BTreeSet::from_iter(mapped.filter(|file| *file != program && file.is_file()));
+    let (mut loader, mut preloaded) = (None, Vec::new());
+    for library in &libraries {
+        let name = library.file_name().unwrap_or_default().to_string_lossy();
+        let place = format!("{OWN_PROGRAMS}/lib/{name}");
+        bind(library, root, Path::new(&place))?;
+        match name.starts_with("ld-") {
+            true => loader = Some(place),
+            false => preloaded.extend(name.contains(".so").then_some(place)),
+        }
+    }
+    bind(&program, root, &own.join("lib/temblor"))?;
+    let options = format!("--library-path {OWN_PROGRAMS}/lib --preload {}", quoted(&preloaded.join(":")));
+    let start = loader.map(|loader| format!("{loader} {options} ")).unwrap_or_default() + OWN_PROGRAMS + "/lib/temblor";
+    let quiet = format!("ctl --socket {CONTROL_INSIDE}/{SOCKET} quiet \"$1\" >/dev/null");
+    for (name, arguments) in [("temblor", "\"$@\""), (STOP_FAULTS, &quiet)] {
+        let script = resolve(root, &own.join(name))?;
+        fs::write(&script, format!("#!/bin/sh\nexec {start} {arguments}\n"))?;
+        fs::set_permissions(&script, Permissions::from_mode(0o755))?;
+    }
+    Ok(())
+}
+
+fn mount_new(kind: &str, folder: &Path, options: &str) -> Result<()> {
+    let flags = if kind == "proc" { MsFlags::MS_NODEV | MsFlags::MS_NOEXEC } else { MsFlags::empty() };
+    let mounted = mount(Some(kind), folder, Some(kind), flags | MsFlags::MS_NOSUID, Some(options));
+    mounted.with_context(|| format!("failed to mount a {kind}"))
+}
+
+/// Shows a file or a folder at a path of the image. Returns where that lies.
+fn bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
+    let bound = || {
+        let place = resolve(root, target)?;
+        ensure!(place != root, "it is a link to /");
+        if source.is_dir() {
+            fs::create_dir_all(&place)?;
+        } else if !place.exists() {
+            fs::create_dir_all(place.parent().expect("it lies below the root"))?;
+            File::create_new(&place)?;
+        }
+        ensure!(source.is_dir() == place.is_dir(), "the image has a folder there");
+        mount(Some(source), &place, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
+        Ok(place)
+    };
+    bound().with_context(|| format!("failed to mount {} in the image", target.display()))
+}
+
+/// Makes a mount read-only. It has to keep the flags that it came with.
+fn protect(place: &Path) -> nix::Result<()> {
+    let has = statvfs(place)?.flags();
+    let locked = [
+        (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
+        (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
+        (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
+    ];
+    let kept = locked.into_iter().filter(|(flag, _)| has.contains(*flag)).map(|(_, flag)| flag);
+    mount(
+        NONE,
+        place,
+        NONE,
+        MsFlags::from_iter(kept) | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY,
+        NONE,
+    )
+}

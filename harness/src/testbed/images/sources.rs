@@ -1,0 +1,210 @@
+//! Images in files: an archive of `docker save` or `podman save`, and an OCI layout as a folder or an archive.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read, Seek as _};
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+
+use super::config::{ARCHITECTURE, Config, hexadecimal, is_sha256};
+use super::tree::resolve;
+use super::unpack::{HEADER_MAX, Limits, Rationed};
+use crate::host::files::open_regular;
+use crate::store::history::{FromStart, is_packed, unpacked};
+
+/// The longest manifest or configuration, in bytes, and the most files in an archive.
+const JSON_MAX: u64 = 4 << 20;
+const MEMBERS_MAX: usize = 10_000;
+/// How deep indexes may be nested, and how many links may lead to a file of an archive.
+const DEPTH_MAX: usize = 8;
+/// The list of images in an archive of Docker, and in a layout.
+const MANIFEST: &str = "manifest.json";
+const INDEX: &str = "index.json";
+
+/// An image that has not been unpacked.
+pub(super) struct Source {
+    pub config: Config,
+    /// One for each layer of the configuration.
+    pub layers: Vec<Blob>,
+}
+
+/// A part of a file.
+pub(super) struct Blob {
+    file: File,
+    from: u64,
+    length: u64,
+    /// The SHA-256 that its name promises, if it has such a name.
+    pub digest: Option<String>,
+}
+
+enum Files {
+    Folder(PathBuf),
+    Archive(File, BTreeMap<PathBuf, Member>),
+}
+
+enum Member {
+    /// Where it begins, and its length.
+    File(u64, u64),
+    Link(PathBuf),
+}
+
+/// Whether this is a folder with an image, or an archive. No program begins like an archive.
+pub(crate) fn is_image_file(path: &Path) -> bool {
+    let is_archive = |file: File| {
+        let mut head = [0; 262];
+        is_packed(&file).unwrap_or(false) || (&file).read_exact(&mut head).is_ok() && head.ends_with(b"ustar")
+    };
+    [MANIFEST, INDEX].iter().any(|list| path.join(list).is_file()) || open_regular(path).is_ok_and(is_archive)
+}
+
+impl Blob {
+    pub fn bytes(&self) -> impl Read + Send + '_ {
+        FromStart { file: &self.file, at: self.from }.take(self.length)
+    }
+}
+
+impl Source {
+    /// Reads all but the layers. A compressed archive is first unpacked to a file without a name in `scratch`.
+    pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
+        let files = if path.is_dir() { Files::Folder(path.to_owned()) } else { Files::of_archive(path, scratch)? };
+        // Every version of Docker writes that file, and some have written a wrong index.
+        let (config, layers) = if files.has(MANIFEST) { files.by_manifest()? } else { files.by_index()? };
+        let config = Config::of(&files.json(&config)?)?;
+        let counts = (layers.len(), config.layers.len());
+        ensure!(counts.0 == counts.1, "its manifest has {} layers, but its configuration has {}", counts.0, counts.1);
+        Ok(Self { config, layers: layers.iter().map(|name| files.blob(name)).collect::<Result<_>>()? })
+    }
+}
+
+impl Files {
+    fn of_archive(path: &Path, scratch: &Path) -> Result<Self> {
+        let mut file = open_regular(path)?;
+        if is_packed(&file)? {
+            let (mut plain, limits) = (tempfile::tempfile_in(scratch)?, Limits::of_environment()?);
+            let length = io::copy(&mut unpacked(&file)?.take(limits.bytes + 1), &mut plain);
+            ensure!(length.context("it is cut or damaged")? <= limits.bytes, limits.too_many_bytes());
+            plain.rewind()?;
+            file = plain;
+        }
+        let (length, ration, mut members) = (file.metadata()?.len(), Cell::new(HEADER_MAX), BTreeMap::new());
+        let mut archive = tar::Archive::new(Rationed { inner: &file, left: &ration });
+        for (count, entry) in archive.entries_with_seek()?.enumerate() {
+            let Ok(entry) = entry else {
+                bail!(if count == 0 { "it is no tar archive" } else { "the archive is cut or damaged" })
+            };
+            ensure!(
+                count < MEMBERS_MAX,
+                "the archive has more than {MEMBERS_MAX} files; it is not one of `docker save`"
+            );
+            let (name, from) = (cleaned(&entry.path()?), entry.raw_file_position());
+            ensure!(from.saturating_add(entry.size()) <= length, "the archive is cut within {}", name.display());
+            let member = match entry.link_name()? {
+                Some(target) if entry.header().entry_type().is_symlink() => Member::Link(name.with_file_name(&*target)),
+                Some(target) => Member::Link(target.into_owned()),
+                None => Member::File(from, entry.size()),
+            };
+            members.insert(name, member);
+            ration.set(HEADER_MAX);
+        }
+        Ok(Self::Archive(file, members))
+    }
+
+    /// The names of the configuration and of the layers.
+    fn by_manifest(&self) -> Result<(String, Vec<String>)> {
+        let list = self.json(MANIFEST)?;
+        let images = list.as_array().with_context(|| format!("its {MANIFEST} is not that of `docker save`"))?;
+        let [image] = &images[..] else { bail!(several(images.iter().map(|image| &image["RepoTags"][0]))) };
+        let name =
+            |name: &Value| name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} lacks a name"));
+        let layers = image["Layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
+        Ok((name(&image["Config"])?, layers))
+    }
+
+    /// The same in a layout.
+    fn by_index(&self) -> Result<(String, Vec<String>)> {
+        ensure!(
+            self.has(INDEX),
+            "it has neither {MANIFEST} nor {INDEX}: it is cut, or not from `docker save` or an OCI layout"
+        );
+        let name = |descriptor: &Value| Ok(format!("blobs/sha256/{}", hexadecimal(&descriptor["digest"])?));
+        let mut json = self.json(INDEX)?;
+        for _ in 0..DEPTH_MAX {
+            let Some(all) = json["manifests"].as_array() else {
+                let layers = json["layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
+                return Ok((name(&json["config"])?, layers));
+            };
+            let platform = |of: &Value| {
+                Some(format!("{}/{}", of["platform"]["os"].as_str()?, of["platform"]["architecture"].as_str()?))
+            };
+            let ours = format!("linux/{ARCHITECTURE}");
+            let fitting = Vec::from_iter(all.iter().filter(|of| platform(of).is_none_or(|its| its == ours)));
+            let Some(first) = fitting.first() else {
+                let platforms = Vec::from_iter(all.iter().filter_map(platform));
+                ensure!(!platforms.is_empty(), "its index lists no image");
+                bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
+            };
+            // Two entries of one platform may be two tags of one image, or builds for newer processors.
+            let is_other = |of: &&Value| of["digest"] != first["digest"] && of["platform"]["variant"].is_null();
+            let tags = fitting.iter().map(|of| &of["annotations"]["org.opencontainers.image.ref.name"]);
+            ensure!(!fitting.iter().any(is_other), several(tags));
+            json = self.json(&name(first)?)?;
+        }
+        bail!("its indexes are nested more than {DEPTH_MAX} deep")
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.blob(name).is_ok()
+    }
+
+    fn blob(&self, name: &str) -> Result<Blob> {
+        let mut path = cleaned(Path::new(name));
+        // Older archives name a configuration DIGEST.json, and a layer ID/layer.tar.
+        let digest = path.file_stem().and_then(|stem| stem.to_str()).filter(|stem| is_sha256(stem)).map(str::to_owned);
+        let (file, members) = match self {
+            Self::Archive(file, members) => (file, members),
+            Self::Folder(folder) => {
+                let file = open_regular(&resolve(folder, &path)?).with_context(|| format!("it lacks {name}"))?;
+                return Ok(Blob { length: file.metadata()?.len(), file, from: 0, digest });
+            }
+        };
+        for _ in 0..DEPTH_MAX {
+            match members.get(&path) {
+                Some(Member::Link(target)) => path = cleaned(target),
+                Some(&Member::File(from, length)) => return Ok(Blob { file: file.try_clone()?, from, length, digest }),
+                None => break,
+            }
+        }
+        bail!("the archive lacks {name}; it may be cut")
+    }
+
+    fn json(&self, name: &str) -> Result<Value> {
+        let (blob, mut bytes) = (self.blob(name)?, Vec::new());
+        ensure!(blob.length <= JSON_MAX, "{name} is longer than {} MB", JSON_MAX >> 20);
+        blob.bytes().read_to_end(&mut bytes)?;
+        let digest = format!("{:x}", Sha256::digest(&bytes));
+        ensure!(blob.digest.is_none_or(|its| its == digest), "{name} has the wrong digest, sha256:{digest}");
+        serde_json::from_slice(&bytes).with_context(|| format!("{name} is not JSON"))
+    }
+}
+
+fn several<'a>(tags: impl Iterator<Item = &'a Value>) -> String {
+    let tags = Vec::from_iter(tags.map(|tag| tag.as_str().unwrap_or("one without a tag")));
+    format!("it has {} images ({}); save one image in each file", tags.len(), tags[..tags.len().min(5)].join(", "))
+}
+
+/// A name within an archive, without `.` and `..`.
+fn cleaned(name: &Path) -> PathBuf {
+    let mut path = PathBuf::new();
+    for part in name.components() {
+        match part {
+            Component::Normal(part) => path.push(part),
+            Component::ParentDir => _ = path.pop(),
+            _ => {}
+        }
+    }
+    path
+}

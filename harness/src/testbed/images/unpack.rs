@@ -1,0 +1,299 @@
+//! Unpacks the layers of an image into one folder. The `tar` crate only reads entries: it knows no whiteouts, and refuses valid layers.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashSet};
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Component, Path, PathBuf};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail, ensure};
+use sha2::{Digest as _, Sha256};
+use tar::{Entry, EntryType};
+
+use super::sources::{Blob, Source};
+use super::tree::{remove, resolve, resolve_parent};
+use crate::host::size::{parse_size, shown};
+use crate::store::history::unpacked_from;
+
+/// The variable with another limit for the bytes of an image.
+const LIMIT_VARIABLE: &str = "TEMBLOR_IMAGE_LIMIT";
+const LIMIT: &str = "20GB";
+/// An image may have one entry for so many bytes of that limit.
+const BYTES_PER_ENTRY: u64 = 20_000;
+/// The most bytes between two files of an archive. The reader keeps long names in memory.
+pub(super) const HEADER_MAX: u64 = 1 << 20;
+/// How much is read at once, in bytes, and how many such pieces may wait.
+const PIECE: usize = 256 << 10;
+const PIECES: usize = 16;
+/// What the name of an entry begins with that removes something of a lower layer, and the name that empties its folder.
+const WHITEOUT: &[u8] = b".wh.";
+const OPAQUE: &[u8] = b".wh..wh..opq";
+
+/// The owner and the group of each folder that does not belong to root, by its path within the image.
+pub(super) type Owners = BTreeMap<String, [u32; 2]>;
+
+/// The most that an image may have in all its layers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub bytes: u64,
+    entries: u64,
+}
+
+impl Limits {
+    pub fn of_environment() -> Result<Self> {
+        let text = std::env::var(LIMIT_VARIABLE).unwrap_or_else(|_| LIMIT.to_owned());
+        let bytes = parse_size(&text).with_context(|| format!("{LIMIT_VARIABLE}={text} is not a size such as 50GB"))?;
+        Ok(Self { bytes, entries: bytes / BYTES_PER_ENTRY })
+    }
+
+    pub fn too_many_bytes(self) -> String {
+        format!("the image has more than {}; {LIMIT_VARIABLE} sets that limit", shown(self.bytes))
+    }
+}
+
+/// A reader that fails when its ration is used up.
+pub(super) struct Rationed<'a, R> {
+    pub inner: R,
+    pub left: &'a Cell<u64>,
+}
+
+impl<R: Read> Read for Rationed<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.inner.read(buffer)?;
+        let left = self.left.get().checked_sub(count as u64);
+        self.left.set(left.ok_or_else(|| io::Error::other("the header of an entry is longer than 1 MB"))?);
+        Ok(count)
+    }
+}
+
+impl<R: Seek> Seek for Rationed<'_, R> {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.inner.seek(to)
+    }
+}
+
+/// A reader that hashes what passes, if it has a hash.
+struct Hashed<R>(R, Option<Sha256>);
+
+impl<R: Read> Read for Hashed<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(buffer)?;
+        self.1.iter_mut().for_each(|hash| hash.update(&buffer[..count]));
+        Ok(count)
+    }
+}
+
+/// The pieces that another thread sends, as a reader.
+struct Received(Receiver<Vec<u8>>, io::Cursor<Vec<u8>>);
+
+impl Read for Received {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.1.fill_buf()?.is_empty() {
+            self.1 = io::Cursor::new(self.0.recv().unwrap_or_default());
+        }
+        self.1.read(buffer)
+    }
+}
+
+/// The folder that is being filled.
+struct Unpacker<'a> {
+    root: &'a Path,
+    limits: Limits,
+    bytes: u64,
+    entries: u64,
+    owners: Owners,
+    /// What the current layer has written, with the folders above it. Its whiteouts leave that alone.
+    written: HashSet<PathBuf>,
+    /// The folder of the last entry, as it was written and where it lies.
+    last: Option<(PathBuf, PathBuf)>,
+    buffer: Vec<u8>,
+}
+
+/// Unpacks all layers into an empty folder, and checks their digests.
+pub(super) fn unpack(source: &Source, root: &Path) -> Result<Owners> {
+    let (limits, (bytes, entries, owners, written, last)) = (Limits::of_environment()?, Default::default());
+    let mut unpacker = Unpacker { root, limits, bytes, entries, owners, written, last, buffer: vec![0; PIECE] };
+    for (number, (blob, digest)) in (1..).zip(source.layers.iter().zip(&source.config.layers)) {
+        let (sender, receiver) = sync_channel(PIECES);
+        // To inflate and hash a layer takes about as long as to write its files.
+        let done = std::thread::scope(|scope| {
+            let reader = scope.spawn(|| read(blob, digest, sender));
+            let applied = unpacker.apply(Received(receiver, io::Cursor::default()));
+            reader.join().expect("a panic ends the process").and(applied)
+        });
+        done.with_context(|| format!("layer {number} (sha256:{digest:.12})"))?;
+    }
+    Ok(unpacker.owners)
+}
+
+/// Sends the bytes of a layer until nobody wants more. Only a layer that was read to its end is checked.
+fn read(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> {
+    let named = blob.digest.as_deref().filter(|named| *named != expected);
+    let mut packed = BufReader::with_capacity(PIECE / 4, Hashed(blob.bytes(), named.map(|_| Sha256::new())));
+    let mut plain = Hashed(unpacked_from(&mut packed)?, Some(Sha256::new()));
+    loop {
+        let (mut piece, mut length) = (vec![0; PIECE], 0);
+        while let count @ 1.. = plain.read(&mut piece[length..]).context("it is cut or damaged")? {
+            length += count;
+            if length == PIECE {
+                break;
+            }
+        }
+        if length == 0 {
+            break;
+        }
+        piece.truncate(length);
+        if sender.send(piece).is_err() {
+            return Ok(());
+        }
+    }
+    let of_plain = plain.1.take();
+    drop(plain);
+    io::copy(&mut packed, &mut io::sink())?;
+    for (hash, expected) in [of_plain.zip(Some(expected)), packed.into_inner().1.zip(named)].into_iter().flatten() {
+        let found = format!("{:x}", hash.finalize());
+        ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} in place of sha256:{expected:.12}");
+    }
+    Ok(())
+}
+
+impl Unpacker<'_> {
+    fn apply(&mut self, bytes: impl Read) -> Result<()> {
+        self.written.clear();
+        let ration = Cell::new(HEADER_MAX);
+        let mut archive = tar::Archive::new(Rationed { inner: bytes, left: &ration });
+        for entry in archive.entries()? {
+            let mut entry = entry.context("it is cut or damaged")?;
+            let name = entry.path()?.into_owned();
+            (self.bytes, self.entries) = (self.bytes.saturating_add(entry.size()), self.entries + 1);
+            let most = self.limits.entries;
+            ensure!(self.entries <= most, "the image has more than {most} files; {LIMIT_VARIABLE} sets that limit");
+            ensure!(self.bytes <= self.limits.bytes, "{}: {}", name.display(), self.limits.too_many_bytes());
+            ration.set(entry.size().saturating_add(HEADER_MAX));
+            self.add(&mut entry, &name).with_context(|| name.display().to_string())?;
+            io::copy(&mut entry, &mut io::sink())?;
+            ration.set(HEADER_MAX);
+        }
+        // The digest includes the padding.
+        io::copy(&mut archive.into_inner(), &mut io::sink()).context("it goes on after its end")?;
+        Ok(())
+    }
+
+    fn add(&mut self, entry: &mut Entry<'_, impl Read>, name: &Path) -> Result<()> {
+        ensure!(stays_inside(name), "this name leaves the image");
+        let kind = entry.header().entry_type();
+        let Some((parent, base)) = name.parent().zip(name.file_name()).filter(|_| !kind.is_pax_global_extensions())
+        else {
+            return Ok(());
+        };
+        let folder = self.folder(parent)?;
+        if base.as_bytes().starts_with(WHITEOUT) {
+            return self.white_out(&folder, base);
+        }
+        let (path, mode) = (folder.join(base), entry.header().mode().unwrap_or(0));
+        match kind {
+            EntryType::Directory => self.add_folder(&path, entry.header(), mode)?,
+            EntryType::Symlink => {
+                let target = entry.link_name()?.context("this link has no target")?;
+                self.replace(&path, |path| symlink(&target, path))?;
+            }
+            EntryType::Link => {
+                let target = entry.link_name()?.context("this link has no target")?;
+                ensure!(stays_inside(&target), "this link leaves the image");
+                let first = resolve_parent(self.root, &target)?;
+                let linked =
+                    if first == path { Ok(()) } else { self.replace(&path, |path| fs::hard_link(&first, path)) };
+                linked.with_context(|| format!("a link to {}", target.display()))?;
+            }
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.add_file(&path, entry, mode)?,
+            // Nobody may create devices here, and a pipe would block whoever reads the image.
+            _ => self.remove(&path)?,
+        }
+        self.keep(&path);
+        Ok(())
+    }
+
+    /// Where a folder of the image lies. It is created if need be.
+    fn folder(&mut self, name: &Path) -> io::Result<PathBuf> {
+        if let Some((_, found)) = self.last.as_ref().filter(|(last, _)| last == name) {
+            return Ok(found.clone());
+        }
+        let found = resolve(self.root, name)?;
+        fs::create_dir_all(&found)?;
+        self.last = Some((name.to_owned(), found.clone()));
+        Ok(found)
+    }
+
+    fn add_folder(&mut self, path: &Path, header: &tar::Header, mode: u32) -> io::Result<()> {
+        if !path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+            self.replace(path, |path| fs::create_dir(path))?;
+        }
+        let id = |id: io::Result<u64>| id.ok().and_then(|id| u32::try_from(id).ok()).unwrap_or(0);
+        let name = path.strip_prefix(self.root).expect("it lies below").to_string_lossy().into_owned();
+        match [id(header.uid()), id(header.gid())] {
+            [0, _] => self.owners.remove(&name),
+            ids => self.owners.insert(name, ids),
+        };
+        fs::set_permissions(path, Permissions::from_mode(mode & 0o1777 | 0o700))
+    }
+
+    fn add_file(&mut self, path: &Path, entry: &mut Entry<'_, impl Read>, mode: u32) -> Result<()> {
+        let (mut file, mut left) = (self.replace(path, |path| File::create_new(path))?, entry.size());
+        while left > 0 {
+            let count = entry.read(&mut self.buffer)?;
+            ensure!(count > 0, "the layer is cut within this file");
+            file.write_all(&self.buffer[..count])?;
+            left = left.saturating_sub(count as u64);
+        }
+        file.set_permissions(Permissions::from_mode(mode & 0o777 | 0o600))?;
+        // Python and Java compare it with that of their caches.
+        let modified = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(entry.header().mtime().unwrap_or(0)));
+        Ok(modified.map_or(Ok(()), |modified| file.set_modified(modified))?)
+    }
+
+    /// Creates something in place of what has this path. `create` must not follow a link there.
+    fn replace<T>(&mut self, path: &Path, create: impl Fn(&Path) -> io::Result<T>) -> io::Result<T> {
+        match create(path) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => self.remove(path).and_then(|()| create(path)),
+            created => created,
+        }
+    }
+
+    fn remove(&mut self, path: &Path) -> io::Result<()> {
+        // The way to the last folder may have led through it.
+        self.last = None;
+        remove(path)
+    }
+
+    fn keep(&mut self, path: &Path) {
+        let mut folders = path.ancestors().take_while(|folder| *folder != self.root);
+        while folders.next().is_some_and(|folder| self.written.insert(folder.to_owned())) {}
+    }
+
+    fn white_out(&mut self, folder: &Path, name: &OsStr) -> Result<()> {
+        self.keep(folder);
+        let list = |folder: &Path| fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+        let mut hidden = match &name.as_bytes()[WHITEOUT.len()..] {
+            _ if name.as_bytes() == OPAQUE => list(folder)?,
+            b"" | b"." | b".." => bail!("this whiteout names nothing in its folder"),
+            hidden => vec![folder.join(OsStr::from_bytes(hidden))],
+        };
+        while let Some(path) = hidden.pop() {
+            if !self.written.contains(&path) {
+                self.remove(&path)?;
+            } else if path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+                hidden.extend(list(&path)?);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn stays_inside(name: &Path) -> bool {
+    name.components().all(|part| part != Component::ParentDir)
+}
