@@ -6,6 +6,7 @@
 mod command;
 
 mod campaigns;
+mod compose;
 mod demo;
 mod descriptors;
 mod diff;

@@ -13,6 +13,7 @@ mod contract;
 mod demonstrations;
 mod described;
 mod disks;
+mod images;
 mod in_machines;
 mod machines;
 mod maelstrom_nodes;
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         ("real_systems", real_systems::trials()),
         ("adapters", adapters::trials()),
         ("described", described::trials()),
+        ("images", images::trials()),
         ("clocks", clocks::trials()),
         ("disks", disks::trials()),
         ("own_node", own_node::trials()),

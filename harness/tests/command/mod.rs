@@ -153,6 +153,7 @@ impl Temblor {
     pub fn shell(&self, line: &str) -> Ended {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("PATH=$PWD:$PATH; {line}")]).env("XDG_STATE_HOME", self.file("state"));
+        shell.env("XDG_CACHE_HOME", self.file("cache"));
         shell.current_dir(self.folder()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Running::new(shell.spawn().expect("sh can be started")).end()
     }
@@ -207,7 +208,7 @@ impl Temblor {
         let mut command = Command::new(&self.program);
         command.args(words.split_whitespace()).current_dir(self.folder());
         // Programs started here are remembered here.
-        command.env("XDG_STATE_HOME", self.file("state"));
+        command.env("XDG_STATE_HOME", self.file("state")).env("XDG_CACHE_HOME", self.file("cache"));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }

@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use super::{assert_says, describe, registers, trial};
 
 const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\neach.all = '{name}'\nvariant.v.about = 'b'\n\
-    file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{}]\nprocess = [{ name = 'd', command = ['true'], leader = ['l'] }]\n\
+    file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{ all = ['sh'] }]\nprocess = [{ name = 'd', command = ['true'], leader = ['l'] }]\n\
     action = [{ name = 'a', command = ['true'] }]\nadapter = { command = ['true'], asks = ['echo'] }\nmodel = {}\n\
     promises = { echo = ['echoes-exact'], lin-kv = ['linearizable'] }";
 
@@ -22,15 +22,25 @@ const CHANGES: &str = "format = 2\nprograms = ['true']\npath = ['/opt']\nversion
     max-nodes = 2\nnemesis = ['pause']\neach.all = '{number}'\nvariant.v.nodes = 5\npromises.echo = []\n\
     file = { path = '{data}/g', text = 'a', others = 'b', mode = '400' }\nupgrade.downgrade = true\n\
     membership.remove = ['true']\nsetup = [{ command = ['sh'] }]\nrole.more.process = [{ name = 'm', command = ['true'] }]\n\
-    prepare = { all = ['true'], first = ['true'], others = ['true'] }\n\
+    prepare = { all = ['true'], first = ['true'], others = ['true'], environment.A = 'b' }\n\
     process = { name = 'e', command = ['sh'], environment.A = 'b', leader = [], events.e = ['x'], notable = ['x'] }\n\
     action = { name = 'b', command = ['sh'], on = 'leader' }\n\
     adapter = { command = ['sh'], asks = ['lin-kv'], ready = '99s', environment.A = 'b', venv = '{here}/venv', supports = ['delete'] }\n\
     model = { crashes = 'stop', faulty = 'minority', settle = '9s', patience = '2s', refusals = 'observe' }";
 
 /// The keys that only a whole command shows. From `survives` on, the tests of disks, real systems, own workloads, roles, membership,
-/// crashes, recovery, searches, versions and own tests have them.
-const OF_COMMANDS: [&str; 24] = [
+/// crashes, recovery, searches, versions and own tests have them; those of images have the first ten.
+const OF_COMMANDS: [&str; 34] = [
+    "image",
+    "entrypoint",
+    "user",
+    "folder",
+    "stop-signal",
+    "data",
+    "in",
+    "source",
+    "node",
+    "in-turn",
     "about",
     "install",
     "breaks",

@@ -54,7 +54,7 @@ pub fn trials() -> Vec<Trial> {
         ("exploring works on the template of a library, and from a test", library),
         ("exploring tells SQLite's durable settings from its weak one", sqlite),
         ("exploring leaves nothing behind when it is killed", killed),
-        ("exploring a store that leaves its disk alone is inconclusive", no_calls),
+        ("exploring a store that leaves its disk alone has nothing to judge", no_calls),
         ("a scan of batches may be larger than a line of the history", large_scan),
         ("exploring refuses what it can't do", refusals),
     ];
@@ -171,7 +171,7 @@ fn no_calls() {
     // A machine's /tmp would end with it, and lose the data.
     let start = "export TEMBLOR_DATA_DIR={data}.other; mkdir -p $TEMBLOR_DATA_DIR; exec {here}/store.py fsync";
     describe(&temblor, &format!("adapter.command = ['sh', '-c', '{start}']"));
-    assert_says(&temblor.run(&format!("explore store.toml {FLAGS}")).expect(3), "is the data elsewhere?");
+    assert_says(&temblor.run(&format!("explore store.toml {FLAGS}")).expect(4), "is the data elsewhere?");
 }
 
 fn large_scan() {

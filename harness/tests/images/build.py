@@ -79,6 +79,7 @@ def parser() -> argparse.ArgumentParser:
     for flag, form, about in [
         ("--program", "NAME_OR_PATH[=PATH_IN_IMAGE]", "a program with its libraries; by default in /usr/local/bin"),
         ("--copy", "HOST_PATH[=PATH_IN_IMAGE]", "a file or folder with its libraries; by default at the same path"),
+        ("--link", "PATH=TARGET", "a symbolic link"),
         ("--folder", "PATH[=UID:GID]", "a folder and its owner; everybody may write to one that is named tmp"),
         ("--account", "NAME:UID:GID", "a user and its group, in /etc/passwd and /etc/group beside root"),
     ]:
@@ -111,6 +112,9 @@ def requested(arguments: argparse.Namespace) -> Layer:
         name, _, target = argument.partition("=")
         source = Path(name).resolve(strict=True)
         layer |= tree(source, absolute(target or os.path.abspath(name)), source)
+    for argument in arguments.link:
+        name, _, target = argument.partition("=")
+        layer[absolute(name)] = Entry(tarfile.SYMTYPE, 0o777, os.fsencode(target))
     for argument in arguments.folder:
         name, _, owner = argument.partition("=")
         uid, gid = (owner or "0:0").split(":")
