@@ -25,6 +25,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("later layers replace, hide and link the files of earlier ones", &[], meaning),
         trial("archives of any age and layouts give the same image", &[], forms),
+        trial("a tag chooses one of the images of a layout", &[], tags),
         trial("no layer changes anything outside its image", &[], escapes),
         trial("damaged, foreign and huge images are refused by name", &[], refusals),
         trial("the cache has no half image after SIGKILL, and serves parallel runs", &[], interrupted),
@@ -170,6 +171,24 @@ fn forms() {
     places.dedup();
     assert_eq!(Vec::from_iter(places.iter().map(|(_, files)| files)), ["a:1 b:2"]);
     assert!(!temblor.run(QUIET).err.contains("unpacking"));
+}
+
+fn tags() {
+    let (temblor, mut entries) = (described(""), Vec::new());
+    for tag in ["old", "new"] {
+        let layers = [layer(&[&format!("version={tag}")])];
+        layout(&temblor, &config(&layers), &layers, &[ARCHITECTURE]);
+        let mut index: Value = serde_json::from_str(&temblor.read("d.tar/index.json")).unwrap();
+        index["manifests"][0]["annotations"] = json!({ "org.opencontainers.image.ref.name": tag });
+        entries.push(index["manifests"][0].take());
+        temblor.shell("cp -rT d.tar both").expect(0);
+    }
+    temblor.write("both/index.json", json!({ "manifests": entries }).to_string());
+    let run = |image: &str| temblor.run(&format!("{QUIET} --bin {image}")).expect(2);
+    assert_says(&run("both"), "adding :TAG to the path (known: old, new)");
+    assert_says(&run("both:ld"), "it has no tag ld");
+    assert_says(&run("both:old"), UNPACKED);
+    assert_eq!(files(&temblor), "version:old");
 }
 
 fn escapes() {

@@ -13,16 +13,18 @@ use super::containers::{Within, is_path};
 use super::programs::file_name;
 use crate::config::node_command::has_tag;
 use crate::host::exit::usage;
-use crate::testbed::images::{Image, is_image_file, is_reference};
+use crate::testbed::images::{Image, is_image_file, is_reference, without_tag};
 
 impl Real {
     /// The image that its description names so.
     pub(super) fn image(&self, written: &Spanned<String>) -> Result<Arc<Image>> {
         let name = self.own_words().fill(written.get_ref());
-        if is_path(written.get_ref()) && !Path::new(&name).exists() {
+        if is_path(written.get_ref()) && !without_tag(Path::new(&name)).0.exists() {
             anyhow::bail!("the image {name} does not exist; build it first");
         }
-        if self.folder.as_ref().is_some_and(|here| !is_path(written.get_ref()) && is_image_file(&here.join(&name))) {
+        if self.folder.as_ref().is_some_and(|here| {
+            !is_path(written.get_ref()) && here.join(&name).exists() && is_image_file(&here.join(&name))
+        }) {
             anyhow::bail!("the image {name} would be fetched from a registry; for the file, write {{here}}/{name}");
         }
         Image::open(&name)
@@ -70,15 +72,15 @@ impl Real {
     /// Whether this value of `--bin` or `--upgrade-to` is an image.
     pub(crate) fn takes_as_image(&self, value: &Path) -> bool {
         let is_program = self.description.programs.iter().any(|of| value.file_name() == Path::new(of).file_name());
-        match value.exists() {
-            true => is_image_file(value) && (value.is_dir() || !is_program),
-            false => has_tag(value) && value.to_str().is_some_and(is_reference),
+        match is_image_file(value) {
+            true => value.is_dir() || !is_program,
+            false => !value.exists() && has_tag(value) && value.to_str().is_some_and(is_reference),
         }
     }
 
     /// The same system with another image: for the daemons or the role with this name, or else in place of the main one.
     pub(crate) fn with_image(&self, option: &str, name: Option<&str>, value: &Path) -> Result<Self> {
-        let path = if value.exists() { absolute(value)? } else { value.to_owned() };
+        let path = if is_image_file(value) { absolute(value)? } else { value.to_owned() };
         let new = Spanned::new(0..0, path.to_string_lossy().into_owned());
         let mut real = Self { identity: OnceLock::new(), ..self.clone() };
         let daemons = Vec::from_iter(self.description.all_daemons().filter(|daemon| daemon.image.is_some()));

@@ -210,8 +210,12 @@ impl Real {
         image.account(placement.user, [].iter())?;
         let command = whole_command(image, placement.entrypoint.map(<[String]>::to_vec), command.to_vec());
         let Some(program) = command.first() else { bail!("the image {} has no command; give it one", image.name) };
-        // A file of the description may be the program, or its variables may lead to it.
-        let is_known = program.starts_with('/') && !program.contains('{') && placement.files.is_empty();
+        // A file of the description may be the program, or a preparation may put it into a volume.
+        let mut mounted =
+            image.config.volumes.iter().chain(placement.data).chain(placement.files.iter().map(|of| &of.path));
+        let is_known = program.starts_with('/')
+            && !program.contains('{')
+            && !mounted.any(|path| Path::new(program).starts_with(path));
         ensure!(!is_known || image.find(program).is_some(), "the image {} has no {program}", image.name);
         Ok(())
     }

@@ -21,7 +21,7 @@ use nix::fcntl::OFlag;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl;
-use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal, kill, raise};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, close, dup2_stderr, dup2_stdout, gethostname, pipe2};
@@ -44,6 +44,8 @@ const RECORDS: &str = "/tmp/temblor-containers";
 const OF_SDK: [&str; 2] = ["ANTITHESIS_SDK_LOCAL_OUTPUT", "ANTITHESIS_OUTPUT_DIR"];
 /// How long a daemon's container may take to appear. Without overlayfs, it copies its image first.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// The most open files. Some programs take memory for each that they may open.
+const FILES_MAX: u64 = 1 << 20;
 /// The exit code for a command that can't be started, as in shells.
 const NOT_FOUND: i32 = 127;
 /// The namespaces of a container, beside that of its user.
@@ -170,6 +172,9 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
     container.environment.extend(of_sdk());
     become_user((container.account.uid, container.account.gid), CloneFlags::CLONE_NEWPID)
         .map_err(|refusal| anyhow!("{refusal}"))?;
+    // Programs in images count on Docker's high limit.
+    let _ = getrlimit(Resource::RLIMIT_NOFILE)
+        .and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most.min(FILES_MAX), most));
     let watched = SigSet::from_iter([Signal::SIGTERM, Signal::SIGCHLD]);
     watched.thread_block()?;
     // A program that opens its stdout by name would empty a log file. So it gets a pipe.

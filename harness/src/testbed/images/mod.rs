@@ -31,7 +31,7 @@ pub(crate) use config::{Config, stop_signal};
 pub(crate) use container::{Beside, Container, Invocation, Mount, MountKind, beside};
 pub(crate) use layers::WritableLayers;
 pub(crate) use root::OWN_PROGRAMS;
-pub(crate) use sources::is_image_file;
+pub(crate) use sources::{is_image_file, without_tag};
 pub(crate) use tools::{TOOLS, is_reference};
 pub(crate) use tree::{copy, is_plain, resolve};
 pub(crate) use trial::{Support, examine};

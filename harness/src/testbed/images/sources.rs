@@ -14,6 +14,7 @@ use super::config::{ARCHITECTURE, Config, hexadecimal, is_sha256};
 use super::tree::resolve;
 use super::unpack::{HEADER_MAX, Limits, Rationed};
 use crate::host::files::open_regular;
+use crate::host::text::listed;
 use crate::store::history::{FromStart, is_packed, unpacked};
 
 /// The longest manifest or configuration, in bytes, and the most files in an archive.
@@ -54,11 +55,19 @@ enum Member {
 
 /// Whether this is a folder with an image, or an archive. No program begins like an archive.
 pub(crate) fn is_image_file(path: &Path) -> bool {
+    let (path, _) = without_tag(path);
     let is_archive = |file: File| {
         let mut head = [0; 262];
         is_packed(&file).unwrap_or(false) || (&file).read_exact(&mut head).is_ok() && head.ends_with(b"ustar")
     };
     [MANIFEST, INDEX].iter().any(|list| path.join(list).is_file()) || open_regular(path).is_ok_and(is_archive)
+}
+
+/// The file and the tag in `PATH:TAG`, which chooses one of several images. A tag may be a whole reference.
+pub(crate) fn without_tag(path: &Path) -> (&Path, Option<&str>) {
+    let text = path.to_str().filter(|_| !path.exists()).unwrap_or_default();
+    let mut parts = text.match_indices(':').map(|(at, _)| (Path::new(&text[..at]), Some(&text[at + 1..])));
+    parts.find(|(file, _)| file.exists()).unwrap_or((path, None))
 }
 
 impl Blob {
@@ -70,9 +79,10 @@ impl Blob {
 impl Source {
     /// Reads all but the layers. A compressed archive is first unpacked to a file without a name in `scratch`.
     pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
+        let (path, tag) = without_tag(path);
         let files = if path.is_dir() { Files::Folder(path.to_owned()) } else { Files::of_archive(path, scratch)? };
         // Every version of Docker writes that file, and some have written a wrong index.
-        let (config, layers) = if files.has(MANIFEST) { files.by_manifest()? } else { files.by_index()? };
+        let (config, layers) = if files.has(MANIFEST) { files.by_manifest(tag)? } else { files.by_index(tag)? };
         let config = Config::of(&files.json(&config)?)?;
         let counts = (layers.len(), config.layers.len());
         ensure!(counts.0 == counts.1, "its manifest has {} layers, but its configuration has {}", counts.0, counts.1);
@@ -114,10 +124,11 @@ impl Files {
     }
 
     /// The names of the configuration and of the layers.
-    fn by_manifest(&self) -> Result<(String, Vec<String>)> {
+    fn by_manifest(&self, tag: Option<&str>) -> Result<(String, Vec<String>)> {
         let list = self.json(MANIFEST)?;
         let images = list.as_array().with_context(|| format!("its {MANIFEST} is not that of `docker save`"))?;
-        let [image] = &images[..] else { bail!(several(images.iter().map(|image| &image["RepoTags"][0]))) };
+        let images = tagged(images, tag)?;
+        let [image] = &images[..] else { bail!(several(&images)) };
         let name =
             |name: &Value| name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} lacks a name"));
         let layers = image["Layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
@@ -125,7 +136,7 @@ impl Files {
     }
 
     /// The same in a layout.
-    fn by_index(&self) -> Result<(String, Vec<String>)> {
+    fn by_index(&self, mut tag: Option<&str>) -> Result<(String, Vec<String>)> {
         ensure!(
             self.has(INDEX),
             "it has neither {MANIFEST} nor {INDEX}: it is cut, or not from `docker save` or an OCI layout"
@@ -137,20 +148,20 @@ impl Files {
                 let layers = json["layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
                 return Ok((name(&json["config"])?, layers));
             };
+            let all = tagged(all, tag.take())?;
             let platform = |of: &Value| {
                 Some(format!("{}/{}", of["platform"]["os"].as_str()?, of["platform"]["architecture"].as_str()?))
             };
             let ours = format!("linux/{ARCHITECTURE}");
-            let fitting = Vec::from_iter(all.iter().filter(|of| platform(of).is_none_or(|its| its == ours)));
+            let fitting = Vec::from_iter(all.iter().copied().filter(|of| platform(of).is_none_or(|its| its == ours)));
             let Some(first) = fitting.first() else {
-                let platforms = Vec::from_iter(all.iter().filter_map(platform));
+                let platforms = Vec::from_iter(all.iter().copied().filter_map(platform));
                 ensure!(!platforms.is_empty(), "its index lists no image");
                 bail!("it is for {}, but this machine is {ours}", platforms.join(", "));
             };
             // Two entries of one platform may be two tags of one image, or builds for newer processors.
             let is_other = |of: &&Value| of["digest"] != first["digest"] && of["platform"]["variant"].is_null();
-            let tags = fitting.iter().map(|of| &of["annotations"]["org.opencontainers.image.ref.name"]);
-            ensure!(!fitting.iter().any(is_other), several(tags));
+            ensure!(!fitting.iter().any(is_other), several(&fitting));
             json = self.json(&name(first)?)?;
         }
         bail!("its indexes are nested more than {DEPTH_MAX} deep")
@@ -191,9 +202,24 @@ impl Files {
     }
 }
 
-fn several<'a>(tags: impl Iterator<Item = &'a Value>) -> String {
-    let tags = Vec::from_iter(tags.map(|tag| tag.as_str().unwrap_or("one without a tag")));
-    format!("it has {} images ({}); save one image in each file", tags.len(), tags[..tags.len().min(5)].join(", "))
+/// The tags of an entry of either list of images.
+fn tags(image: &Value) -> impl Iterator<Item = &str> {
+    let of_layout = &image["annotations"]["org.opencontainers.image.ref.name"];
+    image["RepoTags"].as_array().into_iter().flatten().chain([of_layout]).filter_map(Value::as_str)
+}
+
+/// The images with this tag, or all.
+fn tagged<'a>(images: &'a [Value], tag: Option<&str>) -> Result<Vec<&'a Value>> {
+    let Some(tag) = tag else { return Ok(images.iter().collect()) };
+    let is_meant = |its: &str| its.strip_suffix(tag).is_some_and(|rest| rest.is_empty() || rest.ends_with([':', '/']));
+    let meant = Vec::from_iter(images.iter().filter(|image| tags(image).any(is_meant)));
+    ensure!(!meant.is_empty(), "it has no tag {tag} (known: {})", listed(images.iter().flat_map(tags)));
+    Ok(meant)
+}
+
+fn several(images: &[&Value]) -> String {
+    let known = listed(images.iter().flat_map(|image| tags(image)));
+    format!("it has {} images; choose one by adding :TAG to the path (known: {known})", images.len())
 }
 
 /// A name within an archive, without `.` and `..`.
