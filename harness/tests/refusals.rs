@@ -57,10 +57,9 @@ fn a_demo_of_what_does_not_exist_is_2() {
         2,
         &["demo --algorithms fifo,fofo"],
         expect![[r#"
-        $ temblor demo --algorithms fifo,fofo
-        error: unknown algorithm fofo; did you mean fifo? (see `temblor list
-        algorithms`)
-    "#]],
+            $ temblor demo --algorithms fifo,fofo
+            error: unknown system fofo; did you mean fifo?
+        "#]],
     );
     assert!(!temblor.file("results").exists(), "nothing was begun");
 }
@@ -89,75 +88,75 @@ fn a_wrong_command_line_is_2() {
             "list nonsense",
         ],
         expect![[r#"
-        $ temblor run fifo --nope
-        error: unexpected argument '--nope' found
+            $ temblor run fifo --nope
+            error: unexpected argument '--nope' found
 
-          tip: a similar argument exists: '--nodes'
-          tip: to pass '--nope' as a value, use '-- --nope'
+              tip: a similar argument exists: '--nodes'
+              tip: to pass '--nope' as a value, use '-- --nope'
 
-        Usage: temblor run --nodes <N> <ALGORITHM> [-- <ARGS>...]
+            Usage: temblor run --nodes <N> <SYSTEM> [-- <ARGS>...]
 
-        For more information, try '--help'.
-        $ temblor run
-        error: name an algorithm: `temblor run fifo`, or any of `temblor list
-        algorithms`
-        $ temblor rum fifo
-        error: unrecognized subcommand 'rum'
+            For more information, try '--help'.
+            $ temblor run
+            error: name a system: `temblor run etcd`, any of `temblor list`, or your
+            NAME.toml
+            $ temblor rum fifo
+            error: unrecognized subcommand 'rum'
 
-          tip: a similar subcommand exists: 'run'
+              tip: a similar subcommand exists: 'run'
 
-        Usage: temblor <COMMAND>
+            Usage: temblor <COMMAND>
 
-        For more information, try '--help'.
-        $ temblor run fifo --nodes 0
-        error: invalid value '0' for '--nodes <N>': 0 is not in 1..=128
+            For more information, try '--help'.
+            $ temblor run fifo --nodes 0
+            error: invalid value '0' for '--nodes <N>': 0 is not in 1..=128
 
-        For more information, try '--help'.
-        $ temblor run fifo --runs 0
-        error: invalid value '0' for '--runs <N>': 0 is too small
+            For more information, try '--help'.
+            $ temblor run fifo --runs 0
+            error: invalid value '0' for '--runs <N>': 0 is too small
 
-        For more information, try '--help'.
-        $ temblor run fifo --time-limit 5x
-        error: invalid value '5x' for '--time-limit <TIME>': unknown unit of time: "x"
+            For more information, try '--help'.
+            $ temblor run fifo --time-limit 5x
+            error: invalid value '5x' for '--time-limit <TIME>': unknown unit of time: "x"
 
-          tip: use us, ms, s, m or h; plain numbers are seconds
+              tip: use us, ms, s, m or h; plain numbers are seconds
 
-        For more information, try '--help'.
-        $ temblor run fifo --time-limit 0
-        error: invalid value '0' for '--time-limit <TIME>': it must be longer than 0
+            For more information, try '--help'.
+            $ temblor run fifo --time-limit 0
+            error: invalid value '0' for '--time-limit <TIME>': it must be longer than 0
 
-        For more information, try '--help'.
-        $ temblor run fifo --time-limit -5s
-        error: --time-limit -5s: no option takes a negative number
-        $ temblor run fifo --init-timeout 0
-        error: invalid value '0' for '--init-timeout <TIME>': it must be longer than 0
+            For more information, try '--help'.
+            $ temblor run fifo --time-limit -5s
+            error: --time-limit -5s: no option takes a negative number
+            $ temblor run fifo --init-timeout 0
+            error: invalid value '0' for '--init-timeout <TIME>': it must be longer than 0
 
-        For more information, try '--help'.
-        $ temblor campaign smoke --for 0
-        error: invalid value '0' for '--for <TIME>': it must be longer than 0
+            For more information, try '--help'.
+            $ temblor campaign smoke --for 0
+            error: invalid value '0' for '--for <TIME>': it must be longer than 0
 
-        For more information, try '--help'.
-        $ temblor run fifo --seed -1
-        error: --seed -1: no option takes a negative number
-        $ temblor run fifo --seed 1.5
-        error: invalid value '1.5' for '--seed <N>': not a whole number
+            For more information, try '--help'.
+            $ temblor run fifo --seed -1
+            error: --seed -1: no option takes a negative number
+            $ temblor run fifo --seed 1.5
+            error: invalid value '1.5' for '--seed <N>': not a whole number
 
-        For more information, try '--help'.
-        $ temblor run fifo --plan a.json --seed 7
-        error: the argument '--plan <FILE>' cannot be used with '--seed <N>'
+            For more information, try '--help'.
+            $ temblor run fifo --plan a.json --seed 7
+            error: the argument '--plan <FILE>' cannot be used with '--seed <N>'
 
-        Usage: temblor run --plan <FILE> <ALGORITHM> [-- <ARGS>...]
+            Usage: temblor run --plan <FILE> <SYSTEM> [-- <ARGS>...]
 
-        For more information, try '--help'.
-        $ temblor run fifo --seed 18446744073709551615 --runs 2
-        error: seed 18446744073709551615 is too large for 2 runs
-        $ temblor list nonsense
-        error: invalid value 'nonsense' for '<TABLE>'
-          [possible values: algorithms, systems, bugs, workloads, faults, checkers,
-          plans]
+            For more information, try '--help'.
+            $ temblor run fifo --seed 18446744073709551615 --runs 2
+            error: seed 18446744073709551615 is too large for 2 runs
+            $ temblor list nonsense
+            error: invalid value 'nonsense' for '[TABLE]'
+              [possible values: systems, workloads, faults, checkers, algorithms, bugs,
+              plans]
 
-        For more information, try '--help'.
-    "#]],
+            For more information, try '--help'.
+        "#]],
     );
     assert!(!temblor.file("results").exists(), "decided before anything runs");
 }
@@ -188,20 +187,14 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
         ],
         expect![[r#"
             $ temblor run fiffo
-            error: unknown algorithm fiffo; did you mean fifo? (see `temblor list
-            algorithms`)
+            error: unknown system fiffo; did you mean fifo?
             $ temblor plan fiffo
-            error: unknown algorithm fiffo; did you mean fifo? (see `temblor list
-            algorithms`)
+            error: unknown system fiffo; did you mean fifo?
             $ temblor run fifo --over fiffo
             error: fifo does not run over fiffo; it has: eager, retransmit, best-effort,
-            durable-eager; the real systems are etcd, mariadb, mongodb, nats, patroni,
-            postgresql, rabbitmq, redis, sqlite, toy, zookeeper, or the path of your own
-            system's .toml file
+            durable-eager
             $ temblor run eager --over retransmit
-            error: eager does not run over retransmit; it has: durable-links; the real
-            systems are etcd, mariadb, mongodb, nats, patroni, postgresql, rabbitmq, redis,
-            sqlite, toy, zookeeper, or the path of your own system's .toml file
+            error: eager does not run over retransmit; it has: durable-links
             $ temblor run fifo --bug skips-gaps
             error: unknown bug skips-gaps; did you mean skips-gap? (fifo has
             ignores-numbers, skips-gap, releases-newest-first)
@@ -223,55 +216,11 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter,
             kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches)
             $ temblor run fifo --require fifo
-            error: unknown property `fifo`; there are: validity, no-duplication,
-            no-creation, agreement, uniform-agreement, fifo-order, causal-order,
-            total-order, uniform-total-order, one-order, gap-free-order, stable-log,
-            one-leader-per-term, eventual-leadership, rising-terms, one-vote-per-term,
-            log-matching, leader-append-only, leader-completeness, commit-order,
-            state-machine-safety, consensus-agreement, consensus-integrity,
-            consensus-validity, termination, charged-at-most-once, acknowledged-is-charged,
-            failed-is-not-charged, no-invented-charge, reads-complete, reads-invent-nothing,
-            reads-repeat-nothing, reads-lose-nothing, counter-bounds, counter-sums,
-            offsets-unique, sends-in-order, polls-invent-nothing, polls-in-order,
-            log-complete, no-lost-message, acknowledged-survives, commits-never-ahead,
-            commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
-            watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
-            transfers-survive, batches-survive, batches-atomic, deletes-stay,
-            nothing-invented, dequeued-once, dequeued-in-order, echoes-exact, ids-unique,
-            linearizable, read-uncommitted, read-committed, cursor-stability,
-            monotonic-atomic-view, read-atomic, causal-cerone, prefix, consistent-view,
-            parallel-snapshot-isolation, snapshot-isolation, repeatable-read, serializable,
-            strong-session-read-uncommitted, strong-session-read-committed,
-            strong-session-read-atomic, strong-session-causal,
-            strong-session-snapshot-isolation, strong-session-serializable,
-            strong-read-uncommitted, strong-read-committed, strong-snapshot-isolation,
-            strict-serializable, tests-pass, assertions-hold, availability, majority-serves,
-            recovers, survives; did you mean fifo-order?
+            error: unknown property `fifo`; did you mean fifo-order? (see `temblor list
+            properties`)
             $ temblor check clean.jsonl --require fifo
-            error: unknown property `fifo`; there are: validity, no-duplication,
-            no-creation, agreement, uniform-agreement, fifo-order, causal-order,
-            total-order, uniform-total-order, one-order, gap-free-order, stable-log,
-            one-leader-per-term, eventual-leadership, rising-terms, one-vote-per-term,
-            log-matching, leader-append-only, leader-completeness, commit-order,
-            state-machine-safety, consensus-agreement, consensus-integrity,
-            consensus-validity, termination, charged-at-most-once, acknowledged-is-charged,
-            failed-is-not-charged, no-invented-charge, reads-complete, reads-invent-nothing,
-            reads-repeat-nothing, reads-lose-nothing, counter-bounds, counter-sums,
-            offsets-unique, sends-in-order, polls-invent-nothing, polls-in-order,
-            log-complete, no-lost-message, acknowledged-survives, commits-never-ahead,
-            commits-never-behind, mutual-exclusion, fencing, lease-kept, no-lost-update,
-            watch-order, watch-complete, watch-consistent, total-constant, no-overdraft,
-            transfers-survive, batches-survive, batches-atomic, deletes-stay,
-            nothing-invented, dequeued-once, dequeued-in-order, echoes-exact, ids-unique,
-            linearizable, read-uncommitted, read-committed, cursor-stability,
-            monotonic-atomic-view, read-atomic, causal-cerone, prefix, consistent-view,
-            parallel-snapshot-isolation, snapshot-isolation, repeatable-read, serializable,
-            strong-session-read-uncommitted, strong-session-read-committed,
-            strong-session-read-atomic, strong-session-causal,
-            strong-session-snapshot-isolation, strong-session-serializable,
-            strong-read-uncommitted, strong-read-committed, strong-snapshot-isolation,
-            strict-serializable, tests-pass, assertions-hold, availability, majority-serves,
-            recovers, survives; did you mean fifo-order?
+            error: unknown property `fifo`; did you mean fifo-order? (see `temblor list
+            properties`)
             $ temblor run fifo --bin nowhere
             error: the program nowhere does not exist: No such file or directory (os error
             2)

@@ -17,6 +17,7 @@ mod exports;
 mod faults;
 mod foreign;
 mod formats;
+mod front_door;
 mod grounds;
 mod interruption;
 mod lectures;

@@ -63,7 +63,8 @@ pub struct CampaignFile {
 pub struct Scenario {
     /// Its name in reports.
     pub name: Option<String>,
-    /// Algorithms, such as `fifo` or `fifo over eager`; `all` means each one over each layer.
+    /// Real systems, or algorithms such as `fifo over eager`; `all` means each algorithm over each layer.
+    #[serde(rename = "systems", alias = "algorithms")]
     pub algorithms: Vec<Spanned<String>>,
     /// A planted bug, to test temblor itself.
     pub bug: Option<Spanned<String>>,

@@ -8,6 +8,7 @@ Examples:
   temblor new system my-store -- ./my-store --listen={address}:8080
   temblor new system my-store --test 'pytest tests' -- ./my-store {address}:80
   temblor new system my-store --from compose.yaml --test tester
+  temblor new system my-etcd --like etcd
   temblor new system my-store --library --lang rust
   temblor new system my-store --lang go -- python3 store.py --peers={peers}
 
@@ -60,13 +61,13 @@ Results go to stdout; progress, notes and errors go to stderr.";
 
 pub(super) const RUN_EXAMPLES: &str = "\
 Examples:
-  temblor run fifo --nemesis partition,kill,pause --seed 7
-  temblor run eager --runs 20 --time-limit 2s
-  temblor run retransmit --bug no-deduplication
-  temblor run fifo --plan my-plan.json
-  temblor run kv --nemesis partition,kill -x sim --runs 100
-  temblor run etcd --for 30m
+  temblor run etcd --nemesis partition,kill
+  temblor run my-store.toml --for 30m
   temblor run etcd --bin old/etcd --upgrade-to new/etcd
+  temblor run my-store.toml --plan my-plan.json
+  temblor run fifo --nemesis partition,kill,pause --seed 7
+  temblor run retransmit --bug no-deduplication
+  temblor run kv --nemesis partition,kill -x sim --runs 100
 
 The run's files are in results/latest/.";
 

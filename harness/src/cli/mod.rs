@@ -3,6 +3,7 @@
 pub mod commands;
 pub mod doctor;
 mod examples;
+mod headings;
 mod of_campaigns;
 mod of_clusters;
 mod of_explorations;
@@ -118,7 +119,7 @@ pub enum Verb {
     /// Show what can go wrong in distributed systems, scene by scene
     #[command(after_help = LECTURES_EXAMPLES)]
     Lectures(LecturesArgs),
-    /// List algorithms, bugs, workloads, faults, properties or plans
+    /// List systems, workloads, faults, properties, algorithms or bugs
     List(ListArgs),
     /// Print the JSON schema of a file format
     Schema(SchemaArgs),
@@ -153,7 +154,8 @@ const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrin
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
-    ordered(extended())
+    let has_many = |verb: &clap::Command| ["run", "plan"].contains(&verb.get_name());
+    ordered(extended().mut_subcommands(|verb| if has_many(&verb) { headings::grouped(verb) } else { verb }))
 }
 
 /// The command line with the verbs and flags that [`Cli`] lacks.

@@ -64,11 +64,14 @@ pub(super) fn extended(system: clap::Command) -> clap::Command {
     let from = from.conflicts_with_all(["library", "lang", "command"]).help(help);
     let help = "Let the compose file use this variable of your shell; its value is written to the description";
     let env = clap::Arg::new("env").long("env").value_name("NAME[=VALUE]").action(clap::ArgAction::Append);
-    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from"]);
+    let about = "Write out a bundled system for editing (see `temblor list`)";
+    let like = clap::Arg::new("like").long("like").value_name("SYSTEM").help(about);
+    let like = like.conflicts_with_all(["library", "lang", "command", "from", "test"]);
+    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from", "like"]);
     system
         .arg(test.value_parser(clap::builder::NonEmptyStringValueParser::new()))
         .arg(library.conflicts_with_all(["test", "command"]))
-        .args([from, env.requires("from").help(help)])
+        .args([like, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
 
@@ -77,6 +80,7 @@ pub(super) fn extended(system: clap::Command) -> clap::Command {
 pub(super) struct SystemFlags {
     pub test: Option<String>,
     pub is_library: bool,
+    pub like: Option<String>,
     pub from: Option<PathBuf>,
     pub variables: Vec<String>,
 }
@@ -86,6 +90,7 @@ impl SystemFlags {
         Self {
             test: flags.try_get_one("test").ok().flatten().cloned(),
             is_library: is_set(flags, "library"),
+            like: flags.try_get_one("like").ok().flatten().cloned(),
             from: flags.try_get_one("from").ok().flatten().cloned(),
             variables: flags.try_get_many::<String>("env").ok().flatten().into_iter().flatten().cloned().collect(),
         }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 
 use super::ForeignArgs;
@@ -19,9 +20,9 @@ pub struct RunArgs {
     /// Plant this bug in the nodes (see `temblor list bugs`)
     #[arg(long, value_name = "NAME")]
     pub bug: Option<String>,
-    /// Run this program as each node; its arguments follow after --. It must keep
-    /// the algorithm's promises (see node/PROTOCOL.md). For a real system: another
-    /// version of its main program, or NAME=PATH,... for any of its programs
+    /// Another version of a real system: its main program, an image, or
+    /// NAME=PATH,... for several. For an algorithm: your program as each node, with
+    /// its arguments after -- (see node/PROTOCOL.md)
     #[arg(long, value_name = "FILE", conflicts_with = "bug")]
     pub bin: Option<PathBuf>,
     /// Upgrade the nodes to this version during the run, one after the other. It
@@ -318,11 +319,18 @@ pub struct DemoArgs {
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
     /// The table to print
-    #[arg(value_enum, value_name = "TABLE")]
+    #[arg(value_name = "TABLE", default_value = "systems", value_parser = tables())]
     pub what: ListWhat,
     /// Print one JSON array of objects
     #[arg(long)]
     pub json: bool,
+}
+
+/// Reads the name of a table. Its help has real systems first.
+fn tables() -> impl TypedValueParser<Value = ListWhat> {
+    use ListWhat::{Algorithms, Bugs, Checkers, Faults, Plans, Systems, Workloads};
+    let names = [Systems, Workloads, Faults, Checkers, Algorithms, Bugs, Plans].map(|table| table.to_possible_value());
+    PossibleValuesParser::new(names.into_iter().flatten()).try_map(|name| ListWhat::from_str(&name, false))
 }
 
 /// The tables.

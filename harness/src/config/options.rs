@@ -16,12 +16,13 @@ use crate::host::text::suggested;
 /// Which system runs.
 #[derive(Debug, Clone, Args)]
 pub struct SystemArgs {
-    /// The algorithm (see `temblor list algorithms`); optional if -w implies it:
-    /// broadcast, echo, unique-ids, ...
-    #[arg(default_value = "", hide_default_value = true)]
+    /// A real system such as etcd (see `temblor list`), or your description,
+    /// NAME.toml. Or an algorithm (see `temblor list algorithms`), which -w may
+    /// imply: broadcast, echo, unique-ids, ...
+    #[arg(value_name = "SYSTEM", default_value = "", hide_default_value = true)]
     pub algorithm: String,
-    /// The layer below the algorithm, or the variant of a real system
-    #[arg(long, visible_alias = "variant", value_name = "LAYER")]
+    /// The variant of a real system, or the layer below an algorithm
+    #[arg(long, visible_alias = "variant", value_name = "NAME")]
     pub over: Option<String>,
     /// How many nodes gossip forwards each message to [default: 3]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=1_000))]
@@ -36,12 +37,12 @@ pub struct SystemArgs {
 #[derive(Debug, Clone, Default, Args)]
 pub struct WishArgs {
     /// The faults to inject: names or classes from `temblor list faults`, `none`,
-    /// or `all` that the algorithm tolerates. In a real system a fault can aim at
+    /// or `all` that the system tolerates. In a real system a fault can aim at
     /// a role, a process or links: kill:db, kill:db.patroni, partition:db/dcs
     /// [default: all, or those that a real system names]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub nemesis: Vec<String>,
-    /// Allow faults that the algorithm does not claim to tolerate. Only broken
+    /// Allow faults that the system does not claim to tolerate. Only broken
     /// safety properties then count as violations
     #[arg(long)]
     pub beyond_model: bool,
@@ -58,7 +59,7 @@ pub struct WishArgs {
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     pub rate: u32,
     /// What clients do (see `temblor list workloads`) [default: the first one that
-    /// fits the algorithm]
+    /// fits the system]
     #[arg(long, short = 'w', value_name = "NAME")]
     pub workload: Option<String>,
     /// The length of each chain of replies in the chat workload
@@ -84,7 +85,7 @@ pub struct WishArgs {
     #[arg(long, value_name = "N", value_parser = parse_concurrency)]
     pub concurrency: Option<Concurrency>,
     /// How long the nodes may take to agree after the last fault [default: the
-    /// bound of the algorithm's model]
+    /// bound of the system's model]
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub settle: Option<u64>,
     /// Put the nodes' files on disks that temblor serves, with the guarantees of
@@ -131,7 +132,7 @@ impl SystemArgs {
             },
             ("", None) => {
                 return Err(usage(
-                    "name an algorithm: `temblor run fifo`, or any of `temblor list algorithms`".to_owned(),
+                    "name a system: `temblor run etcd`, any of `temblor list`, or your NAME.toml".to_owned(),
                 ));
             }
             (name, _) => name.to_owned(),

@@ -23,11 +23,25 @@ pub fn verdict(verdict: &Verdict) -> String {
 
 /// The same with the outages of a real system.
 pub(crate) fn verdict_with(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
+    with_properties(verdict, outages, |_| true)
+}
+
+/// The same at the end of a run. A clean one leaves out what nobody promised, unless it did not hold.
+pub(crate) fn of_run(verdict: &Verdict, outages: Option<&[Outage]>) -> String {
+    let tells = |of: &PropertyVerdict| of.standing != Standing::NotPromised || of.judgement == Judgement::Invalid;
+    with_properties(verdict, outages, |property| verdict.outcome != Outcome::Clean || tells(property))
+}
+
+fn with_properties(
+    verdict: &Verdict,
+    outages: Option<&[Outage]>,
+    is_shown: impl Fn(&PropertyVerdict) -> bool,
+) -> String {
     let mut text = String::new();
     figures_with(verdict, outages).iter().for_each(|figure| line(&mut text, figure));
     text.push('\n');
     let shown = verdict.properties.iter().filter(|property| is_worth_a_line(property, &verdict.counts));
-    let shown: Vec<&PropertyVerdict> = shown.collect();
+    let shown: Vec<&PropertyVerdict> = shown.filter(|property| is_shown(property)).collect();
     let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
     shown.iter().for_each(|property| text.push_str(&self::property(property, width)));
     let mut told = Vec::new();

@@ -251,9 +251,17 @@ pub fn options(args: &JudgeArgs) -> Result<Options> {
         Gaps::Allowed => FifoGaps::Allowed,
     });
     let options = Options { require: args.require.clone(), fifo_gaps, availability_ppm: args.availability_ppm };
-    let meant = |JudgeError::UnknownProperty(name): &JudgeError| suggested(name, CHECKERS.iter().map(|c| c.name));
-    Judge::new(None, &options).map_err(|error| usage(format!("{error}{}", meant(&error))))?;
+    Judge::new(None, &options).map_err(|error| usage(unknown_property(&error)))?;
     Ok(options)
+}
+
+/// The property that was probably meant, or else all of them.
+pub(crate) fn unknown_property(error: &JudgeError) -> String {
+    let JudgeError::UnknownProperty(name) = error;
+    match suggested(name, CHECKERS.iter().map(|checker| checker.name)) {
+        meant if meant.is_empty() => error.to_string(),
+        meant => format!("unknown property `{name}`{meant} (see `temblor list properties`)"),
+    }
 }
 
 /// The command line's options or, if there are none, those of the run.

@@ -323,8 +323,12 @@ fn stranger(name: &str, unknown: &str) -> String {
     let known = ALGORITHMS.iter().map(|algorithm| algorithm.name).chain(bundled().map(|(name, _)| name));
     let meant = if is_known { String::new() } else { suggested(name, known) };
     match meant.as_str() {
-        "" => format!("{unknown}; the real systems are {}", names_of_real()),
-        meant => format!("unknown algorithm {name}{meant} (see `temblor list algorithms`)"),
+        "" if is_known => unknown.to_owned(),
+        "" => format!(
+            "unknown system {name}; the real ones are {}. `temblor list algorithms` has the others",
+            names_of_real()
+        ),
+        meant => format!("unknown system {name}{meant}"),
     }
 }
 

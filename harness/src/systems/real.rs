@@ -19,7 +19,7 @@ use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
 use crate::host::terminal::TRY;
-use crate::host::text::counted;
+use crate::host::text::{counted, suggested};
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
 use crate::systems::daemons::{ASSERTIONS_HOLD, Model, Real};
 use crate::systems::launch::Launch;
@@ -49,7 +49,9 @@ impl System {
         let is_own = description.own_workload(workload).is_some() || description.is_of_tests(workload);
         let own = is_own.then(|| workloads::own(workload));
         let Some(served) = own.or_else(|| workloads::find(workload)).filter(|_| known.contains(&workload)) else {
-            return Err(usage(format!("{name} does not support the workload {workload}, only {}", known.join(", "))));
+            let (meant, known) = (suggested(workload, known.iter().copied()), known.join(", "));
+            let others = if meant.is_empty() { format!(", only {known}") } else { format!("{meant} (known: {known})") };
+            return Err(usage(format!("{name} does not support the workload {workload}{others}")));
         };
         let keeps_all = description.promised(workload).any(|name| matches!(name, "reads-complete" | "log-complete"));
         let implied = ["survives", "recovers"].into_iter().chain(keeps_all.then_some("acknowledged-survives"));

@@ -84,9 +84,10 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
     match &args.what {
         NewWhat::Node(args) => node(args),
         NewWhat::System(args) if flags.system.is_library => system::library(args),
-        NewWhat::System(args) => match &flags.system.from {
-            Some(from) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
-            None => system::system(args, flags.system.test.as_deref()),
+        NewWhat::System(args) => match (&flags.system.like, &flags.system.from) {
+            (Some(bundled), _) => system::like(args, bundled),
+            (_, Some(from)) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
+            _ => system::system(args, flags.system.test.as_deref()),
         },
     }
 }

@@ -356,7 +356,7 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     } else {
         // The verdict matters more than these lines.
         let nodes = History::open(folder.path()).and_then(|history| roster::text(&history)).unwrap_or_default();
-        answer(&format!("{nodes}{}", summary::verdict_with(verdict, run.outages.as_deref())))?;
+        answer(&format!("{nodes}{}", summary::of_run(verdict, run.outages.as_deref())))?;
     }
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;

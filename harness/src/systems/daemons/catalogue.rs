@@ -67,6 +67,23 @@ pub fn bundled() -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES.iter().filter_map(|(file, text)| Some((file.strip_suffix(".toml")?, *text)))
 }
 
+/// The files that a bundled system needs beside its description: those that it names, and what they name or import.
+pub(crate) fn files_of(system: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let mut needed =
+        Vec::from_iter(FILES.iter().copied().filter(|(file, _)| file.strip_suffix(".toml") == Some(system)));
+    let names = |text: &str, file: &str| {
+        let module = file.trim_end_matches(".py");
+        let imports = |line: &str| matches!(line.split_whitespace().take(2).collect::<Vec<_>>()[..], ["import" | "from", its] if its == module);
+        text.contains(&format!("/{file}")) || text.lines().any(imports)
+    };
+    let others = || FILES.iter().filter(|(file, _)| !file.ends_with(".toml"));
+    while let Some(more) = others().find(|of| !needed.contains(of) && needed.iter().any(|(_, text)| names(text, of.0)))
+    {
+        needed.push(*more);
+    }
+    needed.into_iter().skip(1)
+}
+
 /// The text of a bundled file.
 pub(super) fn text(name: &str) -> Option<&'static str> {
     FILES.iter().find(|(file, _)| *file == name).map(|(_, text)| *text)

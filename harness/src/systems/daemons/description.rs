@@ -25,6 +25,7 @@ use super::workload::OwnWorkload;
 use crate::config::diagnostic::Mistake;
 use crate::config::durations::parse_us;
 use crate::config::search::ExpectedFailure;
+use crate::store::history::unknown_property;
 
 /// The version of the format.
 const FORMAT: i64 = 1;
@@ -400,7 +401,7 @@ impl Description {
         for property in self.promises.iter().filter(|(name, _)| is_bundled(name)).flat_map(|(_, names)| names) {
             let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
             if let Err(error) = Judge::new(None, &options) {
-                return Err(Mistake::at(property, error.to_string()));
+                return Err(Mistake::at(property, unknown_property(&error)));
             }
         }
         self.check_guarantees()?;

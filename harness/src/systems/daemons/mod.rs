@@ -32,6 +32,7 @@ mod words;
 mod workload;
 
 pub(crate) use antithesis::{ASSERTIONS_HOLD, sdk_folder};
+pub(crate) use catalogue::files_of;
 pub use catalogue::{Real, bundled};
 pub use description::{Description, Model};
 pub(crate) use forbidden::Hit;

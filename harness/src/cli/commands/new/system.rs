@@ -9,7 +9,8 @@ use crate::cli::commands::{answer, schema};
 use crate::cli::{AdapterLanguage, NewSystemArgs};
 use crate::host::exit::{Exit, usage};
 use crate::host::paths::seen_from;
-use crate::host::text::quoted;
+use crate::host::text::{quoted, suggested};
+use crate::systems::daemons::{Description, bundled, files_of};
 
 /// The files that don't depend on the adapter's language.
 const FILES: &[(&str, &str, bool)] = &[
@@ -130,6 +131,33 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
         "{source} has a small store that works. Put the calls of your library in its place.\n\n\
          Then reopen it in the states that crashes can leave:\n{build}\
          \x20 temblor explore {description}\n"
+    ))?;
+    Ok(Exit::Clean)
+}
+
+/// The same as a copy of a bundled system.
+pub(super) fn like(NewSystemArgs { name, folder, .. }: &NewSystemArgs, model: &str) -> Result<Exit> {
+    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+    let names = || bundled().map(|(name, _)| name);
+    let Some((_, description)) = bundled().find(|(name, _)| *name == model) else {
+        let (meant, known) = (suggested(model, names()), Vec::from_iter(names()).join(", "));
+        return Err(usage(format!("unknown system {model}{meant} (known: {known})")));
+    };
+    // Its own default faults and length suit it better than those of the template.
+    let campaign = FILES[1].1.split("# Each kind of fault").next().unwrap_or_default();
+    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
+    let campaign = filled(campaign, &[("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)]);
+    let faults = Description::parse(description, None).map(|its| its.nemesis.join(",")).unwrap_or_default();
+    let mut files = vec![
+        (format!("{name}.toml"), format!("#:schema ./{}\n\n{description}", FILES[2].0), false),
+        (FILES[1].0.to_owned(), format!("{campaign}faults = [\"none\", \"{faults}\"]\n"), false),
+        (FILES[2].0.to_owned(), FILES[2].1.to_owned(), false),
+    ];
+    files.extend(files_of(model).map(|(file, text)| (file.to_owned(), text.to_owned(), text.starts_with("#!"))));
+    write_all(&folder, files)?;
+    let path = argument(&folder.join(format!("{name}.toml")));
+    answer(&format!(
+        "{path} is a copy of {model}, with its adapter beside it. Edit them, and run:\n  temblor run {path}\n"
     ))?;
     Ok(Exit::Clean)
 }

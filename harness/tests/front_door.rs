@@ -1,0 +1,63 @@
+//! The command line speaks of systems.
+
+use crate::command::Temblor;
+
+#[test]
+fn help_and_lists_lead_with_real_systems() {
+    let temblor = Temblor::new();
+    let help = temblor.run("run --help").expect(0).out;
+    let places =
+        ["[SYSTEM]", "such as etcd", "The system:", "--nodes", "Faults:", "Many runs:", "Broadcasts:", "--fanout"];
+    assert!(places.map(|text| help.find(text).expect(text)).is_sorted(), "{help}");
+    assert_eq!(temblor.run("list").expect(0).out, temblor.run("list systems").expect(0).out);
+    assert_eq!(temblor.run("list properties").expect(0).out, temblor.run("list checkers").expect(0).out);
+}
+
+#[test]
+fn what_was_meant_comes_before_any_list() {
+    let temblor = Temblor::new();
+    for (command, beginning) in [
+        ("run etdc", "error: unknown system etdc; did you mean etcd?"),
+        ("plan etcd -w linkv", "error: etcd does not support the workload linkv; did you mean lin-kv?"),
+        ("run fifo --require linearisable", "error: unknown property `linearisable`; did you mean linearizable?"),
+    ] {
+        let said = temblor.run(command).expect(2).said();
+        assert!(said.starts_with(beginning), "{said}");
+    }
+}
+
+#[test]
+fn a_clean_run_shows_what_was_promised_and_check_shows_the_rest() {
+    let temblor = Temblor::new();
+    let run = temblor.run("run kafka -x sim --seed 1").expect(0).out;
+    assert!(run.contains("ok  log-complete") && !run.contains("not promised, held"), "{run}");
+    assert!(temblor.run("check results/latest").expect(0).out.contains("not promised, held"));
+}
+
+#[test]
+fn a_campaign_names_its_systems_in_either_way() {
+    let temblor = Temblor::new();
+    let campaign = |keys: &str| {
+        let rest = "faults = ['none']\nnodes = [3]\nexecutors = ['sim']";
+        temblor.write("c.toml", format!("runs = 1\ncanary = false\n[[scenario]]\n{keys}\n{rest}"));
+        temblor.run("campaign c.toml")
+    };
+    ["systems", "algorithms"].iter().for_each(|key| drop(campaign(&format!("{key} = ['fifo']")).expect(0)));
+    assert!(campaign("systems = ['fifo']\nalgorithms = ['fifo']").expect(2).said().contains("duplicate"));
+}
+
+#[test]
+fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
+    let temblor = Temblor::new();
+    for (system, description) in temblor::systems::daemons::bundled() {
+        temblor.run(&format!("new system mine --like {system} --folder {system}")).expect(0);
+        let named = description.split("{here}/").skip(1).filter_map(|rest| rest.split(['"', '\'', ' ']).next());
+        for file in named.chain(["adapter.py", "campaign.toml"]) {
+            assert!(temblor.file(&format!("{system}/{file}")).is_file(), "{system} lacks {file}");
+        }
+        let plan = |name: &str| temblor.run(&format!("plan {name} --seed 1")).expect(0).out.lines().count();
+        assert_eq!(plan(&format!("{system}/mine.toml")), plan(system));
+    }
+    assert!(!temblor.file("etcd/redis.py").exists() && temblor.file("etcd/transactions.py").exists());
+    assert!(temblor.run("new system mine --like etdc").expect(2).said().contains("did you mean etcd?"));
+}
