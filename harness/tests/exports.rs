@@ -226,3 +226,24 @@ fn perfetto_has_every_op_of_the_clients_of_each_object() {
         assert_eq!(shown, lines(&temblor, "history.jsonl").iter().filter(|op| op["process"] != "nemesis").count());
     }
 }
+
+#[test]
+fn a_bug_report_has_the_promise_the_steps_and_a_command_that_fails_again() {
+    let temblor = violated();
+    let report = exported(&temblor, "markdown");
+    let headings = Vec::from_iter(report.lines().filter_map(|line| line.strip_prefix("## ")));
+    assert_eq!(
+        headings,
+        ["What was promised", "What happened", "Versions and settings", "How often it returns", "To repeat it"]
+    );
+    let explained = temblor.run("explain --ascii").expect(0).out;
+    let sentence = explained.lines().next().unwrap();
+    assert!(
+        [sentence, "planted bug: waits-for-all-but-one", "Always"].iter().all(|text| report.contains(text)),
+        "{report}"
+    );
+    let command = report.lines().find(|line| line.starts_with("temblor run")).unwrap();
+    temblor.shell(&format!("cp results/latest/plan.json . && {command}")).expect(1);
+    temblor.run("run fifo -x sim --nemesis none --seed 1").expect(0);
+    assert!(temblor.run("export --format markdown").expect(2).said().contains("no violation to report"));
+}

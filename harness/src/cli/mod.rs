@@ -141,6 +141,8 @@ struct Flags {
     system: of_nodes::SystemFlags,
     /// `prune --images`
     prunes_images: bool,
+    /// `export --format markdown`
+    exports_markdown: bool,
 }
 
 /// What a command line asks for.
@@ -169,6 +171,7 @@ fn extended() -> clap::Command {
     ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
         name if of_searches::VERBS.contains(&name) => extend(verb),
         "new" => verb.mut_subcommands(|what| if what.get_name() == "system" { of_nodes::extended(what) } else { what }),
+        "export" => of_reports::with_markdown(verb),
         "prune" => of_campaigns::with_images(verb),
         _ => verb,
     })
@@ -261,7 +264,8 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
         let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
         let system = system.map(of_nodes::SystemFlags::of).unwrap_or_default();
         let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| of_nodes::is_set(flags, "images"));
-        return Ok(Asked::Verb(Box::new(cli), Flags { system, prunes_images, ..Flags::default() }));
+        let exports_markdown = matches.subcommand_matches("export").is_some_and(of_reports::is_markdown);
+        return Ok(Asked::Verb(Box::new(cli), Flags { system, prunes_images, exports_markdown, ..Flags::default() }));
     };
     let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
     let search = SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? };

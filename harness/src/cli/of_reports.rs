@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
 
 use super::runs::run_path;
@@ -74,4 +75,22 @@ pub struct ServeArgs {
     /// The port; 0 picks a free one
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub port: u16,
+}
+
+/// The format that [`ExportFormat`] lacks.
+const MARKDOWN: &str = "markdown";
+
+/// `export` with that format. In [`ExportArgs`], the other one for a single violation stands in for it.
+pub(super) fn with_markdown(export: clap::Command) -> clap::Command {
+    let markdown = PossibleValue::new(MARKDOWN).help("The first violation as a bug report");
+    let names =
+        [markdown].into_iter().chain(ExportFormat::value_variants().iter().filter_map(ValueEnum::to_possible_value));
+    let parser = PossibleValuesParser::new(names)
+        .map(|name| ExportFormat::from_str(&name, false).unwrap_or(ExportFormat::Mermaid));
+    export.mut_args(|flag| if flag.get_id() == "format" { flag.value_parser(parser.clone()) } else { flag })
+}
+
+/// Whether these flags of `export` ask for it.
+pub(super) fn is_markdown(flags: &clap::ArgMatches) -> bool {
+    flags.get_raw("format").into_iter().flatten().any(|name| name == MARKDOWN)
 }

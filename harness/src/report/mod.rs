@@ -1,5 +1,6 @@
 //! What people read about a run: summaries, explanations, diagrams and pages.
 
+pub(crate) mod bug_report;
 pub mod diagram;
 pub mod explanation;
 pub mod html;

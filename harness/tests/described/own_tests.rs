@@ -86,7 +86,9 @@ fn new_system() {
     let explained = temblor.run("explain").expect(0);
     ["| the count fell | from", "kill n1"].iter().for_each(|words| assert_says(&explained, words));
     assert!(temblor.read("results/latest/report.html").contains("the count fell"));
-    assert_says(&temblor.run("replay --times 1").expect(1), "returned in 1 of 1");
+    temblor.shell("cp -rL results/latest failed").expect(0);
+    assert_says(&temblor.run("replay failed --times 1").expect(1), "returned in 1 of 1");
+    assert_says(&temblor.run("export failed --format markdown").expect(0), "In 1 of 1 replay of the same plan.");
     temblor.nothing_is_left();
 }
 

@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::note;
+use super::{answer, note};
 use crate::cli::{ExportArgs, ExportFormat};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{Draft, is_there, open_regular};
 use crate::host::terminal::data;
 use crate::host::text::counted;
-use crate::report::violations;
+use crate::report::{bug_report, violations};
+use crate::runner::replay::PastRun;
 use crate::store::export;
 use crate::store::folder::history_of;
 use crate::store::history::{History, unpacked};
@@ -31,6 +32,26 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
             Err(error) if is_gone(&error) => {}
             other => other.with_context(failed)?,
         },
+    }
+    Ok(Exit::Clean)
+}
+
+/// Writes the first violation of a run as a bug report.
+pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
+    let past = PastRun::open(&args.run)?;
+    let history = History::open(&past.folder)?;
+    let verdict = history.judge(&history.options()?)?;
+    let Some(violation) = violations::violations(&verdict).first().copied() else {
+        return Err(usage(format!("{} has no violation to report", args.run.display())));
+    };
+    let commands = match past.script {
+        Some(_) => "temblor replay FOLDER --trust    # the folder of this run".to_owned(),
+        None => format!("# with the plan.json of this run\n{}", past.command(Path::new("plan.json"), past.executor)),
+    };
+    let text = bug_report::markdown(&past.folder, (&history, &verdict), violation, &commands)?;
+    match &args.out {
+        Some(path) => drafted(path, |file| Ok(file.write_all(text.as_bytes())?))?,
+        None => answer(&text)?,
     }
     Ok(Exit::Clean)
 }

@@ -97,6 +97,7 @@ fn execute_with(cli: Cli, flags: &Flags) -> Exit {
         Verb::Check(args) => check::check(&args),
         Verb::Explain(args) => explain::explain(&args),
         Verb::Report(args) => report::report(&args),
+        Verb::Export(args) if flags.exports_markdown => export::markdown(&args),
         Verb::Export(args) => export::export(&args),
         Verb::Serve(args) => serve::serve(&args),
         Verb::Plan(args) => plan::plan(&args),

@@ -20,6 +20,7 @@ use crate::executor::virtual_time::is_clockless;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
 use crate::host::text::{counted, quoted, wrap};
+use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::replay::PastRun;
@@ -187,6 +188,11 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     })?;
     output.fact("runs", made);
     output.fact("returned", back);
+    if failure.is_some() && ran > 0 && args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
+        // Only a bug report reads it, and the folder may be read-only.
+        let counts = json!({ "runs": ran, "returned": back }).to_string();
+        let _ = crate::host::files::replace(&past.folder.join(REPLAYS), counts.as_bytes());
+    }
     let runs = counted(ran, "run", "runs");
     let text = match &failure {
         Some(failure) => returned(&failure.property, back, alike, &runs),

@@ -1,0 +1,98 @@
+//! A failure as a bug report in Markdown. Whatever comes from the run stands in blocks of code, so it stays text.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use anyhow::Result;
+use serde_json::Value;
+use temblor_checkers::table::CHECKERS;
+use temblor_checkers::verdict::Verdict;
+
+use super::diagram::text::{Charset, Colours, Style};
+use super::summary;
+use super::violations::{Violation, in_full};
+use crate::host::files::read_within;
+use crate::host::info;
+use crate::host::text::{counted, harmless, wrap};
+use crate::store::history::History;
+
+/// The file of a run in which `replay` notes how often the violation has returned.
+pub(crate) const REPLAYS: &str = "replays.json";
+
+/// The report on one violation of the run in this folder. `commands` repeat it.
+pub(crate) fn markdown(
+    folder: &Path,
+    (history, verdict): (&History, &Verdict),
+    violation: Violation<'_>,
+    commands: &str,
+) -> Result<String> {
+    let read = |name: &str| read_within(folder, name).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
+    let [record, plan, replays] = ["run.json", "plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
+    let name = &violation.0.property;
+    let definition = CHECKERS.iter().find(|checker| checker.name == name).map(|checker| checker.definition);
+    let promise = format!("{name}: {}", definition.unwrap_or("the property of the system's own checker"));
+    let style = Style { charset: Charset::Ascii, colours: Colours::Without };
+    let mut text = String::from("A test under injected faults, made with temblor, broke a promise of the system.\n");
+    section(&mut text, "What was promised", &wrap(&promise, 0));
+    section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
+    let lines = settings(&record, &plan).into_iter().chain(summary::figures(verdict));
+    section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
+    let _ = write!(text, "\n## How often it returns\n{}\n", frequency(&record, &replays));
+    section(&mut text, "To repeat it", commands);
+    Ok(text)
+}
+
+/// A heading, and a block whose fence is longer than any in its text.
+fn section(text: &mut String, heading: &str, body: &str) {
+    let longest = body.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let (fence, lines) = ("`".repeat(longest.max(2) + 1), Vec::from_iter(body.trim_end().lines().map(harmless)));
+    let _ = write!(text, "\n## {heading}\n{fence}text\n{}\n{fence}\n", lines.join("\n"));
+}
+
+fn settings(record: &Value, plan: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let images = |system: &Value| {
+        let all = system["images"].as_object().into_iter().flatten();
+        let all =
+            Vec::from_iter(all.filter_map(|(name, image)| Some(format!("{name} {}", image["content"].as_str()?))));
+        (!all.is_empty()).then(|| all.join(", "))
+    };
+    let (old, new) = (&record["system"], &record["upgrade"]["system"]);
+    let facts = [
+        ("system", text(&plan["algorithm"])),
+        ("variant", text(&plan["over"])),
+        ("planted bug", text(&record["bug"])),
+        ("program", text(&record["bin"])),
+        ("version", text(&old["version"])),
+        ("images", images(old)),
+        ("upgraded to", text(&new["version"]).or_else(|| text(&record["upgrade"]["bin"]))),
+        ("new images", images(new)),
+        ("nodes", plan["nodes"].as_array().map(|nodes| nodes.len().to_string())),
+        ("workload", text(&plan["workload"]).filter(|name| !name.is_empty())),
+        ("seed", plan["seed"].as_u64().map(|seed| seed.to_string())),
+        ("executor", text(&record["executor"])),
+        ("temblor", text(&record["temblor"])),
+        ("machine", record.get("machine").map(info::in_words)),
+    ];
+    facts.into_iter().filter_map(|(name, value)| Some(wrap(&format!("{name}: {}", value?), 2))).collect()
+}
+
+fn frequency(record: &Value, replays: &Value) -> String {
+    match (record["executor"].as_str(), replays["returned"].as_u64().zip(replays["runs"].as_u64())) {
+        (Some("sim" | "lockstep"), _) => "Always: it ran in virtual time, where a plan has one history.".to_owned(),
+        (_, Some((returned, runs))) => {
+            format!("In {returned} of {} of the same plan.", counted(runs, "replay", "replays"))
+        }
+        _ => "That was not measured. `temblor replay` counts it.".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_text_ends_its_block() {
+        let mut text = String::new();
+        super::section(&mut text, "Log", "a\n````\n# b\n");
+        assert_eq!(text, "\n## Log\n`````text\na\n````\n# b\n`````\n");
+    }
+}
