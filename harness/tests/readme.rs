@@ -146,6 +146,15 @@ fn readme_stays_short() {
     assert!(bytes <= 9_000, "README has {bytes} bytes");
 }
 
+#[test]
+fn the_index_has_every_page() {
+    let (folder, index) = (root().join("harness/docs"), read(&root().join("harness/docs/README.md")));
+    for entry in std::fs::read_dir(folder).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        assert!(name == "README.md" || !name.ends_with(".md") || index.contains(&format!("]({name})")), "{name}");
+    }
+}
+
 /// The targets of links within the repository exist.
 #[test]
 fn links_lead_somewhere() {
