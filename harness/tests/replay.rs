@@ -146,6 +146,19 @@ fn a_plan_that_fails_is_shrunk_run_again_and_explained() {
 }
 
 #[test]
+fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
+    let temblor = Temblor::new();
+    temblor.run(&format!("{SKIPS_GAP} --executor sim"));
+    temblor.shell("cp -rL results/latest failed").expect(0);
+    let goes_on = || temblor.run("shrink failed").expect(1).err.contains("going on from shrunk.json");
+    assert_eq!([goes_on(), goes_on()], [false, true]);
+    let mut plan = Plan::parse(&temblor.read("failed/shrunk.json")).unwrap();
+    plan.operations.truncate(1);
+    temblor.write("failed/shrunk.json", plan.to_json());
+    assert!(!goes_on());
+}
+
+#[test]
 fn a_violation_found_by_chance_on_real_processes_is_shrunk_in_virtual_time() {
     let temblor = Temblor::new();
     temblor.violate_by_chance(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")));

@@ -109,6 +109,9 @@ fn the_example_finds_a_flaw() {
     assert_says(&temblor.run("shrink results/latest").expect(1), "was sold twice");
     let shrunk: Value = serde_json::from_slice(&std::fs::read(first.join("shrunk.json")).unwrap()).unwrap();
     assert!(shrunk["operations"].as_array().unwrap().len() <= 2, "{shrunk}");
+    let again = |flags: &str| temblor.run(&format!("shrink {} {flags}", first.display())).expect(1);
+    assert_says(&again("--budget 1ms"), "so it needs about --budget");
+    assert_says(&again(""), "going on from shrunk.json");
     temblor.nothing_is_left();
 }
 

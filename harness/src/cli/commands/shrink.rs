@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use temblor_workloads::plan::{Kind, Plan};
 use temblor_workloads::shrink::shrink as reduce;
+use temblor_workloads::validity::check_against;
 
 use super::replay::again;
 use super::run::repeat;
@@ -18,7 +19,7 @@ use crate::config::options::{Executor, JudgeArgs};
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::exit::{Exit, usage};
-use crate::host::files::replace;
+use crate::host::files::{PLAN_MAX, read_text, replace};
 use crate::host::text::{counted, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{html, summary};
@@ -27,10 +28,11 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::store::history::{History, as_then, options};
 use crate::systems::trust::Consent;
-use crate::systems::{Subject, upgrade};
+use crate::systems::{Subject, System, upgrade};
 
 /// The name of the smallest plan so far, in the run's folder.
 const SHRUNK: &str = "shrunk.json";
+const GOING_ON: &str = "going on from shrunk.json; delete it to begin again";
 /// How long to search by default.
 const BUDGET: Duration = Duration::from_secs(60);
 /// The same on real processes, where a run takes seconds.
@@ -106,9 +108,23 @@ fn interrupted(past: &PastRun, executor: Executor) -> Exit {
     Exit::Inconclusive
 }
 
-/// A plan that fails in the same way in virtual time: the run's own, or its frame-by-frame version.
+/// The result of an earlier call, if it is another plan for this system. It counts only once it has failed again.
+fn earlier(past: &PastRun, system: &System) -> Option<Plan> {
+    let plan = Plan::parse(&read_text(&past.folder.join(SHRUNK), PLAN_MAX).ok()?).ok()?;
+    let is_alike =
+        (&plan.algorithm, &plan.over, &plan.workload) == (&past.plan.algorithm, &past.plan.over, &past.plan.workload);
+    (is_alike && plan != past.plan && check_against(&plan, &system.setting(plan.nodes.clone())).is_ok()).then_some(plan)
+}
+
+/// A plan that fails in the same way in virtual time: that of an earlier call, the run's own, or its frame-by-frame version.
 fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Option<Plan>> {
     let fails = |plan: &Plan| -> Result<bool> { Ok(trials.run(plan)?.failure().as_ref() == Some(failure)) };
+    if let Some(plan) = earlier(past, trials.system)
+        && fails(&plan)?
+    {
+        note(GOING_ON);
+        return Ok(Some(plan));
+    }
     if fails(&past.plan)? {
         return Ok(Some(past.plan.clone()));
     }

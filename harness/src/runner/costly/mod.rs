@@ -100,6 +100,13 @@ impl<'a> RealSearch<'a> {
         self.pace.now()
     }
 
+    /// The time of one run of the smallest plan, and roughly that of shrinking it further.
+    pub(crate) fn needs(&self, plan: &Plan) -> (Duration, Duration) {
+        // Two runs without each fault, two for each halving of the requests, and the last ones.
+        let runs = 2 * (plan.faults.len() + plan.operations.len().max(1).ilog2() as usize) + CONFIRMATIONS;
+        (self.smallest, self.smallest.saturating_mul(runs.div_ceil(self.width()) as u32))
+    }
+
     /// Runs the smallest plan a few more times, as far as the budget allows.
     pub(crate) fn confirm(&mut self, plan: &Plan) -> Confirmed {
         let runs = vec![Candidate::new("the result again", plan.clone()); CONFIRMATIONS];

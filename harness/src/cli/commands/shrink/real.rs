@@ -5,10 +5,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::shrink_costly;
+use temblor_workloads::shrink::{Candidate, Oracle as _, shrink_costly};
 
 use super::super::{answer, complain, note};
-use super::{End, SHRUNK, conclude, interrupted, keep, show, size};
+use super::{End, GOING_ON, SHRUNK, conclude, earlier, interrupted, keep, show, size};
 use crate::cli::ShrinkArgs;
 use crate::config::options::{Executor, JudgeArgs};
 use crate::executor::processes::Interrupts;
@@ -54,11 +54,28 @@ pub(super) fn shrink(
     })?;
     let at_once = counted(search.width(), "run", "runs");
     note(&wrap(&format!("{}: {}; up to {at_once} at once", failure.property, size(&past.plan)), 0));
-    keep(&path, &past.plan)?;
-    let smallest = shrink_costly(past.plan.clone(), &mut search);
+    let first = match earlier(past, system) {
+        // In real time, a failure is a matter of chance.
+        Some(plan) if search.first_failing(&vec![Candidate::new("shrunk.json", plan.clone()); 2]).is_some() => {
+            note(GOING_ON);
+            plan
+        }
+        // It stays until there is something to replace it.
+        Some(_) => past.plan.clone(),
+        None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
+    };
+    let smallest = shrink_costly(first, &mut search);
     unwritten.take().or(search.error.take()).map_or(Ok(()), Err)?;
     let took = format!("{} and {:.1} s", counted(search.tried, "run", "runs"), budget.used().as_secs_f64());
     conclude(&past.plan, &smallest, &took, if search.lacked_time { End::OutOfTime } else { End::Done }, &interrupts)?;
+    if search.lacked_time {
+        let (run, all) = search.needs(&smallest);
+        let (run, minutes) = (run.as_secs().max(1), all.as_secs().div_ceil(60));
+        note(&wrap(
+            &format!("a run takes about {run} s, so it needs about --budget {minutes}m more; it goes on from {SHRUNK}"),
+            0,
+        ));
+    }
     if search.evidence.is_some() && interrupts.count() == 0 {
         answer(&match search.confirm(&smallest) {
             Confirmed { judged: 0, .. } => "it failed once; no further run was judged in time\n\n".to_owned(),
