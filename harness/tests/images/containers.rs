@@ -58,10 +58,11 @@ fn settings() {
         log("temblor ctl shutdown n1"),
         "pid 1 as db in /new/folder: usual a b  seeded\nonce\ntwice\nstopped by INT\n"
     );
-    assert_eq!(temblor.read("results/latest/nodes/n1/d/data/seed"), "seeded");
     let keys = "command = ['{name}'], environment.B = 'own', user = '5', folder = '/old/..'";
     describe(&temblor, &format!("process = [{{ name = 'd', image = '{{here}}/d.tar', {keys} }}]"));
-    assert!(log("true").starts_with("pid 1 as temblor in /: n1 a own  seeded\n"));
+    assert!(
+        log("temblor ctl exec n1 -- grep seeded d/data/seed").starts_with("pid 1 as temblor in /: n1 a own  seeded\n")
+    );
     let own = format!("trap \"echo HUP; exit\" HUP; echo $# $(id -u); echo >/dev/up; {IDLE}");
     let keys = format!("entrypoint = ['sh', '-c', '{own}', 'sh'], user = 'root', stop-signal = 'HUP'");
     describe(&temblor, &format!("process = [{{ name = 'd', image = '{{here}}/d.tar', {keys} }}]"));
@@ -85,13 +86,13 @@ fn layers(variables: &str) {
 
 fn linked_volume() {
     let temblor = described("ready = { in = 'd', command = ['cat', '/data/link/below/f'] }");
+    describe(&temblor, "test = [{ name = 't', on = 'first', command = ['test', '-L', '{data}/d/data/link'] }]");
     let outside = temblor.file("outside");
     std::fs::create_dir(&outside).unwrap();
     let volumes = json!({ "/data": {}, "/data/link/below": {} });
     let config = json!({ "Cmd": ["sh", "-c", format!("echo >/data/link/below/f; {IDLE}")], "Volumes": volumes });
     build(&temblor, "d.tar", &config, &format!("--link /data/link={}", outside.display()));
     ["", "--disk ext4"].iter().for_each(|flags| drop(temblor.run_in_time(&format!("{QUIET} {flags}"), 0)));
-    assert!(temblor.file("results/latest/nodes/n1/d/data/link").is_symlink());
     assert_eq!(std::fs::read_dir(outside).unwrap().count(), 0);
 }
 
@@ -117,11 +118,9 @@ fn data_elsewhere() {
     let run = "run store.toml --nemesis power-failure --time-limit 2s --seed 1";
     assert_says(&temblor.run(run).expect_no_violation(), "to /var/db, where no disk fault reaches");
     describe(&temblor, "process = [{ name = 'd', image = '{here}/d.tar', data = ['/var/db'] }]");
+    describe(&temblor, "ready = ['test', '-s', 'd/var/db/log']");
     let ended = temblor.run(run).expect_no_violation();
-    assert!(
-        !ended.said().contains("no disk fault reaches")
-            && temblor.file("results/latest/nodes/n1/d/var/db/log").exists()
-    );
+    assert!(!ended.said().contains("no disk fault reaches"));
 }
 
 fn commands() {

@@ -58,6 +58,7 @@ fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
         _ if message.starts_with("unknown field `setup`") => {
             "write [[setup]] at the top level, with on = \"ROLE.first\""
         }
+        ("a sequence", "node") if written.parse::<u16>().is_ok() => "did you mean `nodes`?",
         ("a sequence", "ready") if is_duration => "this is a command; the time to get ready is `adapter.ready`",
         ("a sequence", _) if is_text => "write a list, with one text for each word: [\"...\", \"...\"]",
         ("a sequence", _) => "write [[...]] for a table that can be repeated, and [...] around values",
