@@ -13,7 +13,7 @@ use crate::command::{Ended, Temblor, until};
 use crate::described::describe;
 
 /// So few jobs leave room for other trials. The time is never reached.
-const FLAGS: &str = "--jobs 2 --for 2m --seed 1";
+const FLAGS: &str = "--jobs 2 --for 4m --seed 1";
 
 /// How `store.py` goes wrong, the flags that show it, and what the account of the failure says.
 const MISTAKES: [(&str, &str, &str); 6] = [
@@ -157,7 +157,7 @@ fn library() {
     let adapter = "mine-test/mine-adapter.py";
     temblor.write(adapter, temblor.read(adapter).replace("= extra", "= off"));
     let error = check.try_explore(5_000).unwrap_err().to_string();
-    assert!(error.contains("What each file kept") && error.contains("crash"), "{error}");
+    assert!(error.contains("The acknowledged writes") && error.contains("its data directory: "), "{error}");
 }
 
 fn sqlite() {
