@@ -32,6 +32,9 @@ pub(super) fn of_reader(error: &toml::de::Error, text: &str) -> Mistake {
     let message = error.message().trim();
     let mut names = message.split('`').skip(1).step_by(2);
     let unknown = names.next().filter(|_| message.starts_with("unknown "));
+    // `node` is a table, and nearly the same word as `nodes`.
+    let is_header = error.span().and_then(|span| text.get(span.end..)).is_some_and(|rest| rest.starts_with(']'));
+    let names = names.filter(|name| is_header || *name != "node");
     let meant = unknown.and_then(|word| {
         let synonym =
             SYNONYMS.iter().find(|(foreign, ours)| *foreign == word && names.clone().any(|name| name == *ours));
