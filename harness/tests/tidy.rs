@@ -157,6 +157,20 @@ fn every_dependency_has_its_reason_beside_it() {
     }
 }
 
+/// Otherwise the tests build everything again after README's first command.
+#[test]
+fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
+    let tree = |arguments: &str| {
+        let mut cargo = std::process::Command::new(env!("CARGO"));
+        cargo.args(["tree", "--offline", "--prefix=none", "--format={p} {f}"]).args(arguments.split(' '));
+        let output = cargo.current_dir(root()).output().expect("cargo starts");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        BTreeSet::from_iter(String::from_utf8_lossy(&output.stdout).lines().map(|line| line.replace(" (*)", "")))
+    };
+    let (program, tests) = (tree("--package=temblor --edges=no-dev"), tree("--workspace"));
+    assert_eq!(Vec::from_iter(program.difference(&tests)), [""; 0]);
+}
+
 #[test]
 fn tables_have_unique_names_and_know_each_other() {
     let names: Vec<&str> = CHECKERS.iter().map(|checker| checker.name).collect();
