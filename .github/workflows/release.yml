@@ -1,4 +1,4 @@
-# Builds temblor for a tag `v...`: static programs for Linux, and a container image.
+# Builds temblor for a tag `v...`: static programs and wheels for Linux, and a container image.
 # `harness/ci/package.sh` has the steps, so that they can be run anywhere.
 name: release
 

@@ -12,7 +12,11 @@ permissions:
   contents: read
 
 env:
-  # The git URL of temblor. Set this variable in the repository's settings, or write the URL here.
+  # Set these variables in the repository's settings, or write their values here.
+  # Either the URL of a release's temblor-x86_64-linux.tar.gz, with its checksum ...
+  TEMBLOR_ARCHIVE: ${{ vars.TEMBLOR_ARCHIVE }}
+  TEMBLOR_SHA256: ${{ vars.TEMBLOR_SHA256 }}
+  # ... or the git URL of temblor, which is then built.
   TEMBLOR_SOURCE: ${{ vars.TEMBLOR_SOURCE }}
   # Optional: a commit, in place of the newest one.
   TEMBLOR_REVISION: ${{ vars.TEMBLOR_REVISION }}
@@ -26,12 +30,16 @@ jobs:
         with:
           # With the tags.
           fetch-depth: 0
-      # Built once for each commit of temblor.
+      # Fetched or built once for each version of temblor.
       - id: source
         shell: bash
         run: |
-          : "${TEMBLOR_SOURCE:?set it to the git URL of temblor}"
-          commit=${TEMBLOR_REVISION:-$(git ls-remote --exit-code "$TEMBLOR_SOURCE" HEAD | awk 'NR == 1 { print $1 }')}
+          if [ -n "$TEMBLOR_ARCHIVE" ]; then
+            commit=$TEMBLOR_SHA256
+          else
+            : "${TEMBLOR_SOURCE:?set it to the git URL of temblor, or set TEMBLOR_ARCHIVE}"
+            commit=${TEMBLOR_REVISION:-$(git ls-remote --exit-code "$TEMBLOR_SOURCE" HEAD | awk 'NR == 1 { print $1 }')}
+          fi
           echo "commit=$commit" >> "$GITHUB_OUTPUT"
       - uses: actions/cache/restore@v6
         id: cache
@@ -41,7 +49,15 @@ jobs:
       - if: steps.cache.outputs.cache-hit != 'true'
         env:
           COMMIT: ${{ steps.source.outputs.commit }}
-        run: cargo install --locked --git "$TEMBLOR_SOURCE" --rev "$COMMIT" --root .temblor temblor
+        run: |
+          if [ -n "$TEMBLOR_ARCHIVE" ]; then
+            curl -fsSL --retry 3 "$TEMBLOR_ARCHIVE" -o temblor.tar.gz
+            echo "${TEMBLOR_SHA256:?set it to the checksum of the archive}  temblor.tar.gz" | sha256sum --check
+            mkdir -p .temblor/bin
+            tar -xzf temblor.tar.gz -C .temblor/bin --strip-components=1 "temblor-$(uname -m)-linux/temblor"
+          else
+            cargo install --locked --git "$TEMBLOR_SOURCE" --rev "$COMMIT" --root .temblor temblor
+          fi
       # Saved at once, so that a later failure does not cost another build.
       - if: steps.cache.outputs.cache-hit != 'true'
         uses: actions/cache/save@v6

@@ -2,8 +2,9 @@
 # project a scheduled pipeline, and replace the build command and the path of the campaign. A service
 # needs runners whose containers may create user namespaces (`privileged = true`).
 #
-# Set the CI/CD variable TEMBLOR_SOURCE to the git URL of temblor. TEMBLOR_REVISION is optional: a
-# commit, in place of the newest one.
+# Set the CI/CD variables TEMBLOR_ARCHIVE, the URL of a release's temblor-x86_64-linux.tar.gz, and
+# TEMBLOR_SHA256, its checksum. To build temblor instead, set TEMBLOR_SOURCE to its git URL, and
+# optionally TEMBLOR_REVISION to a commit.
 
 # Built once for each commit of temblor.
 temblor-install:
@@ -17,9 +18,16 @@ temblor-install:
     paths:
       - .temblor
   script:
-    - >-
-      cargo install --locked --git "${TEMBLOR_SOURCE:?set it to the git URL of temblor}"
-      ${TEMBLOR_REVISION:+--rev "$TEMBLOR_REVISION"} --root .temblor temblor
+    - |
+      if [ -n "${TEMBLOR_ARCHIVE:-}" ]; then
+        curl -fsSL --retry 3 "$TEMBLOR_ARCHIVE" -o temblor.tar.gz
+        echo "${TEMBLOR_SHA256:?set it to the checksum of the archive}  temblor.tar.gz" | sha256sum --check
+        mkdir -p .temblor/bin
+        tar -xzf temblor.tar.gz -C .temblor/bin --strip-components=1 "temblor-$(uname -m)-linux/temblor"
+      else
+        cargo install --locked --git "${TEMBLOR_SOURCE:?set it to the git URL of temblor, or set TEMBLOR_ARCHIVE}" \
+          ${TEMBLOR_REVISION:+--rev "$TEMBLOR_REVISION"} --root .temblor temblor
+      fi
   artifacts:
     expire_in: 30 days
     paths:

@@ -34,6 +34,7 @@ const CASES: &[Case] = &[
     ("a repeated shard masks no violation", &[], merges::keep_violations),
     ("the capabilities in the advice for Docker are enough", &["setpriv", "python3"], containers::advice_is_enough),
     ("the recipes say so if their source is not set", RECIPE, recipes::need_a_source),
+    ("the recipes fetch a release, and check its sum", &["python3", "git", "curl"], recipes::fetch_an_archive),
     (
         "a shard of a recipe can be repeated on the next day",
         &["python3", "yamllint", "git", "faketime"],

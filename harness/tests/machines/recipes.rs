@@ -80,6 +80,23 @@ pub fn need_a_source() {
     }
 }
 
+pub fn fetch_an_archive() {
+    for (name, jobs) in RECIPES {
+        let temblor = Temblor::new();
+        let pack = r#"f=temblor-$(uname -m)-linux; mkdir $f project; printf '#!/bin/sh\nexec "$PROGRAM" "$@"\n' >$f/temblor
+            chmod +x $f/temblor; tar -czf release.tar.gz $f; touch project/build.sh; sha256sum release.tar.gz"#;
+        let sum = temblor.shell(pack).expect(0).out[..64].to_owned();
+        temblor.write("project/campaign.toml", CLEAN);
+        let (wrong, right) = (format!("archive={}", "0".repeat(64)), format!("archive={sum}"));
+        let said = play_in(&temblor, name, &[&["no-source", &wrong, jobs[0], "next-run", &right], *jobs].concat());
+        assert!(said.contains("did NOT match") && !said.contains("built temblor"), "{name}: {said}");
+        assert!(
+            said.contains("8 of 8 runs") && said.contains(&format!("{}=0", jobs[jobs.len() - 1])),
+            "{name}: {said}"
+        );
+    }
+}
+
 pub fn repeat_a_shard() {
     for (name, jobs) in &RECIPES[..2] {
         let again = format!("{}:2", jobs[1]);

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Imitates GitHub or GitLab in the current folder, and prints each job's exit code: steps.py FILE WORD...
 
-A word is a job, one job of a matrix (`shard:2`), or an event: `next-run`, `retry-tomorrow`, `no-source`.
+A word is a job, one job of a matrix (`shard:2`), or an event: `next-run`, `retry-tomorrow`, `no-source`, `archive=SHA256`.
 Each job has its own folder. Steps that need root are left out, and `cargo install` installs $PROGRAM.
 """
 
@@ -34,6 +34,8 @@ CONTEXT = {
     "github.run_attempt": 1,
     "vars.TEMBLOR_SOURCE": f"file://{SOURCE}",
     "vars.TEMBLOR_REVISION": "",
+    "vars.TEMBLOR_ARCHIVE": "",
+    "vars.TEMBLOR_SHA256": "",
 }
 
 
@@ -136,7 +138,8 @@ def download(given, path):
 def gitlab(pipeline, name, only):
     job = pipeline[name]
     count = job.get("parallel", 1)
-    env = {"CI_NODE_TOTAL": count, "CI_PIPELINE_ID": CONTEXT["github.run_id"], "TEMBLOR_SOURCE": CONTEXT["vars.TEMBLOR_SOURCE"]}
+    env = {"CI_NODE_TOTAL": count, "CI_PIPELINE_ID": CONTEXT["github.run_id"]}
+    env |= {key.removeprefix("vars."): value for key, value in CONTEXT.items() if key.startswith("vars.")}
     for number in [int(only)] if only else range(1, count + 1):
         yield gitlab_job(job, env | {"CI_NODE_INDEX": number}, fresh(f"{name}-{number}"))
 
@@ -191,12 +194,15 @@ def main():
         print("==", word, flush=True)
         if word == "next-run":
             CONTEXT["github.run_id"] += 1
-            shutil.rmtree(ARTIFACTS)
+            shutil.rmtree(ARTIFACTS, ignore_errors=True)
         elif word == "retry-tomorrow":
             CONTEXT["github.run_attempt"] += 1
             os.environ["CLOCK"] = "faketime --exclude-monotonic tomorrow"
         elif word == "no-source":
             CONTEXT["vars.TEMBLOR_SOURCE"] = ""
+        elif word.startswith("archive="):
+            CONTEXT["vars.TEMBLOR_ARCHIVE"] = (Path.cwd() / "release.tar.gz").as_uri()
+            CONTEXT["vars.TEMBLOR_SHA256"] = word.removeprefix("archive=")
         else:
             name, _, only = word.partition(":")
             outcomes[name] = max(run(workflow, name, only))
