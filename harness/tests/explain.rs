@@ -14,6 +14,7 @@ use expect_test::expect_file;
 use temblor::host::text::columns;
 
 mod clusters;
+mod earlier;
 mod terminal;
 
 /// A run of a few nodes, in short.

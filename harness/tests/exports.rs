@@ -44,6 +44,38 @@ fn a_zip_is_checked_explained_and_replayed_like_its_folder() {
     assert!(std::fs::read(temblor.file("run.zip")).unwrap() == std::fs::read(temblor.file("again.zip")).unwrap());
 }
 
+/// The commands on a page.
+fn commands_of(page: &str) -> Vec<String> {
+    let codes = page.split("<code>temblor ").skip(1).filter_map(|rest| rest.split("</code>").next());
+    codes.map(|words| format!("temblor {}", words.replace("&quot;", "\""))).collect()
+}
+
+#[test]
+fn every_command_on_a_page_works_and_comes_to_its_verdict() {
+    let temblor = violated();
+    temblor.run("export --format zip --out run.zip").expect(0);
+    let mut archive = zip::ZipArchive::new(std::fs::File::open(temblor.file("run.zip")).unwrap()).unwrap();
+    archive.extract(temblor.file("unzipped")).unwrap();
+    temblor.write("it's.jsonl", temblor.read("results/latest/history.jsonl"));
+    let pages = [
+        ("cd unzipped", "true", "unzipped/report.html", 3),
+        ("true", "temblor report results/latest --out a.html", "a.html", 3),
+        ("true", "temblor report run.zip --out a.html", "a.html", 3),
+        ("true", "temblor report it*.jsonl --require total-order --out a.html", "a.html", 1),
+        ("true", "temblor report - --out a.html < results/latest/history.jsonl", "a.html", 0),
+    ];
+    for (first, report, page, count) in pages {
+        temblor.shell(report).expect(0);
+        let commands = commands_of(&temblor.read(page));
+        assert_eq!(commands.iter().filter(|command| !command.ends_with("--all")).count(), count, "{commands:?}");
+        assert_eq!(commands.iter().any(|command| command.contains("--require total-order")), count == 1);
+        for command in commands {
+            let ended = temblor.shell(&format!("{first}; {command}")).expect(i32::from(!command.contains(" explain ")));
+            assert!(ended.out.contains("delivered"), "{command}: {}", ended.out);
+        }
+    }
+}
+
 #[test]
 fn an_archive_of_something_else_is_a_mistake_and_nothing_leaves_its_folder() {
     let temblor = violated();
@@ -55,7 +87,7 @@ fn an_archive_of_something_else_is_a_mistake_and_nothing_leaves_its_folder() {
     assert!(ended.said().contains("is not an archive of a run: it has no history.jsonl"), "{}", ended.err);
     temblor.write("torn.zip", b"PK\x03\x04 and then nothing");
     assert!(temblor.run("check torn.zip").expect(5).said().contains("is not an archive of a run"));
-    assert!(temblor.run("shrink torn.zip").expect(2).said().contains("unpack it"));
+    assert!(temblor.run("shrink torn.zip").expect(2).said().contains("is not an archive of a run"));
 }
 
 #[test]

@@ -190,3 +190,37 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
     assert_eq!(judged, pictured, "a property has no picture");
     assert!(troubles.is_empty(), "{}", troubles.join("\n"));
 }
+
+/// README's picture, from the beginning of a run of `temblor run etcd --variant serializable --seed 1`.
+#[test]
+fn the_picture_of_readme_is_what_a_page_draws() {
+    let history = History::open(&folder().join("../histories/etcd-stale-read")).unwrap();
+    let verdict = history.judge(&Options::default()).unwrap();
+    let violation = violations(&verdict)[0];
+    let (witness, diagram) = (violation.1, diagram(&history, violation).unwrap());
+    let page = DrawnViolation { property: "linearizable", witness, diagram: &diagram }.drawn(0).into_string();
+    let between = |text: &str, from: &str, to: &str| {
+        text.split_once(from).and_then(|(_, rest)| rest.split_once(to)).expect(from).0.to_owned()
+    };
+    let (head, drawing) = between(&page, "<svg class=\"witness\"", "</svg>")
+        .split_once('>')
+        .map(|(a, b)| (a.to_owned(), b.to_owned()))
+        .unwrap();
+    let [width, height] =
+        ["width", "height"].map(|key| between(&head, &format!(" {key}=\""), "\"").parse::<f64>().unwrap());
+    let sheet = include_str!("../src/report/html/style.css");
+    let rules = sheet.lines().filter(|line| line.starts_with("svg"));
+    let style = Vec::from_iter(sheet.lines().take_while(|line| !line.starts_with('*')).chain(rules)).join("\n");
+    let (wide, high, cause) = (width + 32.0, height + 84.0, diagram.cause().unwrap());
+    let svg = format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"witness\" width=\"{wide}\" height=\"{high}\" viewBox=\"0 0 {wide} {high}\">\
+         <style>\n{style}\n</style><rect width=\"100%\" height=\"100%\" rx=\"6\" style=\"fill: var(--ground)\"/>\
+         <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">etcd: {}.</text>\
+         <text x=\"16\" y=\"50\" style=\"font-size: 14px; fill: var(--fault)\">{cause}</text>\
+         <g transform=\"translate(16 70)\">{drawing}</g></svg>\n",
+        witness.sentence
+    );
+    let mut troubles = Vec::new();
+    compare("readme.svg", &svg.replace("><", ">\n<"), &mut troubles);
+    assert!(troubles.is_empty(), "{}", troubles.join("\n"));
+}

@@ -19,6 +19,7 @@ use crate::config::options::{Executor, Keep, SystemArgs, parse_concurrency, pars
 use crate::host::paths::system_seen_from;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::systems::System;
+use crate::systems::daemons::Real;
 use checks::{KnownFaults, check_programs, check_workload};
 
 /// The default length of a run's main phase, in us.
@@ -47,6 +48,8 @@ pub(super) enum Purpose {
     Run,
     /// For the names of its combinations only, so the user's programs may be absent.
     Outline,
+    /// From a folder that may be a stranger's, so none of its programs starts before the question of trust.
+    Resume,
 }
 
 /// Changes or drops a combination before it is checked.
@@ -89,7 +92,11 @@ impl Definition {
     /// # Errors
     /// Something in it does not exist, or nothing would be run.
     pub fn new(name: &str, text: &str, folder: &Path) -> Result<Self, Mistake> {
-        Self::of_file(file::parse(text)?, name, text, folder, Purpose::Run, Some)
+        Self::with_purpose(name, text, folder, Purpose::Run)
+    }
+
+    pub(super) fn with_purpose(name: &str, text: &str, folder: &Path, purpose: Purpose) -> Result<Self, Mistake> {
+        Self::of_file(file::parse(text)?, name, text, folder, purpose, Some)
     }
 
     /// The same for a file that is parsed already.
@@ -293,10 +300,15 @@ impl Builder<'_> {
             0 | 1 => node.short_name(),
             _ => node.long_name(),
         });
-        let launch = match (system.launch(foreign.as_ref().filter(|_| self.purpose == Purpose::Run)), program) {
+        let (launch, missing): (_, fn(&Real) -> Vec<String>) = match self.purpose {
+            Purpose::Run => (system.launch(foreign.as_ref()), Real::missing),
+            Purpose::Resume => (system.untrusted_launch(foreign.as_ref()), Real::missing_files),
+            Purpose::Outline => (system.untrusted_launch(None), Real::missing_files),
+        };
+        let launch = match (launch, program) {
             (Ok(launch), _) => launch,
             (Err(error), Some(node)) => return Err(Mistake::at(node, error.to_string())),
-            (Err(error), None) if system.real().is_some_and(|real| !real.is_own() || !real.missing().is_empty()) => {
+            (Err(error), None) if system.real().is_some_and(|real| !real.is_own() || !missing(real).is_empty()) => {
                 let why = format!("{} under {}: {error}", system.name(), faults.get_ref());
                 if !self.left_out.contains(&why) {
                     self.left_out.push(why);

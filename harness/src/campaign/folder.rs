@@ -102,8 +102,8 @@ impl Invocation {
     /// The campaign file with the combinations that it began with: this version may know more algorithms, or allow more faults.
     fn as_begun(&self, text: &str) -> Result<Definition> {
         let Self { outline, base, .. } = self;
-        let today = Definition::new(&outline.name, text, base);
-        let migrated = || outline.select(&migration::definition(&outline.name, text, base, Purpose::Run).ok()?).ok();
+        let today = Definition::with_purpose(&outline.name, text, base, Purpose::Resume);
+        let migrated = || outline.select(&migration::definition(&outline.name, text, base, Purpose::Resume).ok()?).ok();
         let today = match today {
             Ok(today) => today,
             Err(mistake) => return migrated().ok_or_else(|| usage(mistake.show("campaign.toml", text))),

@@ -225,6 +225,19 @@ impl Regression {
     pub fn launch(&self, base: &Path) -> Result<Launch> {
         self.system()?.launch(self.node.as_ref().map(|node| node.placed(base)).as_ref())
     }
+
+    /// The same after the question of trust. What can't start was not part of that question, so its probes must not run.
+    pub(crate) fn launch_admitted(&self, base: &Path) -> Result<Launch> {
+        self.system()?.untrusted_launch(self.node.as_ref().map(|node| node.placed(base)).as_ref())?;
+        self.launch(base)
+    }
+
+    /// The same for the question of trust, without starting anything; `None` if its nodes are temblor's own, or can't start.
+    pub(crate) fn untrusted_launch(&self, base: &Path) -> Option<Launch> {
+        let node = self.node.as_ref().map(|node| node.placed(base));
+        let launch = self.system().ok()?.untrusted_launch(node.as_ref()).ok()?;
+        (node.is_some() || launch.is_described()).then_some(launch)
+    }
 }
 
 /// The hash of a program, or those of both versions, and those of their images, if they can be read.

@@ -49,11 +49,17 @@ struct Clock {
 /// The lines of these nodes that say most about a witness, oldest first. Empty if the run has no wall-clock time.
 pub fn around(run: &Path, nodes: &[String], witness: &Witness) -> Vec<Logged> {
     let steps = History::open(run).and_then(|history| history.steps_of(witness));
-    around_typed(run, nodes, witness, &steps.unwrap_or_default())
+    around_typed(run, nodes, witness, &steps.unwrap_or_default(), None)
 }
 
-/// The same, for a witness whose typed steps are at hand.
-pub(crate) fn around_typed(run: &Path, nodes: &[String], witness: &Witness, steps: &TypedSteps) -> Vec<Logged> {
+/// The same, for a witness whose typed steps are at hand. Its drawing may begin earlier, with a fault that is over.
+pub(crate) fn around_typed(
+    run: &Path,
+    nodes: &[String],
+    witness: &Witness,
+    steps: &TypedSteps,
+    begin_ns: Option<u64>,
+) -> Vec<Logged> {
     let record: Value =
         read_within(run, "run.json").ok().and_then(|t| serde_json::from_str(&t).ok()).unwrap_or_default();
     let Some(began) = record["run"]["began_unix_ms"].as_i64() else { return Vec::new() };
@@ -61,7 +67,7 @@ pub(crate) fn around_typed(run: &Path, nodes: &[String], witness: &Witness, step
     let folder = run.join("nodes");
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
-        let Some(mut selection) = Selection::new(witness, steps, started_ms) else { break };
+        let Some(mut selection) = Selection::new(witness, steps, started_ms, begin_ns) else { break };
         let was_wrong = record["run"]["wrong_clocks"].as_array().is_some_and(|all| all.iter().any(|one| one == node));
         let clock = Clock { began, was_wrong };
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
@@ -175,6 +181,29 @@ mod tests {
         let found = around(run.path(), &["n1".to_owned()], &witness.unwrap());
         let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
         assert_eq!(found, ["lost leader at term 2", "ERROR peer 5 is away"]);
+    }
+
+    #[test]
+    fn routine_errors_and_warnings_leave_room_for_the_line_that_tells_of_a_loss() {
+        let run = tempfile::tempdir().unwrap();
+        std::fs::create_dir(run.path().join("nodes")).unwrap();
+        std::fs::write(run.path().join("run.json"), r#"{ "run": { "began_unix_ms": 0 } }"#).unwrap();
+        let routine = |second: u32| {
+            let texts = ["ERROR dial failed", "ERROR no route", "ERROR peer is away", "WARN discarding a ping"];
+            texts.map(|text| format!("00:00:{second:02}.500 {text}\n")).concat()
+        };
+        let starts: String = ["loading", "listening", "voting"].map(|text| format!("00:00:19.000 {text}\n")).concat();
+        let log = format!(
+            "00:00:00.000 up\n00:00:02.000 truncating the log\n{}{starts}",
+            String::from_iter((3..20).map(routine))
+        );
+        std::fs::write(run.path().join("nodes/n1.store.log"), log).unwrap();
+        let step = json!({ "index": 1, "time": 20_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });
+        let witness = json!({ "sentence": "", "steps": [step], "messages": [], "shape": "" });
+        let (nodes, witness) = (["n1".to_owned()], serde_json::from_value(witness).unwrap());
+        let found = around_typed(run.path(), &nodes, &witness, &TypedSteps::default(), Some(1_000_000_000));
+        let found: Vec<&str> = found.iter().map(|line| line.text.as_str()).collect();
+        assert_eq!(found, ["truncating the log", "loading", "ERROR dial failed"]);
     }
 
     #[test]

@@ -17,11 +17,11 @@ use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
-use crate::report::diagram::{self, Diagram, messages_of, served};
+use crate::report::diagram::{self, Diagram, Material, messages_of, served};
 use crate::report::log_excerpt::Logged;
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
-use crate::store::history::{FromStart, History, is_packed, unpacked};
+use crate::store::history::{FromStart, History, is_archive, is_packed, unpacked};
 use crate::store::logs::last_lines;
 pub use crate::store::ranking::{Violation, is_broken, violations};
 
@@ -44,9 +44,14 @@ pub fn first(path: &Path, style: Style) -> Result<Option<String>> {
 /// The history or its trace can't be read.
 pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>, style: Style) -> Result<String> {
     let diagram = diagram(history, (property, witness))?;
+    // An archive has been unpacked elsewhere.
+    let run = history.folder().filter(|_| is_archive(run)).unwrap_or(run);
     let logs = match property.property.as_str() {
         "survives" => log(run, witness, style),
-        _ => logged(&log_excerpt::around_typed(run, &history.nodes()?, witness, &history.steps_of(witness)?), style),
+        _ => {
+            let (nodes, steps) = (history.nodes()?, history.steps_of(witness)?);
+            logged(&log_excerpt::around_typed(run, &nodes, witness, &steps, diagram.begin_ns()), style)
+        }
     };
     Ok(explanation::in_full(&property.property, witness, &diagram, style) + &logs)
 }
@@ -87,8 +92,9 @@ fn logged(lines: &[Logged], style: Style) -> String {
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
     let (evidence, frames, traffic) = sources(history, (property, witness))?;
-    let mut diagram =
-        diagram::compose_with(&property.property, witness, &evidence, &frames, traffic.as_ref(), history.roster()?);
+    let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
+    let material = Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster };
+    let mut diagram = diagram::compose_with(material, history.shrunk(witness).as_ref());
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     Ok(diagram)
@@ -97,7 +103,8 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
 /// The ids of the faults that the diagram of a witness shows.
 pub(crate) fn blamed(history: &History, (property, witness): Violation<'_>) -> Result<BTreeSet<u64>> {
     let (evidence, frames, traffic) = sources(history, (property, witness))?;
-    Ok(diagram::blamed(&property.property, witness, &evidence, &frames, traffic.as_ref(), history.roster()?))
+    let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
+    Ok(diagram::blamed(Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster }))
 }
 
 fn sources(history: &History, (property, witness): Violation<'_>) -> Result<(Evidence, Frames, Option<Traffic>)> {

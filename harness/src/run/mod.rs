@@ -48,5 +48,8 @@ mod waiting;
 pub(crate) mod behaviours;
 mod first_start;
 mod overtime;
+
+pub(crate) use requests::MOSTLY_FAILED;
+
 #[cfg(test)]
 mod tests;

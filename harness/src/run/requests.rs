@@ -21,6 +21,9 @@ pub(super) const TIMEOUT_NS: u64 = 5_000_000_000;
 /// The pause of a client whose node is down, if clients are few, in ns. Without it, all waiting operations would fail at once.
 const REST_NS: u64 = 50_000_000;
 
+/// How the note about a run with many errors begins.
+pub(crate) const MOSTLY_FAILED: &str = "most requests were not acknowledged";
+
 /// The error of a node that doesn't know a kind of request.
 const NOT_SUPPORTED: &str = "code 10";
 /// The error for a key that does not exist.
@@ -229,10 +232,9 @@ impl Conductor<'_> {
         }
         let failed: u64 = self.errors.values().map(|(count, _)| count).sum();
         let most = self.errors.values().max_by_key(|(count, _)| *count);
-        if let Some((_, error)) = most.filter(|_| failed > (self.clients.latest() - 1) / 2) {
-            self.report
-                .notes
-                .push(format!("most requests were not acknowledged; the most frequent error was: {error}"));
+        let ended: u64 = self.unsupported.values().map(|(ended, ..)| ended).sum();
+        if let Some((_, error)) = most.filter(|_| 2 * failed > ended) {
+            self.report.notes.push(format!("{MOSTLY_FAILED}; the most frequent error was: {error}"));
         }
     }
 

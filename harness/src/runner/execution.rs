@@ -21,6 +21,7 @@ use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
+use crate::run::MOSTLY_FAILED;
 use crate::run::behaviours::OBSERVED;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
@@ -210,8 +211,12 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     let mut kept = keep(&folder, record.clone(), &ended);
     let history = History::open(folder.path())?;
     let verdict = history.judge(options)?;
-    if let Some(outages) = history.outages() {
-        ended.facts["outages"] = json!(outages);
+    // The conductor also counts the requests by which it waits for a node. The figures of the verdict don't.
+    let (notes, counts) = (ended.notes.len(), &verdict.counts);
+    ended.notes.retain(|note| !note.starts_with(MOSTLY_FAILED) || 2 * counts.acknowledged < counts.invoked);
+    let outages = history.outages();
+    if outages.is_some() || ended.notes.len() < notes {
+        outages.iter().for_each(|outages| ended.facts["outages"] = json!(outages));
         kept = kept.and_then(|()| keep(&folder, record, &ended));
     }
     if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(&verdict)) {

@@ -1,5 +1,6 @@
 //! A finished run: everything in its folder that is needed to repeat it.
 
+mod archive;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use crate::host::terminal::note;
 use crate::host::text::{quoted, quoted_path, wrap};
 use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, unpacked, unzipped};
+use crate::store::manifest::Manifest;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_checker};
@@ -63,6 +65,10 @@ pub struct PastRun {
     pub(crate) script: Option<Script>,
     /// What `run.json` says of the images of each version.
     images: [Value; 2],
+    /// What the system said of its version.
+    system_version: Option<String>,
+    /// The files of its system, if they came with it.
+    pub(crate) manifest: Option<Manifest>,
     /// Whether the user has chosen other programs, and allowed them.
     is_admitted: bool,
     /// The unpacked files of an archive.
@@ -138,7 +144,7 @@ impl PastRun {
             .map(|of| of["images"].clone());
         let (upgrade_to, new_hash) = read.upgrade.map(|new| (new.bin, new.node.hash)).unzip();
         let foreign = NodeCommand::of(read.bin, upgrade_to.flatten());
-        Ok(Self {
+        let mut past = Self {
             folder: folder.to_owned(),
             origin: folder.to_owned(),
             plan,
@@ -155,17 +161,35 @@ impl PastRun {
             init_timeout_us: read.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
             script: read.script.filter(|script| !script.command.is_empty()),
             images,
+            system_version: read.system["version"].as_str().map(str::to_owned),
+            manifest: Manifest::read(folder)?,
             is_admitted: false,
             _unpacked: None,
-        })
+        };
+        past.relocate()?;
+        Ok(past)
     }
 
     /// Goes to the folder from which the run's relative paths count. `out` keeps its meaning.
     pub(crate) fn enter_its_folder(&mut self, out: &mut PathBuf) -> Result<()> {
+        let folder = match self.start_of_packed()? {
+            Some(folder) => Some(folder),
+            None => self.likely_start()?,
+        };
+        if let Some(folder) = folder {
+            (self.folder, *out) = (self.folder.canonicalize()?, absolute(&*out)?);
+            std::env::set_current_dir(&folder).with_context(|| format!("failed to enter {}", folder.display()))?;
+            self.entered = Some(folder);
+        }
+        Ok(())
+    }
+
+    /// The folder from which most of its paths lead to files, unless that is the current one.
+    fn likely_start(&self) -> Result<Option<PathBuf>> {
         let (here, run) = (std::env::current_dir()?, self.origin.canonicalize()?);
-        let description = Some(PathBuf::from(&self.plan.algorithm)).filter(|_| self.plan.algorithm.ends_with(".toml"));
+        let description = self.description();
         if description.is_none() && self.foreign.is_none() && self.script.is_none() {
-            return Ok(());
+            return Ok(None);
         }
         let programs = self.foreign.iter().flat_map(NodeCommand::all_files);
         let arguments = self.foreign.iter().flat_map(|node| &node.args).map(PathBuf::from);
@@ -176,12 +200,12 @@ impl PastRun {
         let folders =
             is_copy.then_some(&*here).into_iter().chain(recorded).chain([&*here]).chain(run.ancestors().skip(1));
         let best = folders.min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
-        if let Some(folder) = best.filter(|folder| *folder != here).map(Path::to_owned) {
-            (self.folder, *out) = (self.folder.canonicalize()?, absolute(&*out)?);
-            std::env::set_current_dir(&folder).with_context(|| format!("failed to enter {}", folder.display()))?;
-            self.entered = Some(folder);
-        }
-        Ok(())
+        Ok(best.filter(|folder| *folder != here).map(Path::to_owned))
+    }
+
+    /// The file of its description, if that is the user's own.
+    pub(crate) fn description(&self) -> Option<PathBuf> {
+        self.plan.algorithm.ends_with(".toml").then(|| PathBuf::from(&self.plan.algorithm))
     }
 
     /// The system that ran.
@@ -243,7 +267,7 @@ impl PastRun {
     /// # Errors
     /// The program is gone; or it is somebody else's, the run may be too, and nobody has said that it may be started.
     pub fn launch(&self, system: &System, consent: Consent) -> Result<Launch> {
-        let launch = Launch { in_machines: self.in_machines, ..system.launch(self.foreign.as_ref())? };
+        let launch = system.untrusted_launch(self.foreign.as_ref())?;
         // Before the question of trust, which has this reason.
         self.changed_images(&launch).iter().for_each(|text| note(&wrap(text, 0)));
         if !self.is_admitted && (self.foreign.is_some() || launch.is_described()) {
@@ -253,7 +277,7 @@ impl PastRun {
         if let (true, Ok(history)) = (!self.plan.requests.is_empty(), History::open(&self.folder)) {
             admit_checker(&history, consent);
         }
-        Ok(launch)
+        Ok(Launch { in_machines: self.in_machines, ..system.launch(self.foreign.as_ref())? })
     }
 
     /// Whether the program is still the same as during the run.
@@ -274,6 +298,13 @@ impl PastRun {
             }
         }
         Ok(changed)
+    }
+
+    /// A sentence if the system names another version than in the run.
+    pub(crate) fn changed_version(&self, launch: &Launch) -> Option<String> {
+        let (then, identity) = (self.system_version.as_ref()?, launch.real.as_ref()?.identity());
+        let now = identity["version"].as_str().filter(|now| now != then)?;
+        Some(format!("the run had the version \"{then}\", and this is \"{now}\"; --bin chooses another"))
     }
 
     /// A sentence for each image whose content is not that of the run.

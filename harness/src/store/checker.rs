@@ -82,6 +82,11 @@ impl<'a> Program<'a> {
         trusted::contains(&self.identity())
     }
 
+    /// Whether it is allowed, and its files are those of the run.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.is_trusted() && self.checker.hashes.iter().all(|(name, then)| self.hash(name).as_ref() == Ok(then))
+    }
+
     /// Remembers that the user allows it.
     pub(crate) fn trust(&self) {
         trusted::insert(&self.identity());
@@ -152,7 +157,7 @@ impl fmt::Display for Program<'_> {
     }
 }
 
-fn sha256(path: &Path) -> io::Result<String> {
+pub(crate) fn sha256(path: &Path) -> io::Result<String> {
     let (mut file, mut hash, mut piece) = (open_regular(path)?, Sha256::new(), vec![0; 64 << 10]);
     while let length @ 1.. = file.read(&mut piece)? {
         hash.update(&piece[..length]);

@@ -1,7 +1,7 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 
 use std::fs::File;
-use std::io::{self, Read, Seek};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -27,7 +27,10 @@ use crate::host::files::{is_there, open_regular};
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::folder::{history_of, trace_of};
+use crate::store::manifest::{Manifest, SYSTEM};
+use crate::store::ranking::violations;
 use crate::store::roster::Roster;
+use crate::store::shrunk::Shrunk;
 
 mod dissent;
 mod foreign;
@@ -57,6 +60,8 @@ pub struct History {
     trace: Option<PathBuf>,
     /// The folder of the logs beside it.
     logs: Option<PathBuf>,
+    /// The folder of the file; `None` for stdin.
+    folder: Option<PathBuf>,
     /// The unpacked archive, if it was one.
     _unpacked: Option<TempDir>,
     /// Its latest verdict, for the typed steps.
@@ -91,7 +96,8 @@ impl History {
         let converted = foreign::convert(&file, &settings).with_context(|| format!("failed to read {name}"))?;
         let (judged, roster, dissent) = Default::default();
         let logs = locate(path).with_file_name("nodes").canonicalize().ok().filter(|_| path != Path::new("-"));
-        Ok(Self { file, converted, name, trace, logs, _unpacked: None, judged, roster, dissent })
+        let folder = (path != Path::new("-")).then(|| locate(path).with_file_name("."));
+        Ok(Self { file, converted, name, trace, logs, folder, _unpacked: None, judged, roster, dissent })
     }
 
     /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
@@ -102,8 +108,9 @@ impl History {
             }
             (error, _) => error.into(),
         };
-        let ask =
-            |checker: &OwnChecker, ops| Some(Program::of(checker).ask(|| self.bytes(), ops, self.logs.as_deref()));
+        let ask = |checker: &OwnChecker, ops| {
+            Some(Program::of(&self.at_hand(checker)).ask(|| self.bytes(), ops, self.logs.as_deref()))
+        };
         let typed = check_with(|| self.text(), options, ask).map_err(located).with_context(|| self.failed())?;
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
@@ -179,7 +186,28 @@ impl History {
     pub(crate) fn own_checker(&self) -> Result<Option<OwnChecker>> {
         let mut reader = Reader::new(self.bytes()?);
         reader.next().with_context(|| self.failed())?;
-        Ok(reader.header().and_then(|header| header.checker.clone()))
+        Ok(reader.header().and_then(|header| Some(self.at_hand(header.checker.as_ref()?))))
+    }
+
+    /// Its checker: the one that came in its archive, unless the user has run the original here.
+    fn at_hand(&self, checker: &OwnChecker) -> OwnChecker {
+        let packed = || {
+            let folder = self.folder.as_ref()?.canonicalize().ok()?;
+            Manifest::read(&folder).ok()??.checker(checker, &folder.join(SYSTEM))
+        };
+        packed().filter(|_| !Program::of(checker).is_ready()).unwrap_or_else(|| checker.clone())
+    }
+
+    /// The folder with the other files of its run.
+    pub(crate) fn folder(&self) -> Option<&Path> {
+        self.folder.as_deref()
+    }
+
+    /// What shrinking has found, if this is the first violation of its latest verdict.
+    pub(crate) fn shrunk(&self, witness: &Witness) -> Option<Shrunk> {
+        let judged = self.judged.lock().unwrap_or_else(PoisonError::into_inner);
+        let (property, first) = *violations(&judged.as_ref()?.verdict).first()?;
+        (first == witness).then(|| Shrunk::read(self.folder()?, &property.property))?
     }
 
     /// The roles, members and versions of its nodes.
@@ -329,16 +357,20 @@ impl Read for FromStart<'_> {
 /// # Errors
 /// It is an archive of something else, or it is damaged.
 pub fn unzipped(path: &Path) -> Result<Option<TempDir>> {
-    let Ok(mut file) = open_regular(path) else { return Ok(None) };
-    let mut head = Vec::with_capacity(4);
-    if path.is_dir() || file.by_ref().take(4).read_to_end(&mut head).is_err() || head != ZIP_MAGIC {
-        return Ok(None);
-    }
-    file.rewind().context("failed to read an archive")?;
-    let folder = tempfile::Builder::new()
-        .prefix("temblor-run-")
-        .tempdir()
-        .context("failed to create a folder to unpack into")?;
+    unzipped_in(path, &std::env::temp_dir())
+}
+
+/// Whether a file begins as an archive does.
+pub(crate) fn is_archive(path: &Path) -> bool {
+    let mut head = [0; 4];
+    open_regular(path).is_ok_and(|mut file| file.read_exact(&mut head).is_ok() && head == ZIP_MAGIC)
+}
+
+/// The same as [`unzipped`], below this folder.
+pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>> {
+    let Some(file) = is_archive(path).then(|| open_regular(path).ok()).flatten() else { return Ok(None) };
+    let folder = tempfile::Builder::new().prefix("temblor-run-").tempdir_in(parent);
+    let folder = folder.with_context(|| format!("failed to create a folder in {} to unpack into", parent.display()))?;
     crate::store::export::unzip(io::BufReader::new(file), folder.path())
         .map_err(|error| usage(format!("{} is not an archive of a run: {error}", path.display())))?;
     Ok(Some(folder))

@@ -23,9 +23,13 @@ const WIDTH: usize = 160;
 pub fn names(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let mut names: Vec<String> = names.filter(|name| name.ends_with(".stderr") || name.ends_with(".log")).collect();
+    let mut names: Vec<String> = names.filter(|name| is_log(name)).collect();
     names.sort();
     names
+}
+
+pub(crate) fn is_log(name: &str) -> bool {
+    name.ends_with(".stderr") || name.ends_with(".log")
 }
 
 /// The last lines of a log, without control characters; none without a log. If a Rust program panicked shortly before the end,

@@ -26,6 +26,14 @@ pub struct Launch {
     pub upgrade: Option<Box<Launch>>,
 }
 
+/// Whether temblor may start programs of a description to learn their version and their Python modules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probes {
+    Run,
+    /// The user has not trusted them yet.
+    Skip,
+}
+
 impl Launch {
     /// How to start a node of the new version, or of the old one.
     pub(crate) fn of_version(&self, is_new: bool) -> &Self {

@@ -8,6 +8,7 @@ mod layers;
 pub(crate) mod needs;
 pub(crate) mod program;
 mod real;
+pub(crate) mod sources;
 pub mod trust;
 pub(crate) mod upgrade;
 
@@ -32,7 +33,7 @@ use crate::config::search::{ExpectedFailure, ExploreTable, Search};
 use crate::host::exit::usage;
 use crate::host::text::suggested;
 use crate::systems::daemons::{Real, bundled};
-use crate::systems::launch::Launch;
+use crate::systems::launch::{Launch, Probes};
 use layers::Stack;
 
 /// The system under test: its model, its promises, and its nodes.
@@ -282,9 +283,19 @@ impl System {
 
     /// The command that starts one of its nodes: this program as `temblor node`, or the user's own.
     pub fn launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
+        self.launch_with(foreign, Probes::Run)
+    }
+
+    /// The same for the question of trust: it starts nothing that a file or `foreign` has named.
+    pub(crate) fn untrusted_launch(&self, foreign: Option<&NodeCommand>) -> Result<Launch> {
+        let is_ours = foreign.is_none() && !self.real().is_some_and(Real::is_own);
+        self.launch_with(foreign, if is_ours { Probes::Run } else { Probes::Skip })
+    }
+
+    fn launch_with(&self, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
         match (&self.nodes, foreign) {
-            (_, Some(command)) if command.upgrade_to.is_some() => self.launch_both(command),
-            (Nodes::Daemons(real, _), _) => self.own_checker(&[]).and(real::launch(self.name, real, foreign)),
+            (_, Some(command)) if command.upgrade_to.is_some() => self.launch_both(command, probes),
+            (Nodes::Daemons(real, _), _) => self.own_checker(&[]).and(real::launch(self.name, real, foreign, probes)),
             (Nodes::Stack(_), Some(command)) => program::launch(command),
             (Nodes::Stack(stack), None) => stack.launch(),
         }

@@ -22,7 +22,7 @@ use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
 use crate::systems::daemons::{ASSERTIONS_HOLD, Model, Real};
-use crate::systems::launch::Launch;
+use crate::systems::launch::{Launch, Probes};
 
 impl System {
     /// A real system, with the first workload of its adapter.
@@ -214,7 +214,7 @@ impl System {
 }
 
 /// The command for a real system: each node is a machine, built from the description. The record names its first program.
-pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>) -> Result<Launch> {
+pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
     let real = match foreign {
         Some(NodeCommand { args, env, .. }) if !args.is_empty() || !env.is_empty() => {
             let why = "its description has the arguments and the environment";
@@ -227,7 +227,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>) -> Re
         None => real,
     };
     real.check_images()?;
-    let missing = real.missing();
+    let missing = if probes == Probes::Run { real.missing() } else { real.missing_files() };
     if !missing.is_empty() {
         let install = &real.description.install;
         let (is, does, it) = if missing.len() == 1 { ("is", "does", "it") } else { ("are", "do", "them") };
@@ -238,7 +238,7 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>) -> Re
         };
         return Err(usage(format!("{name} needs {}, which {why}", missing.join(", "))));
     }
-    if let Some(obstacle) = real.obstacle() {
+    if let Some(obstacle) = real.obstacle().or_else(|| (probes == Probes::Run).then(|| real.wrong_version())?) {
         return Err(usage(format!("{name} {obstacle}")));
     }
     let program = real.first_program().unwrap_or_else(|| PathBuf::from(name));

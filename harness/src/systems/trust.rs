@@ -112,7 +112,8 @@ fn hash_of_folder(path: &Path) -> String {
 fn shown(launch: &Launch) -> String {
     if let Some(real) = launch.real.as_ref().filter(|_| launch.is_described()) {
         let command = |words: &[String]| words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
-        let commands = real.commands().map(command).collect::<Vec<_>>().join("; ");
+        let version = Some(&real.description.version[..]).filter(|version| !version.is_empty());
+        let commands = real.commands().chain(version).map(command).collect::<Vec<_>>().join("; ");
         return in_one_line(&(commands + &with_files(real.chosen_files()) + &in_images(launch)));
     }
     let set = launch.environment.iter().map(|(name, value)| format!("{name}={}", quoted(value)));

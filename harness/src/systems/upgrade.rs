@@ -16,7 +16,7 @@ use crate::host::exit::usage;
 use crate::host::info;
 use crate::host::text::{abridged, and_listed};
 use crate::systems::daemons::Real;
-use crate::systems::launch::Launch;
+use crate::systems::launch::{Launch, Probes};
 
 /// The fault that starts the new version, the one that goes back, and their class.
 const UPGRADE: &str = "upgrade";
@@ -27,11 +27,11 @@ const TEXT_MAX: usize = 80;
 
 impl System {
     /// How to start the nodes of both versions.
-    pub(super) fn launch_both(&self, command: &NodeCommand) -> Result<Launch> {
+    pub(super) fn launch_both(&self, command: &NodeCommand, probes: Probes) -> Result<Launch> {
         self.check_old_version(command)?;
-        let old = self.launch(command.old_version().as_ref())?;
+        let old = self.launch_with(command.old_version().as_ref(), probes)?;
         let new = match self.real() {
-            Some(described) => real::launch(self.name, &Arc::new(self.upgraded(described, command)?), None)?,
+            Some(described) => real::launch(self.name, &Arc::new(self.upgraded(described, command)?), None, probes)?,
             None => program::launch(&command.new_version().expect("the caller has seen one"))?,
         };
         Ok(Launch { upgrade: Some(Box::new(new)), ..old })

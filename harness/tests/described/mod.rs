@@ -2,6 +2,7 @@
 
 mod admin;
 mod application;
+mod archives;
 mod crashes;
 mod keys;
 mod membership;
@@ -30,7 +31,7 @@ pub fn trials() -> Vec<Trial> {
         .into_iter()
         .chain([roles::trials(), schema::trials(), upgrades::trials(), membership::trials(), application::trials()])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials()])
-        .chain([own_tests::trials(), scripts::trials()])
+        .chain([own_tests::trials(), scripts::trials(), archives::trials()])
         .flatten()
         .collect()
 }

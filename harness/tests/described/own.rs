@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use super::{assert_says, trial};
 use crate::command::{Temblor, link, until};
 
-const RUN: &str = "run seats.toml --nemesis none --time-limit 300ms --rate 100 --settle 300ms --seed 1";
+pub const RUN: &str = "run seats.toml --nemesis none --time-limit 300ms --rate 100 --settle 300ms --seed 1";
 
 pub fn trials() -> Vec<Trial> {
     vec![
@@ -28,7 +28,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 /// A folder with the files of the example.
-fn example() -> Temblor {
+pub fn example() -> Temblor {
     let (temblor, root) = (Temblor::new(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let page = std::fs::read_to_string(root.join("docs/own-workloads.md")).unwrap();
     let blocks = page.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap().1);
@@ -37,7 +37,7 @@ fn example() -> Temblor {
     temblor
 }
 
-fn change(temblor: &Temblor, file: &str, old: &str, new: &str) {
+pub fn change(temblor: &Temblor, file: &str, old: &str, new: &str) {
     let text = temblor.read(file);
     assert!(text.contains(old), "{file} has no {old}");
     temblor.write(file, text.replace(old, new));

@@ -182,6 +182,8 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     let mut definition = CampaignFolder::define(&text, &invocation)?;
     definition.jobs = args.jobs.map(|jobs| jobs as usize).or(definition.jobs);
     admit(foreign(&definition), path, Consent::of(args.trust))?;
+    // Only now may their versions and modules be asked for.
+    definition.cells.iter().try_for_each(|cell| cell.system.launch(cell.foreign.as_ref()).map(drop))?;
     admit_folder(&definition.regressions, path, Consent::of(args.trust))?;
     if invocation.temblor != env!("CARGO_PKG_VERSION") {
         note(&format!("temblor {} began this campaign; the remaining seeds may draw other plans", invocation.temblor));

@@ -47,7 +47,7 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         return Ok(Exit::Clean);
     }
     show(&in_words(&args.path, &history, &verdict, args.all, style)?, style)?;
-    if let Ok(account) = read_within(&args.path, ACCOUNT) {
+    if let Ok(account) = read_within(history.folder().unwrap_or(&args.path), ACCOUNT) {
         answer(&format!("\n{account}"))?;
     }
     Ok(Exit::Clean)

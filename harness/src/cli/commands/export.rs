@@ -1,5 +1,7 @@
 //! `temblor export`: converts a run to another tool's format.
 
+mod archive;
+
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -9,19 +11,22 @@ use anyhow::{Context, Result};
 use super::{answer, note};
 use crate::cli::{ExportArgs, ExportFormat};
 use crate::host::exit::{Exit, usage};
-use crate::host::files::{Draft, is_there, open_regular};
+use crate::host::files::{Draft, open_regular};
 use crate::host::terminal::data;
 use crate::host::text::counted;
 use crate::report::{bug_report, violations};
 use crate::runner::replay::PastRun;
 use crate::store::export;
-use crate::store::folder::history_of;
 use crate::store::history::{History, unpacked};
+
+/// How the reader of a bug report repeats the run.
+const REPLAY: &str =
+    "# with the archive from `temblor export --format zip --out run.zip`\ntemblor replay run.zip --trust";
 
 /// Writes the run to a file or to stdout.
 pub fn export(args: &ExportArgs) -> Result<Exit> {
     if args.format == ExportFormat::Zip {
-        return zip(args);
+        return archive::pack(args);
     }
     let history = History::open(&args.run)?;
     let out = destination(args)?;
@@ -44,9 +49,12 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     let Some(violation) = violations::violations(&verdict).first().copied() else {
         return Err(usage(format!("{} has no violation to report", args.run.display())));
     };
-    let commands = match past.script {
-        Some(_) => "temblor replay FOLDER --trust    # the folder of this run".to_owned(),
-        None => format!("# with the plan.json of this run\n{}", past.command(Path::new("plan.json"), past.executor)),
+    let commands = match (&past.script, past.description()) {
+        (None, None) => {
+            let command = past.command(Path::new("plan.json"), past.executor);
+            format!("{REPLAY}\n# or, with only its plan.json\n{command}")
+        }
+        _ => REPLAY.to_owned(),
     };
     let text = bug_report::markdown(&past.folder, (&history, &verdict), violation, &commands)?;
     match &args.out {
@@ -123,14 +131,4 @@ fn destination(args: &ExportArgs) -> Result<Option<PathBuf>> {
     let run = args.run.canonicalize().with_context(|| format!("failed to find {}", args.run.display()))?;
     let name = run.file_stem().filter(|_| run.is_file()).or(run.file_name());
     Ok(Some(PathBuf::from(format!("{}.{ending}", name.unwrap_or_default().to_string_lossy()))))
-}
-
-fn zip(args: &ExportArgs) -> Result<Exit> {
-    if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
-        return Err(usage(format!("{} is not a run folder; results/latest is one", args.run.display())));
-    }
-    let path = destination(args)?.context("an archive has a name")?;
-    let failed = || format!("failed to pack {}", args.run.display());
-    drafted(&path, |file| export::zip(&args.run, BufWriter::new(file)).with_context(failed))?;
-    Ok(Exit::Clean)
 }

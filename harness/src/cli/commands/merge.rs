@@ -22,7 +22,9 @@ use crate::campaign::summary::{Summary, word};
 use crate::cli::MergeArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::text::{counted, wrap};
+use crate::report::html::{self, run::REPORT};
 use crate::store::folder::point_latest;
+use crate::store::history::History;
 use crate::store::sparse::punch_holes;
 
 /// The content of a shard's folder.
@@ -62,6 +64,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
         punch_holes(&folder.below("runs"));
     }
     lines.extend(Quota::open(&folder, &lines)?.enforce(&mut journal)?);
+    rewrite_pages(&folder.below("runs"));
     let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
     let mut summary = Summary::new(&whole.outline, whole.seed, &lines, &shards);
     let mut exit = Exit::of_code(summary.exit);
@@ -227,4 +230,22 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The commands on a run's page name its folder, which has changed. A page stays if its violation can't be shown here.
+fn rewrite_pages(runs: &Path) {
+    let rewrite = |run: &Path| {
+        let history = History::open(run)?;
+        let verdict = history.judge(&history.options()?)?;
+        anyhow::ensure!(Exit::from(&verdict) == Exit::Violation);
+        html::run::write(&history, &verdict, run, &run.join(REPORT))
+    };
+    for run in fs::read_dir(runs).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if run.join(REPORT).is_file() {
+            let _ = rewrite(&run);
+        }
+        if run.is_dir() && run.file_name().is_some_and(|name| name != "nodes") {
+            rewrite_pages(&run);
+        }
+    }
 }

@@ -46,9 +46,9 @@ pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
 
 fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     die_of_panics();
-    let past = PastRun::open(run)?;
+    let past = PastRun::open_to_repeat(run, Path::new("results"), false)?;
     past.check_planned()?;
-    let history = History::open(run)?;
+    let history = History::open(&past.folder)?;
     admit_checker(&history, consent);
     let options = history.options()?;
     let verdict = history.judge(&options)?;
@@ -111,10 +111,10 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
     }
     let place = absolute(folder)?;
     let wanted = all.iter().filter(|regression| names.is_empty() || names.contains(&regression.name()));
-    let wanted: Vec<_> = wanted.map(|regression| (regression, regression.launch(&regression.base(&place)))).collect();
-    let launches = wanted.iter().filter_map(|(regression, launch)| Some((regression, launch.as_ref().ok()?)));
-    let foreign = launches.filter(|(regression, launch)| regression.node.is_some() || launch.is_described());
-    admit(foreign.map(|(_, launch)| launch), folder, consent)?;
+    let foreign = wanted.clone().filter_map(|regression| regression.untrusted_launch(&regression.base(&place)));
+    admit(&Vec::from_iter(foreign), folder, consent)?;
+    let wanted: Vec<_> =
+        wanted.map(|regression| (regression, regression.launch_admitted(&regression.base(&place)))).collect();
     let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
     if wanted.is_empty() {
         note(&format!("{} has no regressions\n{ELSEWHERE}", folder.display()));

@@ -19,7 +19,7 @@ use crate::config::options::{Executor, WishArgs};
 use crate::executor::virtual_time::is_clockless;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
-use crate::host::text::{counted, quoted, wrap};
+use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
 use crate::runner::execution::INIT_TIMEOUT_US;
@@ -42,7 +42,7 @@ pub fn replay(args: &ReplayArgs) -> Result<Exit> {
 }
 
 fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
-    let mut past = PastRun::open(&args.run)?;
+    let mut past = PastRun::open_to_repeat(&args.run, &args.out, false)?;
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
     let version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
     upgrade::check_executor(past.foreign.as_ref(), args.executor.unwrap_or(past.executor))?;
@@ -60,6 +60,7 @@ fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
     for program in past.changed_programs(&launch)? {
         note(&wrap(&format!("{} has changed since the run", program.display()), 0));
     }
+    past.changed_version(&launch).iter().for_each(|text| note(&wrap(text, 0)));
     let subject = Subject { system: &system, launch: &launch };
     match (past.executor, executor) {
         (_, Executor::Processes) => on_processes(args, &past, subject, output),
@@ -159,7 +160,7 @@ fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &
 fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Result<(Exit, Option<Failure>)> {
     let failure = first_failure(&History::open(&past.folder)?.judge(&options(&args.judge)?)?);
     let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
-    let (mut first_alike, mut first_other) = (None, None);
+    let (mut first_back, mut first_alike, mut first_other) = (None, None, None);
     let mut made = Vec::new();
     let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
         ran += 1;
@@ -174,7 +175,10 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
             }
         ));
         match (first_failure(&run.verdict), &failure) {
-            (Some(now), Some(then)) if now == *then => back += 1,
+            (Some(now), Some(then)) if now == *then => {
+                back += 1;
+                first_back.get_or_insert_with(|| run.folder.path().to_owned());
+            }
             (Some(now), Some(then)) if now.property == then.property => {
                 alike += 1;
                 first_alike.get_or_insert_with(|| run.folder.path().to_owned());
@@ -188,10 +192,8 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     })?;
     output.fact("runs", made);
     output.fact("returned", back);
-    if failure.is_some() && ran > 0 && args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
-        // Only a bug report reads it, and the folder may be read-only.
-        let counts = json!({ "runs": ran, "returned": back }).to_string();
-        let _ = crate::host::files::replace(&past.folder.join(REPLAYS), counts.as_bytes());
+    if failure.is_some() && ran > 0 {
+        keep_count(args, past, ran, back);
     }
     let runs = counted(ran, "run", "runs");
     let text = match &failure {
@@ -211,7 +213,17 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     if let Some(path) = first_other {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
+    first_back.iter().for_each(|path| note(&format!("why:   temblor explain {}", quoted_path(path))));
     Ok((exit, failure))
+}
+
+/// Notes how often the violation has returned on the run's own programs.
+fn keep_count(args: &ReplayArgs, past: &PastRun, runs: u64, returned: u64) {
+    if args.variant.is_none() && args.bin.is_none() && args.upgrade_to.is_none() {
+        // Only a bug report reads it, and the folder may be read-only.
+        let _ =
+            replace(&past.folder.join(REPLAYS), json!({ "runs": runs, "returned": returned }).to_string().as_bytes());
+    }
 }
 
 /// The same, and checks whether the violation occurs in virtual time too.

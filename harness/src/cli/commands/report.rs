@@ -1,16 +1,19 @@
 //! `temblor report`: a web page that shows why a run failed.
 
-use std::path::{Path, PathBuf};
+use std::ffi::OsStr;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
+use clap::ValueEnum as _;
 
 use super::{answer, answer_json, note};
 use crate::cli::ReportArgs;
 use crate::host::exit::{Exit, usage};
-use crate::report::html::run::{REPORT, write};
+use crate::report::html::Invocation;
+use crate::report::html::run::{REPORT, write_for};
 use crate::report::reading;
-use crate::store::history::locate;
+use crate::store::history::{is_archive, locate};
 use crate::systems::trust::{Consent, admit_checker};
 
 /// Writes the page and prints its path.
@@ -26,7 +29,12 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     let history = args.foreign.open(&args.run, &options)?;
     admit_checker(&history, Consent::of(args.trust));
     let verdict = history.judge(&options)?;
-    write(&history, &verdict, &folder_of(&args.run), &path)?;
+    // A history under another name has no plan, even in the folder of a run.
+    let is_of_run = args.run.file_name().is_some_and(is_history) && args.run.with_file_name("plan.json").exists();
+    let run = args.run.parent().filter(|_| is_of_run).unwrap_or(&args.run);
+    let invocation = Invocation { flags: flags(args), is_packed: is_archive(run), ..Invocation::of(run) };
+    let folder = history.folder().filter(|_| invocation.is_packed || is_of_run).unwrap_or(run);
+    write_for(&history, &verdict, (folder, &invocation), &path)?;
     if args.judge.json {
         answer_json(&reading::json(&history, &verdict)?)?;
     } else {
@@ -38,9 +46,21 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     Ok(Exit::Clean)
 }
 
-/// The folder of a run or of a history.
-fn folder_of(run: &Path) -> PathBuf {
-    if run.is_dir() { run.to_owned() } else { run.parent().map_or(PathBuf::new(), Path::to_owned) }
+fn is_history(name: &OsStr) -> bool {
+    name.as_encoded_bytes().starts_with(b"history.jsonl")
+}
+
+/// The flags with which `explain` comes to the same verdict.
+fn flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> {
+    let levels = (!foreign.consistency_models.is_empty()).then(|| foreign.consistency_models.join(","));
+    let flags = [
+        ("require", judge.require.as_ref().map(|names| names.join(","))),
+        ("fifo-gaps", judge.fifo_gaps.and_then(|gaps| Some(gaps.to_possible_value()?.get_name().to_owned()))),
+        ("model", foreign.model.clone()),
+        ("initial", foreign.initial.as_ref().map(ToString::to_string)),
+        ("consistency-models", levels),
+    ];
+    flags.into_iter().filter_map(|(name, value)| Some([format!("--{name}"), value?])).flatten().collect()
 }
 
 /// Opens a page in the browser, or reports that this is impossible.

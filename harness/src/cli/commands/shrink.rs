@@ -27,11 +27,10 @@ use crate::runner::costly::Budget;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::store::history::{History, as_then, options};
+use crate::store::shrunk::{SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, System, upgrade};
 
-/// The name of the smallest plan so far, in the run's folder.
-const SHRUNK: &str = "shrunk.json";
 const GOING_ON: &str = "going on from shrunk.json; delete it to begin again";
 /// How long to search by default.
 const BUDGET: Duration = Duration::from_secs(60);
@@ -45,14 +44,17 @@ enum End {
     OutOfTime,
 }
 
+/// The result of a search.
+struct Outcome<'a> {
+    plan: &'a Plan,
+    failure: &'a Failure,
+    end: End,
+}
+
 /// Shrinks the plan of a run.
 pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let begun = Instant::now();
-    if args.run.is_file() {
-        let run = args.run.display();
-        return Err(usage(format!("{run} is a file; unpack it (unzip {run} -d run) and shrink the folder")));
-    }
-    let (mut past, mut args) = (PastRun::open(&args.run)?, args.clone());
+    let (mut past, mut args) = (PastRun::open_to_repeat(&args.run, &args.out, true)?, args.clone());
     past.check_planned()?;
     let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
     past.enter_its_folder(&mut args.out)?;
@@ -94,11 +96,11 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     };
     // From here on, an interrupt only ends the search.
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let smallest = smallest(budget(BUDGET), &past, plan, &trials, &interrupts, &failure)?;
+    let (smallest, end) = smallest(budget(BUDGET), &past, plan, &trials, &interrupts, &failure)?;
     if interrupts.count() > 0 {
         return Ok(interrupted(&past, executor));
     }
-    run_again(args, &past, &smallest, executor)
+    run_again(args, &past, &Outcome { plan: &smallest, failure: &failure, end }, executor)
 }
 
 /// Says how to go on with the smallest plan so far.
@@ -152,7 +154,7 @@ fn smallest(
     trials: &Trials<'_>,
     interrupts: &Interrupts,
     failure: &Failure,
-) -> Result<Plan> {
+) -> Result<(Plan, End)> {
     let path = past.folder.join(SHRUNK);
     let (last_progress, failed) = (Cell::new(Duration::ZERO), Cell::new(None));
     let mut oracle = SameFailure::new(
@@ -178,7 +180,7 @@ fn smallest(
     failed.take().map_or(Ok(()), Err)?;
     let end = if budget.left().is_zero() { End::OutOfTime } else { End::Done };
     conclude(&original, &smallest, &took, end, interrupts)?;
-    Ok(smallest)
+    Ok((smallest, end))
 }
 
 /// Prints the result of a search.
@@ -198,7 +200,7 @@ fn keep(path: &Path, plan: &Plan) -> Result<()> {
 }
 
 /// Runs the smallest plan in virtual time, with all files, and shows its violation.
-fn run_again(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, executor: Executor) -> Result<Exit> {
+fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor: Executor) -> Result<Exit> {
     let replay = ReplayArgs {
         variant: None,
         bin: None,
@@ -211,18 +213,23 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, smallest: &Plan, executor: Execu
         judge: as_then(&JudgeArgs::default(), &past.folder)?,
     };
     let (plan, mut folder) = (past.folder.join(SHRUNK), None);
-    keep(&plan, smallest)?;
+    keep(&plan, outcome.plan)?;
     let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
     let exit = repeat(&run, None, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
-    folder.map_or(Ok(()), |folder| show(past, &folder))?;
+    show(past, folder.as_deref(), outcome)?;
     Ok(exit)
 }
 
-/// Explains the violation of the smallest plan's run, and updates the page of the original run.
-fn show(past: &PastRun, run: &Path) -> Result<()> {
-    let (history, judge) = (History::open(&past.folder)?, as_then(&JudgeArgs::default(), &past.folder)?);
-    let verdict = history.judge(&options(&judge)?)?;
-    html::run::write(&history, &verdict, &past.folder, &past.folder.join(REPORT))?;
+/// Keeps the result with the original run, and with a run of the smallest plan. Their pages tell it, and the latter is explained.
+fn show(past: &PastRun, run: Option<&Path>, Outcome { plan, failure, end }: &Outcome<'_>) -> Result<()> {
+    let judge = as_then(&JudgeArgs::default(), &past.folder)?;
+    for folder in run.into_iter().chain([&*past.folder]) {
+        Shrunk::write(folder, plan, &failure.property, matches!(end, End::Done))
+            .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
+        let history = History::open(folder)?;
+        html::run::write(&history, &history.judge(&options(&judge)?)?, folder, &folder.join(REPORT))?;
+    }
+    let Some(run) = run else { return Ok(()) };
     explain::explain(&ExplainArgs {
         path: run.to_owned(),
         all: false,

@@ -36,6 +36,7 @@ impl Diagram {
         sentences.extend(self.cluster.causes.iter().cloned());
         sentences.extend(self.pauses());
         sentences.extend(self.actions());
+        sentences.splice(..0, self.cluster.necessary.clone());
         (!sentences.is_empty()).then(|| format!("{}.", sentences.join(". ")))
     }
 

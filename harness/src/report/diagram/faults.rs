@@ -191,6 +191,11 @@ impl FaultSpan {
         }
     }
 
+    /// The nodes that it hit.
+    pub(crate) fn victims(&self) -> Vec<usize> {
+        self.node.into_iter().chain(self.nodes.iter().copied()).collect()
+    }
+
     /// Whether it is an operator's command.
     pub fn is_action(&self) -> bool {
         self.f == "action"

@@ -14,18 +14,18 @@ const LANES_MAX: usize = 6;
 /// Other nodes only get a lane while there are fewer lanes than this.
 const BYSTANDERS_MAX: usize = 4;
 
-/// The nodes that get a lane, role by role. `drawn` are further frames that need lanes.
+/// The nodes that get a lane, role by role. `drawn` are further frames that need lanes, and `hit` the victims of blamed faults.
 pub fn choose(
     witness: &Witness,
     evidence: &Evidence,
     frames: &Frames,
-    drawn: &[Passage],
+    (drawn, hit): (&[Passage], &[usize]),
     roster: &Roster,
 ) -> Vec<usize> {
     let mut chosen = Vec::new();
     let named = steps(witness, evidence).chain(subjects(evidence)).chain(senders(witness, evidence));
     named.for_each(|node| add(&mut chosen, node, LANES_MAX));
-    struck(witness, evidence, roster).for_each(|node| add(&mut chosen, node, LANES_MAX));
+    hit.iter().copied().chain(struck(witness, evidence, roster)).for_each(|node| add(&mut chosen, node, LANES_MAX));
     let leads = |seen: &&RelevantOp| matches!(seen.what, OpMeaning::Leads(_)) && is_about_requests(witness);
     // Behind clients, the node that led at the first step and its successor are the ones that served.
     let leaders = evidence.seen.iter().filter(leads).filter_map(|seen| seen.node);

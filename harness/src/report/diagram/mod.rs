@@ -47,7 +47,7 @@ use temblor_checkers::verdict::{Step, Witness};
 #[allow(deprecated, reason = "the old path")]
 pub use compat::values_of;
 pub use compose::compose;
-pub(crate) use compose::{blamed, compose_with};
+pub(crate) use compose::{Material, blamed, compose_with};
 
 /// The diagram shows a gap between two rows if it is longer than this part of the whole time ...
 const GAP_PART: u64 = 12;
@@ -96,6 +96,8 @@ pub struct Cluster {
     pub roles: Vec<String>,
     /// The changes of members and versions in the drawing, and the faults of single processes, in sentences.
     pub causes: Vec<String>,
+    /// The faults that shrinking has left, in a sentence.
+    pub(crate) necessary: Option<String>,
 }
 
 impl Cluster {
@@ -291,6 +293,12 @@ impl Diagram {
     /// The line in the user's file of the step at this position.
     pub(crate) fn file_line(&self, at: usize, step: &temblor_checkers::verdict::Step) -> u64 {
         self.file_lines.get(at).copied().unwrap_or(step.index + 1)
+    }
+
+    /// The time of its first row, in ns. An election may be much older, and does not count.
+    pub(crate) fn begin_ns(&self) -> Option<u64> {
+        let is_lead = |row: &&Row| row.step.is_none() && row.marks.iter().any(|mark| mark.sort == Sort::Leader);
+        self.rows.iter().find(|row| !is_lead(row)).map(|row| row.time)
     }
 
     /// The length of the gap before a row, in ns, if it is long compared to the whole diagram.

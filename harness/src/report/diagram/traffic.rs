@@ -27,6 +27,8 @@ const LISTED: usize = 8;
 const CARRIERS_MAX: usize = 256;
 /// The fate of a frame that no fault touched, but that arrived after the last step.
 const IN_FLIGHT: &str = "still in flight";
+/// What is said where faults of links explain nothing.
+pub(super) const UNTOUCHED: &str = "no link fault touched a message of these nodes";
 
 /// The traffic of the nodes in a witness.
 #[derive(Debug, Default)]
@@ -256,7 +258,7 @@ impl Traffic {
         let is_calm =
             self.links.values().flat_map(|link| link.disturbed.values()).all(|(_, frame)| frame.fault.is_none());
         if is_calm && self.naming != Naming::Flows && evidence.faults.iter().any(|f| !f.links.is_empty()) {
-            sentences.push("no link fault touched a message of these nodes".to_owned());
+            sentences.push(UNTOUCHED.to_owned());
         }
         let begun = |(at, text): (usize, &String)| {
             capitalised(&if at == 0 { format!("{}, {text}", self.when()) } else { text.clone() })

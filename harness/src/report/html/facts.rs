@@ -11,6 +11,8 @@ use crate::host::files::open_regular;
 use crate::host::info;
 use crate::host::text::{counted, quoted};
 
+const EXPLAINS: &str = "shows this page in the terminal";
+
 /// The facts of one run.
 #[derive(Debug, Default)]
 pub struct Facts {
@@ -22,9 +24,43 @@ pub struct Facts {
     pub shrunk: Option<String>,
 }
 
+/// How the commands on a page name its run.
+#[derive(Debug)]
+pub(crate) struct Invocation {
+    /// `None` for stdin.
+    pub path: Option<String>,
+    /// The flags that decide the verdict.
+    pub flags: Vec<String>,
+    /// Whether the run is in an archive, whose programs are a stranger's.
+    pub is_packed: bool,
+}
+
+impl Invocation {
+    pub(crate) fn of(path: &Path) -> Self {
+        let text = path.display().to_string();
+        let text = if text.is_empty() || text.starts_with('-') { format!("./{text}") } else { text };
+        Self { path: (path != Path::new("-")).then_some(text), flags: Vec::new(), is_packed: false }
+    }
+
+    /// For the page in an archive, whose reader has unpacked it.
+    pub(crate) fn in_archive() -> Self {
+        Self { is_packed: true, ..Self::of(Path::new(".")) }
+    }
+
+    fn command(&self, verb: &str, flags: &[String]) -> Option<String> {
+        let words = [self.path.as_ref()?].into_iter().chain(flags).map(|word| quoted(word));
+        Some(format!("temblor {verb} {}", Vec::from_iter(words).join(" ")))
+    }
+}
+
 impl Facts {
     /// Reads the facts from the files in a run folder, as far as they exist. A run without a violation needs no shrinking.
     pub fn of(folder: &Path, violated: bool) -> Self {
+        Self::with(folder, violated, &Invocation::of(folder))
+    }
+
+    /// The same, if the user has named the run in another way.
+    pub(crate) fn with(folder: &Path, violated: bool, invocation: &Invocation) -> Self {
         let run: Value = read(folder, "run.json").unwrap_or_default();
         let (plan, shrunk) = (read::<Size>(folder, "plan.json"), read::<Size>(folder, "shrunk.json"));
         let mut facts = Self::default();
@@ -44,18 +80,30 @@ impl Facts {
             ("Machine", (!machine.is_empty()).then_some(machine)),
         ];
         facts.rows = rows.into_iter().filter_map(|(title, value)| Some((title, value?))).collect();
-        let here = folder.display().to_string();
-        if plan.is_some() {
-            facts.commands.push((format!("temblor replay {}", quoted(&here)), "repeats the run"));
-        }
-        facts.commands.push((format!("temblor explain {}", quoted(&here)), "shows this page in the terminal"));
-        if violated && shrunk.is_none() && plan.is_some() {
-            facts.commands.push((format!("temblor shrink {}", quoted(&here)), "finds the smallest plan that fails"));
-        }
-        facts.shrunk = shrunk.zip(plan).map(|(shrunk, plan)| {
-            format!("The smallest failing plan has {shrunk} of {plan}. It is in shrunk.json, beside this page.")
+        let is_own = plan.as_ref().is_some_and(|plan| plan.algorithm.ends_with(".toml"));
+        let has_programs = is_own || [&run["bin"], &run["script"], &run["upgrade"]].iter().any(|of| !of.is_null());
+        let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
+        let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");
+        let replays = if is_in_folder { "repeats the run, in the folder of this page" } else { "repeats the run" };
+        let is_run = plan.is_some() && !run.is_null();
+        // No plan stands for the faults of a script.
+        let shrinks = is_run && violated && shrunk.is_none() && run["script"].is_null();
+        let commands = [
+            (invocation.command("replay", &trust).filter(|_| is_run), replays),
+            (invocation.command("explain", &[&invocation.flags[..], &trust].concat()), EXPLAINS),
+            (invocation.command("shrink", &trust).filter(|_| shrinks), "finds the smallest plan that fails"),
+        ];
+        facts.commands = commands.into_iter().filter_map(|(command, what)| Some((command?, what))).collect();
+        facts.shrunk = shrunk.zip(plan).map(|(shrunk, plan)| match shrunk.to_string() == plan.to_string() {
+            true => format!("This run has the smallest failing plan that was found: {plan}."),
+            false => format!("The smallest failing plan has {shrunk} of {plan}. It is in the run's shrunk.json."),
         });
         facts
+    }
+
+    /// The command that explains the run, if there is one.
+    pub(super) fn explanation(&self) -> Option<&str> {
+        self.commands.iter().find(|(_, what)| *what == EXPLAINS).map(|(command, _)| command.as_str())
     }
 }
 

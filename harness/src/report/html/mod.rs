@@ -23,6 +23,7 @@ pub mod trace;
 
 pub use explorer::{no_script, policy};
 pub use facts::Facts;
+pub(crate) use facts::Invocation;
 pub use page::{DrawnViolation, Page, property_words, word};
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};

@@ -9,11 +9,12 @@ use super::facts::Facts;
 use super::pulse::LatencySeries;
 use super::trace::Packed;
 use super::{bars, drawing, explorer, panels, safe_text};
-use crate::host::text::{capitalised, counted};
+use crate::host::text::{capitalised, counted, harmless};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::{Diagram, Table};
 use crate::report::log_excerpt::Logged;
 use crate::report::summary;
+use crate::report::violations::violations;
 
 const STYLE: &str = include_str!("style.css");
 
@@ -75,9 +76,7 @@ impl Page<'_> {
                             (violation.section(at))
                             @if at == 0 { (self.logged()) }
                         }
-                        @if self.more > 0 {
-                            p class="faint" { (counted(self.more, "more violation is", "more violations are")) " not shown; " code { "temblor explain --all" } " shows them." }
-                        }
+                        (self.rest())
                         (self.properties(outages))
                         @if let Some(nodes) = nodes {
                             section {
@@ -124,7 +123,7 @@ impl Page<'_> {
                 @if !reading.is_empty() { p class="faint" { "The whole trace below shows the ops as temblor converted them, with their own line numbers." } }
                 @if let Some(shrunk) = &self.facts.shrunk { p { (shrunk) } }
                 dl class="commands" {
-                    @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (safe_text(command)) } } } }
+                    @for (command, what) in &self.facts.commands { div { dt { (what) } dd { code { (harmless(command)) } } } }
                 }
             }
         }
@@ -135,6 +134,23 @@ impl Page<'_> {
         match self.violations.first() {
             Some(first) => format!("{}.", capitalised(&safe_text(first.witness.sentence.trim_end_matches('.')))),
             None => super::closing(&summary::closing(self.verdict)),
+        }
+    }
+
+    /// The violations that are not drawn. A verdict keeps only a few examples of each property.
+    fn rest(&self) -> Markup {
+        let kept = violations(self.verdict).len().saturating_sub(self.violations.len()) as u64;
+        html! {
+            @if self.more > 0 {
+                p class="faint" {
+                    (counted(self.more, "more violation is", "more violations are")) " not shown"
+                    @if let (Some(command), 1..) = (self.facts.explanation(), kept) {
+                        "; " code { (harmless(command)) " --all" } " shows "
+                        @if kept < self.more { (kept) " of them" } @else if kept == 1 { "it" } @else { "them" }
+                    }
+                    "."
+                }
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
 
 use super::trace::{Packed, TraceInfo, ViewerViolation, pack};
-use super::{DrawnViolation, Facts, Page, pulse};
+use super::{DrawnViolation, Facts, Invocation, Page, pulse};
 use crate::host::files::replace;
 use crate::report::diagram::Diagram;
 use crate::report::violations::{self, diagram, is_broken, violations};
@@ -32,7 +32,7 @@ const LARGE: u64 = 128 << 20;
 pub fn page(folder: &Path) -> Result<String> {
     let history = History::open(folder)?;
     let verdict = history.judge(&Options::default())?;
-    html(&history, &verdict, folder)
+    page_for(&history, &verdict, folder, &Invocation::of(folder))
 }
 
 /// Writes the page of a history to `path`, in one step; its other files are in `folder`.
@@ -40,11 +40,21 @@ pub fn page(folder: &Path) -> Result<String> {
 /// # Errors
 /// The history can't be read, the page can't be written.
 pub fn write(history: &History, verdict: &Verdict, folder: &Path, path: &Path) -> Result<()> {
-    let html = html(history, verdict, folder)?;
+    write_for(history, verdict, (folder, &Invocation::of(folder)), path)
+}
+
+/// The same, if the user has named the run in another way.
+pub(crate) fn write_for(
+    history: &History,
+    verdict: &Verdict,
+    (folder, invocation): (&Path, &Invocation),
+    path: &Path,
+) -> Result<()> {
+    let html = page_for(history, verdict, folder, invocation)?;
     replace(path, html.as_bytes()).with_context(|| format!("failed to write {}", path.display()))
 }
 
-fn html(history: &History, verdict: &Verdict, folder: &Path) -> Result<String> {
+pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invocation: &Invocation) -> Result<String> {
     let all = violations(verdict);
     let in_full = if history.bytes_about() > LARGE { 1 } else { IN_FULL };
     let shown = &all[..all.len().min(in_full)];
@@ -56,10 +66,12 @@ fn html(history: &History, verdict: &Verdict, folder: &Path) -> Result<String> {
         .collect();
     let broken = verdict.properties.iter().filter(|property| is_broken(property));
     let count: u64 = broken.map(|property| property.violations).sum();
-    let facts = Facts::of(folder, !all.is_empty());
+    let facts = Facts::with(folder, !all.is_empty(), invocation);
     let nodes = history.nodes()?;
-    let logged = match all.first() {
-        Some((_, witness)) => log_excerpt::around_typed(folder, &nodes, witness, &history.steps_of(witness)?),
+    let logged = match all.first().zip(diagrams.first()) {
+        Some(((_, witness), diagram)) => {
+            log_excerpt::around_typed(folder, &nodes, witness, &history.steps_of(witness)?, diagram.begin_ns())
+        }
         None => Vec::new(),
     };
     let more = count.saturating_sub(drawn.len() as u64);

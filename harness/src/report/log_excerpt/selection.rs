@@ -1,7 +1,8 @@
 //! Chooses the few lines of a node's log that are shown with a violation.
 //!
-//! Lines with the witness's values come first, then errors and the lines that the description calls notable. Unusual lines only
-//! stand in if there are none of these. Whatever a daemon also logged while it first started is noise.
+//! Lines with the witness's values come first, then those that tell of lost or damaged data, errors, and the lines that the description
+//! calls notable. Unusual lines stand in if there are none of these. A kind of line that comes again and again is routine, and
+//! gives way to the others. Whatever a daemon also logged while it first started is noise.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,29 @@ const BEFORE_MS: i64 = 5_000;
 const LINES: usize = 3;
 /// A kind of line is unusual if the most common kind appears this many times as often.
 const RARE: usize = 10;
+/// A kind of line is routine if a log has it this often.
+const ROUTINE: usize = 5;
+/// The most kinds of lines to count.
+const KINDS_MAX: usize = 10_000;
+/// The beginnings of the words by which logs tell of lost or damaged data.
+const OF_LOSS: [&str; 16] = [
+    "corrupt",
+    "torn",
+    "truncat",
+    "discard",
+    "skipp",
+    "ignor",
+    "mismatch",
+    "checksum",
+    "crc",
+    "rollback",
+    "rolling",
+    "diverg",
+    "inconsisten",
+    "damag",
+    "repair",
+    "overwrit",
+];
 
 /// How much a line says by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,26 +60,34 @@ pub(super) struct Selection {
     values: BTreeSet<u64>,
     /// The kinds of lines before the main phase.
     of_start: BTreeSet<String>,
+    /// How often each kind of line is in the whole log.
+    counts: BTreeMap<String, usize>,
     lines: Vec<(Logged, Weight)>,
 }
 
 impl Selection {
     /// `None` for a witness without steps.
-    pub(super) fn new(witness: &Witness, typed: &TypedSteps, started_ms: i64) -> Option<Self> {
+    pub(super) fn new(witness: &Witness, typed: &TypedSteps, started_ms: i64, begin_ns: Option<u64>) -> Option<Self> {
         let ms = |ns: u64| (ns / 1_000_000).cast_signed();
         let times = witness.steps.iter().map(|step| ms(step.time));
-        let window_ms = times.clone().min()? - BEFORE_MS..=times.max()?;
+        let first_ms = times.clone().min()? - BEFORE_MS;
+        let window_ms = begin_ns.map_or(first_ms, |ns| ms(ns).min(first_ms))..=times.max()?;
         let steps = witness.steps.iter().filter(|step| step.actor() != Actor::Nemesis);
         let mut steps_ms: Vec<i64> = steps.map(|step| ms(step.time)).collect();
         steps_ms.sort_unstable();
         // Single digits are everywhere.
         let values = values(witness, typed).split_off(&10);
-        Some(Self { steps_ms, window_ms, started_ms, values, of_start: BTreeSet::new(), lines: Vec::new() })
+        let (of_start, counts, lines) = Default::default();
+        Some(Self { steps_ms, window_ms, started_ms, values, of_start, counts, lines })
     }
 
     pub(super) fn take(&mut self, line: Logged, weight: Weight) {
+        let kind = kind(&line, usize::MAX);
         if line.time_ms < self.started_ms {
-            self.of_start.insert(kind(&line, usize::MAX));
+            self.of_start.insert(kind.clone());
+        }
+        if self.counts.len() < KINDS_MAX || self.counts.contains_key(&kind) {
+            *self.counts.entry(kind).or_default() += 1;
         }
         if self.window_ms.contains(&line.time_ms) {
             self.lines.push((line, weight));
@@ -67,8 +99,10 @@ impl Selection {
         let mut lines = std::mem::take(&mut self.lines);
         lines.sort_by_key(|(line, _)| line.time_ms);
         let (mut about, mut errors, mut notable, mut plain) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut losses = Vec::new();
         for (line, weight) in lines {
             match weight {
+                _ if tells_of_loss(&line) && !self.is_noise(&line) && !self.is_routine(&line) => losses.push(line),
                 Weight::Error => errors.push(line),
                 Weight::Notable => notable.push(line),
                 Weight::Plain if self.is_noise(&line) => {}
@@ -76,11 +110,15 @@ impl Selection {
                 Weight::Plain => plain.push(line),
             }
         }
-        let (rare, plain) = split_off_rare(plain);
-        let mut shown = [last(&about, LINES), &self.nearest(errors), &self.nearest(notable)].concat();
-        if shown.len() == about.len().min(LINES) {
-            shown.extend(self.nearest(rare));
-        }
+        let (rare, mut plain) = split_off_rare(plain);
+        let (routine, errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|line| self.is_routine(line));
+        // The last line about a value often says what became of it, but an unusual one says more.
+        about.sort_by_cached_key(|line| !self.is_routine(line));
+        let telling = [self.nearest(losses), self.nearest(errors), self.nearest(notable)].concat();
+        let unusual = self.nearest(rare).into_iter().take(if telling.is_empty() { LINES } else { 1 });
+        plain.retain(|line| telling.is_empty() || !self.is_routine(line));
+        let mut shown = [last(&about, LINES), &telling].concat();
+        shown.extend(unusual.chain(self.nearest(routine).into_iter().take(1)));
         // A final read may come long after the moment that matters.
         let earlier = self.steps_ms.iter().rev().find(|ms| *ms < self.window_ms.end());
         let moment_ms = earlier.copied().unwrap_or(self.window_ms.start() + BEFORE_MS);
@@ -96,7 +134,7 @@ impl Selection {
     /// A few lines of different kinds, as near to a step as possible.
     fn nearest(&self, mut lines: Vec<Logged>) -> Vec<Logged> {
         let distance = |line: &Logged| self.steps_ms.iter().map(|ms| ms.abs_diff(line.time_ms)).min();
-        lines.sort_by_cached_key(|line| (self.is_noise(line), distance(line)));
+        lines.sort_by_cached_key(|line| (self.is_noise(line), self.is_routine(line), distance(line)));
         let mut kinds = BTreeSet::new();
         lines.into_iter().filter(|line| kinds.insert(kind(line, usize::MAX))).take(LINES).collect()
     }
@@ -105,10 +143,19 @@ impl Selection {
         self.of_start.contains(&kind(line, usize::MAX))
     }
 
+    fn is_routine(&self, line: &Logged) -> bool {
+        self.counts.get(&kind(line, usize::MAX)).is_some_and(|count| *count >= ROUTINE)
+    }
+
     fn mentions(&self, line: &Logged) -> bool {
         let mut words = line.text.split(|c: char| !c.is_alphanumeric() && c != '.');
         words.any(|word| word.parse().is_ok_and(|number| self.values.contains(&number)))
     }
+}
+
+fn tells_of_loss(line: &Logged) -> bool {
+    let text = line.text.to_lowercase();
+    text.split(|c: char| !c.is_alphabetic()).any(|word| OF_LOSS.iter().any(|beginning| word.starts_with(beginning)))
 }
 
 fn last(lines: &[Logged], count: usize) -> &[Logged] {

@@ -32,7 +32,7 @@ impl PastRun {
         let are_typed = [typed.named_bin().is_some() || then.named_bin().is_none(), typed.upgrade_to.is_some()];
         let (bin, upgrade_to) = (typed.named_bin().unwrap_or(then.bin), typed.upgrade_to.or(then.upgrade_to));
         (self.foreign, self.bug) = (Some(NodeCommand { bin, upgrade_to, ..then }), None);
-        let launch = self.system()?.launch(self.foreign.as_ref())?;
+        let launch = self.system()?.untrusted_launch(self.foreign.as_ref())?;
         let of_run = launch.versions().zip(are_typed).filter(|(_, is_typed)| !(was_trusted || is_plain && *is_typed));
         let of_run: Vec<Launch> = of_run.map(|(version, _)| Launch { upgrade: None, ..version.clone() }).collect();
         admit(&of_run, &self.origin, consent)?;

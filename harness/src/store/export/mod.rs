@@ -21,4 +21,5 @@ pub use parquet::parquet;
 pub use perfetto::perfetto;
 pub use shiviz::shiviz;
 pub use unzip::unzip;
+pub(crate) use zip::{Additions, zip_with};
 pub use zip::{NAMES, zip};

@@ -1,17 +1,21 @@
-//! Unpacks an archive of a run from an untrusted source: only the files of a run, and only as much as a history of that size
-//! can have.
+//! Unpacks an archive of a run from an untrusted source: only the files of a run and its system, never a link, and only as much as
+//! a history of that size can have.
 //!
 //! This module reads the table of contents at the end of an archive itself (PKWARE's APPNOTE, 4.3.12 to 4.3.16), because
 //! libraries allocate memory for as many entries as it claims.
 
-use std::fs::File;
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use flate2::CrcReader;
 use flate2::read::DeflateDecoder;
 
-use super::zip::NAMES;
+use super::zip::{LATER_NAMES, NAMES, of_file};
+use crate::host::terminal::note;
+use crate::store::logs;
+use crate::store::manifest::{MANIFEST, SYSTEM, stays_within};
 
 /// The longest table of contents, in bytes; that of a thousand nodes is ten times shorter.
 const CONTENTS_MAX: u64 = 1 << 20;
@@ -35,6 +39,7 @@ struct Entry {
     unpacked: u64,
     /// The position of its own header.
     begin: u64,
+    is_program: bool,
 }
 
 /// Unpacks the files of a run into a folder, and ignores all others.
@@ -46,13 +51,32 @@ pub fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
     let length = archive.seek(SeekFrom::End(0))?;
     let most = UNPACKED_MIN.saturating_add(length.saturating_mul(UNPACKED_TIMES));
     let mut left = most;
-    for name in NAMES {
-        let Some(entry) = entries.iter().rfind(|entry| entry.name == name.as_bytes()) else { continue };
-        let unpacked = unpack(&mut archive, entry, &folder.join(name), left);
-        let taken = unpacked.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
-        left = left.checked_sub(taken).ok_or_else(|| {
-            bad(format!("{name}: it would unpack to more than {} MiB, too much for a run", most >> 20))
-        })?;
+    let mut take = |entry: &Entry, name: &str| {
+        let taken = unpack(&mut archive, entry, &folder.join(name), left).map_err(|error| of_file(name, &error))?;
+        let too_much = || bad(format!("{name}: it would unpack to more than {} MiB, too much for a run", most >> 20));
+        left = left.checked_sub(taken).ok_or_else(too_much)?;
+        Ok::<_, io::Error>(())
+    };
+    for name in NAMES.into_iter().chain(LATER_NAMES).chain([MANIFEST]) {
+        entries.iter().rfind(|entry| entry.name == name.as_bytes()).map_or(Ok(()), |entry| take(entry, name))?;
+    }
+    let named = entries.iter().filter_map(|entry| Some((entry, str::from_utf8(&entry.name).ok()?)));
+    let named = named.filter(|(_, name)| stays_within(Path::new(name)));
+    for (entry, name) in named.clone().filter(|(_, name)| Path::new(name).starts_with(SYSTEM)) {
+        match name.ends_with('/') {
+            true => fs::create_dir_all(folder.join(name)).map_err(|error| of_file(name, &error))?,
+            false => take(entry, name)?,
+        }
+    }
+    let is_log = |name: &str| !name.contains('/') && (logs::is_log(name) || name == logs::TIMES);
+    for (entry, name) in named.filter(|(_, name)| name.strip_prefix("nodes/").is_some_and(is_log)) {
+        // A verdict needs no log, and a log can be very repetitive.
+        if let Err(error) = take(entry, name) {
+            note(&format!("left out the log {error}"));
+            fs::remove_file(folder.join(name))
+                .or_else(|error| if folder.join(name).exists() { Err(error) } else { Ok(()) })?;
+            break;
+        }
     }
     if folder.join("history.jsonl").exists() || folder.join("history.jsonl.zst").exists() {
         return Ok(());
@@ -80,7 +104,12 @@ fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u6
         method => return Err(bad(format!("it uses compression method {method}, but temblor only supports deflate"))),
     };
     let mut data = CrcReader::new(data);
-    let taken = io::copy(&mut data.by_ref().take(left.saturating_add(1)), &mut File::create(path)?)?;
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut file = File::create(path)?;
+    if entry.is_program {
+        file.set_permissions(Permissions::from_mode(0o755))?;
+    }
+    let taken = io::copy(&mut data.by_ref().take(left.saturating_add(1)), &mut file)?;
     let whole = taken == entry.unpacked && u64::from(data.crc().sum()) == entry.crc;
     if whole || taken > left { Ok(taken) } else { Err(bad("it is damaged: its checksum or length is wrong")) }
 }
@@ -146,7 +175,8 @@ fn entry(head: &[u8], name: &[u8], mut extra: &[u8]) -> Entry {
     };
     let (unpacked, packed, begin) = (size(24), size(20), size(42));
     let (encrypted, method, crc) = (number(head, 8, 2) & 1 == 1, number(head, 10, 2), number(head, 16, 4));
-    Entry { name: name.to_vec(), encrypted, method, crc, packed, unpacked, begin }
+    let is_program = head[40] & 0o100 != 0 && name.starts_with(SYSTEM.as_bytes());
+    Entry { name: name.to_vec(), encrypted, method, crc, packed, unpacked, begin, is_program }
 }
 
 /// The little-endian number with this many bytes at a position.
@@ -220,6 +250,16 @@ mod tests {
         assert!(refused(&lying).contains("it would unpack to more than 7"), "{}", refused(&lying));
         let written = std::fs::metadata(folder.path().join("history.jsonl")).unwrap().len();
         assert!(written <= 80 << 20, "{written}");
+    }
+
+    #[test]
+    fn only_logs_and_the_files_of_the_system_are_unpacked_beside_the_run() {
+        let names =
+            ["history.jsonl", "nodes/n1.log", "system/a/b.py", "system/../c", "/system/d", "nodes/e/f.log", "g"];
+        let archive = packed(&names.map(|name| (name, &b"x"[..])), SimpleFileOptions::default());
+        let folder = tempfile::tempdir().unwrap();
+        unzip(Cursor::new(archive), folder.path()).unwrap();
+        assert_eq!(names.map(|name| folder.path().join(name).exists()), [true, true, true, false, false, false, false]);
     }
 
     #[test]

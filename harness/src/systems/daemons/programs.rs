@@ -104,13 +104,17 @@ impl Real {
 
     /// The missing programs and files.
     pub fn missing(&self) -> Vec<String> {
-        let missing = self.description.programs.iter().filter(|name| self.located(name).is_none());
-        let missing = missing.map(|name| self.own_words().fill(name));
-        let missing = missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists()));
-        missing.chain(self.missing_modules()).collect()
+        self.missing_files().into_iter().chain(self.missing_modules()).collect()
     }
 
-    /// Why one of its commands can't start, as far as that is known beforehand. The text follows the name of the system.
+    /// The same without Python's modules, so no program starts.
+    pub(crate) fn missing_files(&self) -> Vec<String> {
+        let missing = self.description.programs.iter().filter(|name| self.located(name).is_none());
+        let missing = missing.map(|name| self.own_words().fill(name));
+        missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists())).collect()
+    }
+
+    /// Why one of its commands can't start, as far as its files show that. The text follows the name of the system.
     pub(crate) fn obstacle(&self) -> Option<String> {
         let description = &self.description;
         let mut venvs = description.roles.iter().filter_map(|role| self.venv(role));
@@ -151,7 +155,7 @@ impl Real {
                 environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
                 self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
             });
-        unstartable.or_else(|| self.tests(0).err()).or_else(|| self.wrong_version())
+        unstartable.or_else(|| self.tests(0).err())
     }
 
     fn cannot_start(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {

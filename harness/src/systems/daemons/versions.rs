@@ -11,7 +11,7 @@ pub(super) struct Bound(Vec<u64>);
 
 impl Real {
     /// Why the installed version won't do, if it is known. The text follows the name of the system.
-    pub(super) fn wrong_version(&self) -> Option<String> {
+    pub(crate) fn wrong_version(&self) -> Option<String> {
         let (least, most) = (&self.description.min_version, &self.description.max_version);
         least.as_ref().or(most.as_ref())?;
         let found = Some(numbers(self.identity()["version"].as_str()?)).filter(|found| !found.is_empty())?;

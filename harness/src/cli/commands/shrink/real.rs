@@ -1,14 +1,14 @@
 //! `temblor shrink` on real processes, where the budget bounds the search and the runs that confirm its result.
 
 use std::cell::Cell;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Candidate, Oracle as _, shrink_costly};
 
 use super::super::{answer, complain, note};
-use super::{End, GOING_ON, SHRUNK, conclude, earlier, interrupted, keep, show, size};
+use super::{End, GOING_ON, Outcome, SHRUNK, conclude, earlier, interrupted, keep, show, size};
 use crate::cli::ShrinkArgs;
 use crate::config::options::{Executor, JudgeArgs};
 use crate::executor::processes::Interrupts;
@@ -67,7 +67,8 @@ pub(super) fn shrink(
     let smallest = shrink_costly(first, &mut search);
     unwritten.take().or(search.error.take()).map_or(Ok(()), Err)?;
     let took = format!("{} and {:.1} s", counted(search.tried, "run", "runs"), budget.used().as_secs_f64());
-    conclude(&past.plan, &smallest, &took, if search.lacked_time { End::OutOfTime } else { End::Done }, &interrupts)?;
+    let end = if search.lacked_time { End::OutOfTime } else { End::Done };
+    conclude(&past.plan, &smallest, &took, end, &interrupts)?;
     if search.lacked_time {
         let (run, all) = search.needs(&smallest);
         let (run, minutes) = (run.as_secs().max(1), all.as_secs().div_ceil(60));
@@ -87,11 +88,14 @@ pub(super) fn shrink(
     if interrupts.count() > 0 {
         return Ok(interrupted(past, Executor::Processes));
     }
-    if let Some(evidence) = &search.evidence {
+    let kept = |evidence: &PathBuf| {
         let folder = create_group(&args.out, &system.name(), smallest.seed)?;
-        move_run(evidence, &folder)?;
-        show(past, &folder)?;
-    }
+        move_run(evidence, &folder).map(|()| folder)
+    };
+    let run = search.evidence.as_ref().map(kept).transpose()?;
+    // If no run has failed, the failure may just be rare.
+    let end = if run.is_some() { end } else { End::OutOfTime };
+    show(past, run.as_deref(), &Outcome { plan: &smallest, failure, end })?;
     search.error.take().iter().for_each(complain);
     Ok(Exit::Violation)
 }

@@ -3,6 +3,7 @@
 
 mod answers;
 mod cluster;
+mod earlier;
 mod ops;
 mod troubles;
 mod ways;
@@ -14,9 +15,10 @@ use temblor_checkers::verdict::Witness;
 use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
-use super::traffic::Traffic;
+use super::traffic::{Traffic, UNTOUCHED};
 use super::{Diagram, Fate, Row, lanes, machines};
 use crate::store::roster::Roster;
+use crate::store::shrunk::Shrunk;
 
 /// The most rows of a diagram; rows that are not steps are dropped first.
 const ROWS_MAX: usize = 48;
@@ -51,6 +53,8 @@ struct Scene<'a> {
     evidence: &'a Evidence,
     frames: &'a Frames,
     roster: &'a Roster,
+    /// The faults that the words above the drawing name, as positions in [`Evidence::faults`]. They and their nodes are drawn.
+    blamed: &'a [usize],
     lanes: Vec<usize>,
     entries: Vec<Entry>,
     passages: Vec<Passage>,
@@ -76,63 +80,87 @@ pub fn compose(
     frames: &Frames,
     traffic: Option<&Traffic>,
 ) -> Diagram {
-    compose_with(property, witness, evidence, frames, traffic, &Roster::default())
+    compose_with(Material { property, witness, evidence, frames, traffic, roster: &Roster::default() }, None)
 }
 
-/// The same for a cluster with these roles, members and versions.
-pub(crate) fn compose_with(
-    property: &str,
-    witness: &Witness,
-    evidence: &Evidence,
-    frames: &Frames,
-    traffic: Option<&Traffic>,
-    roster: &Roster,
-) -> Diagram {
-    let mut diagram = arrange(property, witness, evidence, frames, traffic, roster).into_diagram();
+/// A witness, and what is known about its run.
+#[derive(Clone, Copy)]
+pub(crate) struct Material<'a> {
+    pub property: &'a str,
+    pub witness: &'a Witness,
+    pub evidence: &'a Evidence,
+    pub frames: &'a Frames,
+    pub traffic: Option<&'a Traffic>,
+    pub roster: &'a Roster,
+}
+
+/// The same for a cluster with roles, members and versions, and with the faults that shrinking has left.
+pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> Diagram {
+    let necessary = shrunk.and_then(|shrunk| Some((earlier::necessary(shrunk, material.evidence)?, shrunk.is_minimal)));
+    if let Some((faults, is_minimal)) = necessary {
+        let mut diagram = annotated(material, &faults, Some(&faults));
+        let sentence = earlier::verdict_of_shrinking(&faults, is_minimal, material.evidence);
+        if faults.len() < material.evidence.faults.len() {
+            // The usual sentences would blame the others too.
+            let effects = machines::sentences(&Vec::from_iter(faults.iter().map(|at| &material.evidence.faults[*at])));
+            diagram.suspicion.get_or_insert([vec![sentence.clone()], effects].concat().join(". ") + ".");
+        }
+        diagram.cluster.necessary = Some(sentence);
+        return diagram;
+    }
+    let diagram = annotated(material, &[], None);
+    if !needs_guess(material, &diagram) {
+        return diagram;
+    }
+    let scene = arrange(material, &[]);
+    let guessed = scene.guess();
+    let mut diagram = annotated(material, &guessed, None);
+    let guess =
+        scene.about_guess(&guessed).filter(|_| needs_guess(material, &diagram) || scene.drawn_faults().is_empty());
+    diagram.cluster.causes.extend(guess);
+    diagram
+}
+
+/// Whether the words above a violation name no fault.
+fn needs_guess(Material { witness, .. }: Material<'_>, diagram: &Diagram) -> bool {
+    let names_fault = |cause: String| !cause.trim_end_matches('.').ends_with(UNTOUCHED) || cause.contains(". ");
+    witness.shape != "story" && !witness.shape.is_empty() && !diagram.cause().is_some_and(names_fault)
+}
+
+/// The drawing with these faults, and the sentences and tables around it. Of the faults of machines, `only` these count.
+fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -> Diagram {
+    let Material { witness, evidence, traffic, .. } = material;
+    let suspects = match only {
+        Some(faults) => faults.iter().map(|at| &evidence.faults[*at]).collect(),
+        None => machines::suspects(witness, &evidence.faults),
+    };
+    let is_blamed = |at: &usize| blamed.contains(at) || suspects.iter().any(|of| of.id == evidence.faults[*at].id);
+    let mut diagram = arrange(material, &Vec::from_iter((0..evidence.faults.len()).filter(is_blamed))).into_diagram();
     if let Some(traffic) = traffic {
         diagram.tables.extend(traffic.table(&evidence.nodes));
         (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
     }
-    let suspects = machines::suspects(witness, &evidence.faults);
     diagram.obstacles.splice(..0, machines::sentences(&suspects));
     diagram.tables.extend(machines::table(&suspects));
     diagram
 }
 
-/// The ids of the faults that this diagram shows.
-pub(crate) fn blamed(
-    property: &str,
-    witness: &Witness,
-    evidence: &Evidence,
-    frames: &Frames,
-    traffic: Option<&Traffic>,
-    roster: &Roster,
-) -> BTreeSet<u64> {
-    let scene = arrange(property, witness, evidence, frames, traffic, roster);
-    let of_row = |entry: &Entry| match entry.origin {
-        Origin::Begin(at) | Origin::End(at) => Some(evidence.faults[at].id),
-        Origin::Op(at) => scene.ended_by(&evidence.seen[at]).map(|fault| fault.id),
-        Origin::Leaves(at) | Origin::Arrives(at) => scene.passages[at].fault,
-        Origin::Joined => None,
-    };
-    let of_machines = machines::suspects(witness, &evidence.faults).into_iter().map(|fault| fault.id);
-    scene.entries.iter().filter_map(of_row).chain(of_machines).collect()
+/// The ids of the faults that may have caused a violation.
+pub(crate) fn blamed(material: Material<'_>) -> BTreeSet<u64> {
+    let (scene, faults) = (arrange(material, &[]), &material.evidence.faults);
+    let of_machines = machines::suspects(material.witness, faults).into_iter().map(|fault| fault.id);
+    let ids = BTreeSet::from_iter(scene.drawn_faults().into_iter().map(|at| faults[at].id).chain(of_machines));
+    if ids.is_empty() { scene.guess().into_iter().map(|at| faults[at].id).collect() } else { ids }
 }
 
-fn arrange<'a>(
-    property: &'a str,
-    witness: &'a Witness,
-    evidence: &'a Evidence,
-    frames: &'a Frames,
-    traffic: Option<&Traffic>,
-    roster: &'a Roster,
-) -> Scene<'a> {
+fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Scene<'a> {
+    let Material { property, witness, evidence, frames, traffic, roster } = material;
     let concerned = lanes::concerned(witness, evidence);
     let of_traffic = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
-    let lanes = lanes::choose(witness, evidence, frames, &of_traffic, roster);
-    let passages = passage::all(evidence, frames, &concerned);
-    let mut scene =
-        Scene { property, witness, evidence, frames, roster, lanes, entries: Vec::new(), passages, ways: Vec::new() };
+    let hit = Vec::from_iter(blamed.iter().flat_map(|at| evidence.faults[*at].victims()));
+    let lanes = lanes::choose(witness, evidence, frames, (&of_traffic, &hit), roster);
+    let (passages, entries, ways) = (passage::all(evidence, frames, &concerned), Vec::new(), Vec::new());
+    let mut scene = Scene { property, witness, evidence, frames, roster, blamed, lanes, entries, passages, ways };
     scene.add_ops();
     scene.add_events();
     scene.sort();

@@ -21,7 +21,7 @@ impl Scene<'_> {
             let lane = seen.node.and_then(|node| self.lane(node));
             // The broadcast of a message is always interesting, however long ago it was, and so is the node that led.
             let origin = matches!(seen.what, OpMeaning::Broadcast(_) | OpMeaning::Leads(_)) && seen.time < first;
-            let within = origin || (first..=last).contains(&seen.time);
+            let within = origin || (first..=last).contains(&seen.time) || seen.time < first && self.is_of_blamed(at);
             if step.is_none() && (lane.is_none() || !within || !self.is_context(seen)) {
                 continue;
             }
@@ -131,8 +131,11 @@ impl Scene<'_> {
         let guilty = seen.node.is_some_and(|node| Some(&self.evidence.nodes[node]) == self.witness.node.as_ref());
         match seen.what {
             OpMeaning::Drained => true,
-            // The last step of an isolation level may be mere evidence.
-            OpMeaning::Client(_) if temblor_checkers::isolation::is_level(self.property) => {
+            // The last step may be mere evidence.
+            OpMeaning::Client(_)
+                if temblor_checkers::isolation::is_level(self.property)
+                    || self.witness.bars.iter().any(|bar| bar.is_wrong) =>
+            {
                 self.witness.bars.iter().any(|bar| bar.is_wrong && bar.lines.contains(&seen.index))
             }
             OpMeaning::Client(_) => {

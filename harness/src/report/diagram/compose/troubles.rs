@@ -35,7 +35,10 @@ impl Scene<'_> {
         let shown: Vec<usize> = actions.into_iter().take(ACTIONS_MAX).chain(others).map(|(at, _)| at).collect();
         for (at, fault) in faults {
             let step = self.step(fault.began.0);
-            if step.is_none() && !shown.contains(&at) {
+            // The end of its node stands for a kill.
+            let is_drawn = || fault.f == "kill" && self.drawn_faults().contains(&at);
+            let is_blamed = self.blamed.contains(&at) && fault.began.0 <= end && !is_drawn();
+            if step.is_none() && !shown.contains(&at) && !is_blamed {
                 continue;
             }
             let mut row = Row { time: fault.began.1, step, note: self.begins(fault), ..Row::default() };
@@ -103,11 +106,11 @@ impl Scene<'_> {
     }
 
     /// The line of the last step, counted from 0.
-    fn last_step(&self) -> u64 {
+    pub(super) fn last_step(&self) -> u64 {
         self.witness.steps.iter().map(|step| step.index).max().unwrap_or(0)
     }
 
-    fn concerns(&self, fault: &FaultSpan) -> bool {
+    pub(super) fn concerns(&self, fault: &FaultSpan) -> bool {
         let drawn = |node: &usize| self.lanes.contains(node);
         fault.node.as_ref().is_some_and(drawn) || fault.links.iter().any(|(from, to)| drawn(from) && drawn(to))
     }

@@ -1,0 +1,108 @@
+//! `temblor export --format zip`: packs a run with all that a stranger needs to repeat it, and lists that.
+
+use std::io::BufWriter;
+use std::path::{Path, absolute};
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use super::{destination, drafted, note};
+use crate::cli::ExportArgs;
+use crate::host::exit::{Exit, usage};
+use crate::host::files::{is_there, open_within, read_within};
+use crate::host::info;
+use crate::host::text::{counted, quoted_path, wrap};
+use crate::report::html::Invocation;
+use crate::report::html::run::{REPORT, page_for};
+use crate::runner::replay::PastRun;
+use crate::store::export::{Additions, zip_with};
+use crate::store::folder::history_of;
+use crate::store::history::History;
+use crate::store::manifest::SYSTEM;
+use crate::systems::sources::{Sources, relative};
+
+pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
+    if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
+        return Err(usage(format!("{} is not a run folder; results/latest is one", args.run.display())));
+    }
+    let path = destination(args)?.context("an archive has a name")?;
+    let failed = || format!("failed to pack {}", args.run.display());
+    let record = read_within(&args.run, "run.json").ok().and_then(|text| serde_json::from_str(&text).ok());
+    let record: Value = record.unwrap_or_default();
+    let (mut additions, remarks) = system(&args.run, &record).with_context(failed)?;
+    additions.page = page(&args.run);
+    drafted(&path, |file| {
+        let names = zip_with(&args.run, &additions, BufWriter::new(file)).with_context(failed)?;
+        let (logs, own): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|it| it.starts_with("nodes/"));
+        note(&wrap(&format!("packed: {}, and {} in nodes/", own.join(", "), counted(logs.len(), "file", "files")), 2));
+        let files = additions.system.iter().flat_map(|(manifest, _)| &manifest.files);
+        files.for_each(|file| note(&format!("  {SYSTEM}/{}", file.display())));
+        remarks.into_iter().chain(needs(&record)).for_each(|remark| note(&wrap(&remark, 2)));
+        Ok(())
+    })?;
+    note(&format!("to repeat it: temblor replay {} --trust", quoted_path(&path)));
+    Ok(Exit::Clean)
+}
+
+/// The files of the user's own system, and what there is to say about them.
+fn system(run: &Path, record: &Value) -> Result<(Additions, Vec<String>)> {
+    // A history without a plan is worth sending too.
+    let Ok(mut past) = PastRun::open(run) else { return Ok(Default::default()) };
+    if let Some(manifest) = past.manifest {
+        let root = run.join(SYSTEM);
+        manifest.files.iter().try_for_each(|file| open_within(&root, &file.to_string_lossy()).map(drop))?;
+        return Ok((Additions { system: Some((manifest, root)), ..Additions::default() }, Vec::new()));
+    }
+    if past.description().is_none() && past.script.is_none() {
+        return Ok(Default::default());
+    }
+    let here = std::env::current_dir()?;
+    past.enter_its_folder(&mut here.clone())?;
+    let description = past.description().map(absolute).transpose()?;
+    let is_gone = description.as_ref().is_some_and(|file| !file.exists());
+    let script = past.script.as_ref().map(|script| &script.command[..]);
+    let sources = (!is_gone).then(|| Sources::collect(description.as_deref(), script));
+    std::env::set_current_dir(&here)?;
+    let Some(sources) = sources.transpose()? else {
+        let remark = format!("not packed: {}, which no longer exists; a replay needs it", past.plan.algorithm);
+        return Ok((Additions::default(), vec![remark]));
+    };
+    let shown = |path: &Path| relative(&here, path).display().to_string();
+    let omitted = sources.omitted.iter().map(|(path, why)| format!("not packed: {}, {}", shown(path), why.reason()));
+    let changed = description.iter().flat_map(|file| changed(file, &record["system"]));
+    let changed = changed.map(|name| format!("{name} has changed since the run; the archive has today's file"));
+    let (remarks, manifest) = (omitted.chain(changed).collect(), sources.manifest());
+    let root = manifest.root.clone();
+    Ok((Additions { page: None, system: Some((manifest, root)), description: sources.portable_description() }, remarks))
+}
+
+/// The description and the files of its adapter that no longer have the hashes of the run.
+fn changed(description: &Path, identity: &Value) -> Vec<String> {
+    let own = description.file_name().map(|name| (name.to_string_lossy().into_owned(), &identity["description"]));
+    let adapter = identity["adapter"].as_object().into_iter().flatten().map(|(name, hash)| (name.clone(), hash));
+    let differs = |(name, then): &(String, &Value)| {
+        let now = std::fs::read(description.with_file_name(name)).map(|bytes| info::hash(&bytes));
+        then.as_str().zip(now.ok()).is_some_and(|(then, now)| then != now)
+    };
+    own.into_iter().chain(adapter).filter(differs).map(|(name, _)| name).collect()
+}
+
+/// The versions and images that the run had.
+fn needs(record: &Value) -> Vec<String> {
+    let of = |version: &Value| {
+        let images = version["system"]["images"].as_object().into_iter().flatten();
+        let images =
+            images.filter_map(|(name, image)| Some(format!("the image {name} {:.19}", image["content"].as_str()?)));
+        let program = version["system"]["version"].as_str().or(version["bin"].as_str()).map(str::to_owned);
+        Vec::from_iter(program.into_iter().chain(images).map(|what| format!("a replay needs: {what}")))
+    };
+    [of(record), of(&record["upgrade"])].concat()
+}
+
+/// A page whose commands work in the unpacked archive; `None` if the run's own page tells more, or there can't be one.
+fn page(run: &Path) -> Option<String> {
+    let history = History::open(run).ok()?;
+    let verdict = history.judge(&history.options().ok()?).ok()?;
+    let is_telling = Exit::from(&verdict) == Exit::Violation || !run.join(REPORT).exists();
+    is_telling.then(|| page_for(&history, &verdict, run, &Invocation::in_archive()).ok())?
+}

@@ -1,0 +1,128 @@
+//! A run that came in an archive, perhaps from another machine.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf, absolute};
+
+use anyhow::{Context, Result};
+
+use super::PastRun;
+use crate::host::terminal::note;
+use crate::host::text::{quoted_path, wrap};
+use crate::store::checker::sha256;
+use crate::store::history::{is_archive, unzipped_in};
+use crate::store::manifest::{Manifest, SYSTEM};
+use crate::systems::program::searched;
+use crate::systems::sources::relative;
+
+/// The folder among the results in which archives are unpacked.
+const UNPACKED: &str = "unpacked";
+
+impl PastRun {
+    /// Opens a run for a command that makes new runs in `out`. These name the files of an archive, so it stays unpacked there:
+    /// always if `is_written`, because the command leaves its result in the run's folder.
+    pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool) -> Result<Self> {
+        let mut past = Self::open(run)?;
+        if is_archive(run) && (past.manifest.is_some() || is_written) {
+            let folder = unpack(run, &out.join(UNPACKED))?;
+            note(&format!("unpacked: {}", folder.display()));
+            past = Self { origin: run.to_owned(), ..Self::open(&folder)? };
+        }
+        if let Some(manifest) = &past.manifest {
+            link_programs(manifest, &past.folder.join(SYSTEM))?;
+        }
+        if is_archive(run) || past.manifest.is_some() {
+            past.find_programs();
+        }
+        Ok(past)
+    }
+
+    /// Lets the packed files take the place of the sender's.
+    pub(super) fn relocate(&mut self) -> Result<()> {
+        let Some(manifest) = &self.manifest else { return Ok(()) };
+        let system = self.folder.join(SYSTEM);
+        if let Some(description) = &manifest.description {
+            self.plan.algorithm = system.join(description).to_string_lossy().into_owned();
+        }
+        let system = system.canonicalize()?;
+        let words = self.script.iter_mut().flat_map(|script| &mut script.command);
+        words.for_each(|word| *word = manifest.relocated(word, &system));
+        Ok(())
+    }
+
+    /// The folder in which a replay of packed files starts. From now on, paths count from there.
+    pub(super) fn start_of_packed(&mut self) -> Result<Option<PathBuf>> {
+        let Some(Manifest { start, description, .. }) = &self.manifest else { return Ok(None) };
+        if let Some(description) = description {
+            self.plan.algorithm = relative(start, description).to_string_lossy().into_owned();
+        }
+        let placed = |file: &Path| absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
+        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(placed));
+        let start = self.folder.join(SYSTEM).join(start);
+        Ok(Some(start.canonicalize().with_context(|| format!("failed to find {}", start.display()))?))
+    }
+
+    /// Replaces each program of `--bin` that only the sender has by one with the same name.
+    fn find_programs(&mut self) {
+        let there = self.started_in.clone().unwrap_or_default();
+        let found = |file: &Path| {
+            let is_absent = file.components().count() > 1 && !file.exists() && !there.join(file).exists();
+            let other = namesake(file).filter(|_| is_absent);
+            other.inspect(|other| tell_stand_in(other, file)).unwrap_or_else(|| file.to_owned())
+        };
+        self.foreign = self.foreign.as_ref().map(|node| node.with_paths(found));
+    }
+}
+
+/// The folder of an archive. Its name has a hash, so trust in one archive does not extend to another.
+fn unpack(archive: &Path, parent: &Path) -> Result<PathBuf> {
+    let hash = sha256(archive).with_context(|| format!("failed to read {}", archive.display()))?;
+    let folder = parent.join(format!("{:.60}-{hash:.20}", archive.file_stem().unwrap_or_default().to_string_lossy()));
+    if !folder.is_dir() {
+        let failed = || format!("failed to create {}", folder.display());
+        fs::create_dir_all(parent).with_context(failed)?;
+        let draft = unzipped_in(archive, parent)?.with_context(failed)?;
+        // Another process may have been faster.
+        fs::rename(draft.path(), &folder)
+            .or_else(|error| if folder.is_dir() { Ok(()) } else { Err(error) })
+            .with_context(failed)?;
+    }
+    Ok(folder)
+}
+
+/// Links each program and image that the archive lacks to the user's own, or says where it belongs.
+fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
+    for program in manifest.programs.iter().filter(|program| !system.join(program).exists()) {
+        let (place, original) = (system.join(program), manifest.root.join(program));
+        let parent = place.parent().expect("it is below a folder");
+        // A folder that was unpacked by another tool may have links.
+        let existing = parent.ancestors().find_map(|folder| folder.canonicalize().ok());
+        anyhow::ensure!(
+            existing.is_some_and(|it| system.canonicalize().is_ok_and(|ours| it.starts_with(ours))),
+            "{} leads out of its folder",
+            place.display()
+        );
+        fs::create_dir_all(parent).with_context(|| format!("failed to create {}", parent.display()))?;
+        match namesake(program).or(original.exists().then_some(original)) {
+            Some(own) => {
+                tell_stand_in(&own, program);
+                let _ = fs::remove_file(&place);
+                symlink(own, &place).with_context(|| format!("failed to create {}", place.display()))?;
+            }
+            None => {
+                let name = quoted_path(Path::new(program.file_name().unwrap_or_default()));
+                note(&wrap(&format!("the archive lacks the system's {name}; put yours in this folder, or in PATH"), 0));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The file with the same name in the current folder or in `PATH`.
+fn namesake(file: &Path) -> Option<PathBuf> {
+    absolute(searched(Path::new(file.file_name()?))).ok().filter(|found| found.exists())
+}
+
+fn tell_stand_in(own: &Path, original: &Path) {
+    note(&wrap(&format!("{} stands in for the run's {}", own.display(), original.display()), 0));
+}

@@ -1,0 +1,48 @@
+//! What `temblor shrink` leaves in a run's folder: the smallest plan that fails, and whether the search came to its end.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use temblor_workloads::faults::name_of;
+use temblor_workloads::plan::Plan;
+
+use crate::host::files::{read_within, replace};
+
+/// The plan, and what is known about it.
+pub(crate) const SHRUNK: &str = "shrunk.json";
+pub(crate) const RESULT: &str = "shrink-result.json";
+
+/// The faults of the smallest plan.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Shrunk {
+    /// The id and the name of each. Shrinking keeps the ids.
+    pub faults: Vec<(u64, &'static str)>,
+    /// Whether no plan with fewer faults has failed in a search that had all the time it needed.
+    pub is_minimal: bool,
+}
+
+impl Shrunk {
+    /// That of a run whose first violation is of this property; `None` if nobody has shrunk it.
+    pub(crate) fn read(folder: &Path, property: &str) -> Option<Self> {
+        let plan = Plan::parse(&read_within(folder, SHRUNK).ok()?).ok()?;
+        let result = read_within(folder, RESULT).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
+        if result.as_ref().is_some_and(|result| result["property"] != property) {
+            return None;
+        }
+        // A later search may have replaced the plan.
+        let is_minimal = result.is_some_and(|result| result["minimal"] == json!(ids(&plan)));
+        let faults = plan.faults.iter().map(|fault| (fault.id.into(), name_of(&fault.fault))).collect();
+        Some(Self { faults, is_minimal })
+    }
+
+    /// Writes the result of a search.
+    pub(crate) fn write(folder: &Path, plan: &Plan, property: &str, is_minimal: bool) -> std::io::Result<()> {
+        replace(&folder.join(SHRUNK), plan.to_json().as_bytes())?;
+        let result = json!({ "property": property, "minimal": is_minimal.then(|| ids(plan)) });
+        replace(&folder.join(RESULT), format!("{result}\n").as_bytes())
+    }
+}
+
+fn ids(plan: &Plan) -> Vec<u32> {
+    plan.faults.iter().map(|fault| fault.id).collect()
+}

@@ -1,0 +1,70 @@
+//! A fault that was over before the witness began may still be its cause.
+
+use serde_json::{Value, json};
+
+use crate::command::Temblor;
+
+/// A history in which n1 returns a stale value after 20 s, and after these ops of the nemesis and the nodes.
+fn stale_read(before: &[(u64, &str, &str, &str, Value)]) -> Temblor {
+    let header = json!({ "format": 1, "system": "store", "nodes": ["n1", "n2", "n3"], "crashes": "recover", "faulty_max": 1,
+        "ok": "taken", "promises": { "linearizable": "always" } });
+    let op = |ms: u64, process: Value, kind: &str, f: &str, value: &Value| json!({ "time": ms * 1_000_000, "process": process, "type": kind, "f": f, "value": value });
+    let mut ops = vec![op(0, json!("nemesis"), "info", "run", &header)];
+    ops.extend(before.iter().map(|(ms, process, kind, f, value)| op(*ms, json!(process), kind, f, value)));
+    for (ms, kind, f, value) in [
+        (0, "invoke", "write", json!(7)),
+        (5, "ok", "write", json!(7)),
+        (9, "invoke", "read", Value::Null),
+        (12, "ok", "read", Value::Null),
+    ] {
+        ops.push(op(20_000 + ms, json!(1), kind, f, &json!({ "node": "n1", "key": 0, "value": value })));
+    }
+    ops.iter_mut().enumerate().for_each(|(index, op)| op["index"] = json!(index));
+    let temblor = Temblor::new();
+    temblor.write("history.jsonl", String::from_iter(ops.iter().map(|op| format!("{op}\n"))));
+    temblor
+}
+
+fn crash(id: u64, ms: u64, node: &'static str) -> [(u64, &'static str, &'static str, &'static str, Value); 4] {
+    let kill = json!({ "id": id, "class": "kill", "node": node });
+    [
+        (ms, "nemesis", "invoke", "kill", kill.clone()),
+        (ms + 1, node, "info", "exit", json!({ "status": "signal 9" })),
+        (ms + 1, "nemesis", "ok", "kill", kill),
+        (ms + 500, node, "info", "start", json!({ "incarnation": 2 })),
+    ]
+}
+
+fn explained(temblor: &Temblor) -> String {
+    temblor.run("explain .").expect(0).out.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
+    let cut = json!({ "id": 1, "class": "link", "cut": [["n2", "n3"], ["n3", "n2"]], "blocked": [["n2", "n3", 4]] });
+    let temblor = stale_read(&[
+        (9_000, "nemesis", "invoke", "partition", cut.clone()),
+        (10_005, "nemesis", "ok", "partition", cut),
+    ]);
+    let text = explained(&temblor);
+    assert!(text.contains("Partition #1 (n2 | n3) was over 10.0 s before; it is the only fault"), "{text}");
+    assert!(text.contains("partition #1 is lifted"), "{text}");
+    temblor.run("report .").expect(0);
+    assert!(temblor.read("report.html").contains("was over 10.0 s before"));
+    let text = explained(&stale_read(&crash(1, 9_000, "n3")));
+    assert!(text.contains("n3 was killed") && text.contains("ms n1 n3") && text.contains("starts again"), "{text}");
+}
+
+#[test]
+fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
+    let temblor = stale_read(&[crash(1, 3_000, "n3"), crash(2, 6_000, "n2"), crash(3, 9_000, "n2")].concat());
+    let text = explained(&temblor);
+    assert!(text.contains("which of the 3 faults") && !text.contains("#1"), "{text}");
+    let mut plan: Value = serde_json::from_str(&temblor.run("plan kv --nemesis none --seed 1").expect(0).out).unwrap();
+    plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1 }, "fault": { "kill": { "node": "n3" } } }]);
+    temblor.write("shrunk.json", plan.to_string());
+    assert!(explained(&temblor).contains("The smallest failing plan so far has only kill #1 at n3."));
+    temblor.write("shrink-result.json", r#"{ "property": "linearizable", "minimal": [1] }"#);
+    let text = explained(&temblor);
+    assert!(text.contains("needs kill #1 at n3, and no other fault.") && text.contains("ms n1 n3"), "{text}");
+}
