@@ -117,7 +117,7 @@ fn commands_do_what_the_pages_say_and_show_their_bugs_by_chance() {
     let out = results.path().to_str().expect("a path in UTF-8");
     let text: String = pages().iter().map(|page| read(page)).collect();
     let blocks = text.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap_or_default());
-    let lines = blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("cargo run --release -- "));
+    let lines = blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("cargo run -- "));
     let mut count = 0;
     for line in lines {
         let (command, comment) = line.split_once("  # ").unwrap_or((line, "exit 0"));

@@ -23,6 +23,7 @@ mod own_node;
 mod python_node;
 mod real_systems;
 mod syncs;
+mod tutorial;
 
 use std::process::{Command, ExitCode};
 use std::{env, thread};
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
     arguments.test_threads = arguments.test_threads.or(wanted).or(Some(2 * cores));
     // Those that take longest come first, so that nobody waits for them alone in the end.
     let modules = [
+        ("tutorial", tutorial::trials()),
         ("real_systems", real_systems::trials()),
         ("adapters", adapters::trials()),
         ("described", described::trials()),
