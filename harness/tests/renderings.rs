@@ -215,7 +215,7 @@ fn the_picture_of_readme_is_what_a_page_draws() {
     let svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"witness\" width=\"{wide}\" height=\"{high}\" viewBox=\"0 0 {wide} {high}\">\
          <style>\n{style}\n</style><rect width=\"100%\" height=\"100%\" rx=\"6\" style=\"fill: var(--ground)\"/>\
-         <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">etcd: {}.</text>\
+         <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">etcd with local reads: {}.</text>\
          <text x=\"16\" y=\"50\" style=\"font-size: 14px; fill: var(--fault)\">{cause}</text>\
          <g transform=\"translate(16 70)\">{drawing}</g></svg>\n",
         witness.sentence

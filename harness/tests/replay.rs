@@ -246,6 +246,23 @@ fn a_program_that_was_never_started_here_needs_trust_wherever_its_name_stands() 
 }
 
 #[test]
+fn a_node_that_only_the_sender_has_is_replaced_by_one_with_its_name() {
+    let sender = Temblor::new();
+    let node = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/python/fifo.py");
+    std::fs::create_dir(sender.file("mine")).unwrap();
+    std::fs::copy(&node, sender.file("mine/fifo.py")).unwrap();
+    sender
+        .run("run fifo --bin mine/fifo.py -x lockstep --nodes 2 --nemesis none --time-limit 200ms --seed 1")
+        .expect(0);
+    let reader = Temblor::new();
+    sender.run(&format!("export --format zip --out {}", reader.file("run.zip").display())).expect(0);
+    drop(sender);
+    assert!(reader.run("replay run.zip --trust").expect(2).said().contains("the run lacks its mine/fifo.py"));
+    std::fs::copy(&node, reader.file("fifo.py")).unwrap();
+    assert!(reader.run("replay run.zip --trust --times 1").expect(0).out.starts_with("identical"));
+}
+
+#[test]
 fn a_run_is_replayed_without_a_word_even_where_there_is_no_home() {
     let temblor = Temblor::new();
     let system = "run fifo --bin ./temblor -x lockstep --seed 3 --nodes 2 --nemesis none --time-limit 500ms";

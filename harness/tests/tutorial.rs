@@ -38,5 +38,6 @@ fn follow() {
     for claim in ["VIOLATION of reads-complete", "was killed", "returned in 2 of 2", "returned in 1 of 1", "fixed"] {
         assert!(said.contains(claim), "{claim}: {said}");
     }
-    assert!(temblor.read("bug.md").contains("temblor replay run.zip --trust"));
+    let report = temblor.read("bug.md");
+    assert!(report.contains("temblor replay run.zip --trust") && report.contains("daemon: redis-server"), "{report}");
 }

@@ -13,17 +13,18 @@ use super::summary;
 use super::violations::{Violation, in_full};
 use crate::host::files::read_within;
 use crate::host::info;
-use crate::host::text::{counted, harmless, wrap};
+use crate::host::text::{counted, harmless, listed, wrap};
 use crate::store::history::History;
 
 /// The file of a run in which `replay` notes how often the violation has returned.
 pub(crate) const REPLAYS: &str = "replays.json";
 
-/// The report on one violation of the run in this folder. `commands` repeat it.
+/// The report on one violation of the run in this folder. `started` says what ran, and `commands` repeat it.
 pub(crate) fn markdown(
     folder: &Path,
     (history, verdict): (&History, &Verdict),
     violation: Violation<'_>,
+    started: &[String],
     commands: &str,
 ) -> Result<String> {
     let read = |name: &str| read_within(folder, name).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
@@ -35,7 +36,7 @@ pub(crate) fn markdown(
     let mut text = String::from("A test under injected faults, made with temblor, broke a promise of the system.\n");
     section(&mut text, "What was promised", &wrap(&promise, 0));
     section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
-    let lines = settings(&record, &plan).into_iter().chain(summary::figures(verdict));
+    let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(summary::figures(verdict));
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
     let _ = write!(text, "\n## How often it returns\n{}\n", frequency(&record, &replays));
     section(&mut text, "To repeat it", commands);
@@ -67,7 +68,7 @@ fn settings(record: &Value, plan: &Value) -> Vec<String> {
         ("images", images(old)),
         ("upgraded to", text(&new["version"]).or_else(|| text(&record["upgrade"]["bin"]))),
         ("new images", images(new)),
-        ("nodes", plan["nodes"].as_array().map(|nodes| nodes.len().to_string())),
+        ("nodes", plan["nodes"].as_array().map(|nodes| listed(nodes.iter().filter_map(Value::as_str)))),
         ("workload", text(&plan["workload"]).filter(|name| !name.is_empty())),
         ("seed", plan["seed"].as_u64().map(|seed| seed.to_string())),
         ("executor", text(&record["executor"])),

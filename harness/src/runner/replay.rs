@@ -194,13 +194,18 @@ impl PastRun {
         let programs = self.foreign.iter().flat_map(NodeCommand::all_files);
         let arguments = self.foreign.iter().flat_map(|node| &node.args).map(PathBuf::from);
         let paths: Vec<PathBuf> = description.into_iter().chain(programs).chain(arguments).collect();
-        let recorded = self.started_in.as_deref().filter(|folder| folder.is_dir());
+        let recorded = self.recorded_start();
         // A project that was copied with its results has programs of its own.
         let is_copy = run.starts_with(&here) && !recorded.is_some_and(|folder| run.starts_with(folder));
         let folders =
             is_copy.then_some(&*here).into_iter().chain(recorded).chain([&*here]).chain(run.ancestors().skip(1));
         let best = folders.min_by_key(|folder| paths.iter().filter(|path| !folder.join(path).exists()).count());
         Ok(best.filter(|folder| *folder != here).map(Path::to_owned))
+    }
+
+    /// The folder in which temblor was started, if this user can enter it.
+    fn recorded_start(&self) -> Option<&Path> {
+        self.started_in.as_deref().filter(|folder| folder.join(".").is_dir())
     }
 
     /// The file of its description, if that is the user's own.
@@ -270,10 +275,9 @@ impl PastRun {
         let launch = system.untrusted_launch(self.foreign.as_ref())?;
         // Before the question of trust, which has this reason.
         self.changed_images(&launch).iter().for_each(|text| note(&wrap(text, 0)));
-        if !self.is_admitted && (self.foreign.is_some() || launch.is_described()) {
-            admit([&launch], &self.origin, consent)?;
-        }
-        admit(&self.script.as_ref().and_then(Script::launch), &self.origin, consent)?;
+        let is_asked = !self.is_admitted && (self.foreign.is_some() || launch.is_described());
+        let script = self.script.as_ref().and_then(Script::launch);
+        admit(is_asked.then_some(&launch).into_iter().chain(&script), &self.origin, consent)?;
         if let (true, Ok(history)) = (!self.plan.requests.is_empty(), History::open(&self.folder)) {
             admit_checker(&history, consent);
         }

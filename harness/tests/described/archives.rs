@@ -12,6 +12,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("archive_with_an_own_checker_is_replayed_and_shrunk_by_a_stranger", own_checker),
         trial("archive_brings_its_tests_and_finds_the_program_of_its_reader", tests_and_programs),
+        trial("archive_of_a_script_shows_it_before_it_runs", script),
         trial("version_command_and_python_probe_wait_for_trust", probes_wait_for_trust),
     ]
 }
@@ -72,6 +73,19 @@ fn tests_and_programs() {
     assert!(listing.contains("not packed: napper, a program or image of the system"), "{listing}");
     assert_says(&reader.run("replay run.zip --trust").expect(2), "the archive lacks the system's napper");
     link("/bin/sleep".as_ref(), &reader.file("napper"));
+    assert_says(&reader.run_in_time("replay run.zip --trust --times 1", 1), "returned in 1 of 1 run");
+}
+
+fn script() {
+    let sender = Temblor::new();
+    sender.write("d.toml", "format = 1\nabout = ''\nnodes = 1\nready.command = ['true']\nprocess = [{ name = 'd', command = ['sleep', '600'] }]\n\
+        test = [{ name = 't', command = ['true'] }]\nmodel.settle = '200ms'");
+    sender.write("steps.sh", "temblor ctl kill n1; exit 7");
+    sender.run_in_time("up d.toml -- sh steps.sh", 1);
+    let (reader, files, _) = sent(sender);
+    assert_eq!(files, ["d.toml", "steps.sh"]);
+    let refused = reader.run("replay run.zip").expect(2);
+    ["| sh steps.sh", "| sleep 600"].iter().for_each(|command| assert_says(&refused, command));
     assert_says(&reader.run_in_time("replay run.zip --trust --times 1", 1), "returned in 1 of 1 run");
 }
 

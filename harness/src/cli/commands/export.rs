@@ -13,15 +13,14 @@ use crate::cli::{ExportArgs, ExportFormat};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{Draft, open_regular};
 use crate::host::terminal::data;
-use crate::host::text::counted;
+use crate::host::text::{counted, quoted};
 use crate::report::{bug_report, violations};
 use crate::runner::replay::PastRun;
 use crate::store::export;
 use crate::store::history::{History, unpacked};
 
 /// How the reader of a bug report repeats the run.
-const REPLAY: &str =
-    "# with the archive from `temblor export --format zip --out run.zip`\ntemblor replay run.zip --trust";
+const REPLAY: &str = "# with the system's programs, and the archive from `temblor export --format zip --out run.zip`\ntemblor replay run.zip --trust";
 
 /// Writes the run to a file or to stdout.
 pub fn export(args: &ExportArgs) -> Result<Exit> {
@@ -43,7 +42,7 @@ pub fn export(args: &ExportArgs) -> Result<Exit> {
 
 /// Writes the first violation of a run as a bug report.
 pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
-    let past = PastRun::open(&args.run)?;
+    let mut past = PastRun::open(&args.run)?;
     let history = History::open(&past.folder)?;
     let verdict = history.judge(&history.options()?)?;
     let Some(violation) = violations::violations(&verdict).first().copied() else {
@@ -56,12 +55,31 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
         }
         _ => REPLAY.to_owned(),
     };
-    let text = bug_report::markdown(&past.folder, (&history, &verdict), violation, &commands)?;
+    let (here, folder) = (std::env::current_dir()?, past.folder.clone());
+    let started = past.enter_its_folder(&mut here.clone()).map(|()| started(&past));
+    std::env::set_current_dir(here)?;
+    let text = bug_report::markdown(&folder, (&history, &verdict), violation, &started?, &commands)?;
     match &args.out {
         Some(path) => drafted(path, |file| Ok(file.write_all(text.as_bytes())?))?,
         None => answer(&text)?,
     }
     Ok(Exit::Clean)
+}
+
+/// The commands of the daemons, the tests and the script, as far as the description is still there.
+fn started(past: &PastRun) -> Vec<String> {
+    let system = past.system().ok();
+    let description = system.iter().filter_map(|system| system.real()).map(|real| &real.description);
+    let daemons = description.clone().flat_map(|of| &of.process).map(|daemon| ("daemon", &daemon.command));
+    let tests =
+        description.flat_map(|of| &of.test).filter(|_| past.script.is_none()).map(|test| ("test", &test.command));
+    let all = daemons.chain(tests).chain(past.script.iter().map(|script| ("script", &script.command)));
+    let line = |(what, words): (&str, &Vec<String>)| {
+        format!("{what}: {}", Vec::from_iter(words.iter().map(|word| quoted(word))).join(" "))
+    };
+    let mut lines = Vec::from_iter(all.filter(|(_, words)| !words.is_empty()).map(line));
+    lines.dedup();
+    lines
 }
 
 /// Writes a complete file that the user named, or none.

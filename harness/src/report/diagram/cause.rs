@@ -52,7 +52,8 @@ impl Diagram {
             let note = &self.rows[span.from].note;
             let parts = [" cuts ", " holds ", ": "].iter().find_map(|verb| note.split_once(verb));
             let (name, place) = parts.unwrap_or((note, ""));
-            format!("{} was in force{when} ({place})", capitalised(name))
+            let place = if place.is_empty() { String::new() } else { format!(" ({place})") };
+            format!("{} was in force{when}{place}", capitalised(name))
         };
         during(at).map(describe).take(NAMED).collect()
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf, absolute};
 use anyhow::{Context, Result};
 
 use super::PastRun;
+use crate::config::node_command::has_tag;
 use crate::host::terminal::note;
 use crate::host::text::{quoted_path, wrap};
 use crate::store::checker::sha256;
@@ -31,7 +32,7 @@ impl PastRun {
         if let Some(manifest) = &past.manifest {
             link_programs(manifest, &past.folder.join(SYSTEM))?;
         }
-        if is_archive(run) || past.manifest.is_some() {
+        if is_archive(run) || past.manifest.is_some() || past.started_in.is_some() && past.recorded_start().is_none() {
             past.find_programs();
         }
         Ok(past)
@@ -64,11 +65,21 @@ impl PastRun {
 
     /// Replaces each program of `--bin` that only the sender has by one with the same name.
     fn find_programs(&mut self) {
-        let there = self.started_in.clone().unwrap_or_default();
+        let run = self.origin.canonicalize().unwrap_or_default();
+        let places = Vec::from_iter(run.ancestors().chain(self.recorded_start()).chain([Path::new(".")]));
         let found = |file: &Path| {
-            let is_absent = file.components().count() > 1 && !file.exists() && !there.join(file).exists();
-            let other = namesake(file).filter(|_| is_absent);
-            other.inspect(|other| tell_stand_in(other, file)).unwrap_or_else(|| file.to_owned())
+            let is_there = places.iter().any(|place| place.join(file).exists()) || searched(file).exists();
+            if is_there || has_tag(file) || file.as_os_str().is_empty() {
+                return file.to_owned();
+            }
+            let own = namesake(file).inspect(|own| tell_stand_in(own, file));
+            own.unwrap_or_else(|| {
+                note(&wrap(
+                    &format!("the run lacks its {}; put yours in this folder, or use --bin", file.display()),
+                    0,
+                ));
+                file.to_owned()
+            })
         };
         self.foreign = self.foreign.as_ref().map(|node| node.with_paths(found));
     }

@@ -33,6 +33,7 @@ pub(crate) enum Omission {
     Environment,
     Hidden,
     Outside,
+    Secret,
 }
 
 impl Omission {
@@ -40,6 +41,7 @@ impl Omission {
         match self {
             Self::Program => "a program or image of the system",
             Self::Environment => "a virtual environment",
+            Self::Secret => "perhaps a secret; it is packed if the description names it",
             Self::Hidden => "a hidden file",
             Self::Outside => "outside the folders that the description names",
         }
@@ -165,6 +167,8 @@ impl Sources {
             self.folders.iter().any(|folder| folder.canonicalize().is_ok_and(|folder| target.starts_with(folder)))
         };
         if self.omitted.get(path) == Some(&Omission::Program) || self.files.contains(path) {
+        } else if looks_secret(path) {
+            self.omitted.insert(path.to_owned(), Omission::Secret);
         } else if is_within(path) && path.canonicalize().is_ok_and(is_linked_within) {
             self.add_file(path);
         } else {
@@ -207,6 +211,14 @@ fn text_of(path: &Path) -> Option<String> {
     let mut bytes = Vec::new();
     open_regular(path).ok()?.take(TEXT_MAX).read_to_end(&mut bytes).ok()?;
     (!bytes.contains(&0)).then(|| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+fn looks_secret(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let is_code =
+        [".py", ".js", ".ts", ".go", ".rs", ".rb", ".java", ".sh"].iter().any(|ending| name.ends_with(ending));
+    let is_key = [".pem", ".key", ".p12", ".env"].iter().any(|ending| name.ends_with(ending));
+    is_key || !is_code && ["secret", "credential", "password", "id_rsa"].iter().any(|word| name.contains(word))
 }
 
 fn is_hidden(path: &Path) -> bool {

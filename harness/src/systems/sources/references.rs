@@ -10,6 +10,10 @@ use super::{Sources, normal, text_of};
 /// The words of a line that imports, in languages other than Python, and what a module's name lacks of its file's.
 const IMPORTS: [&str; 4] = ["import", "require", "from", "load"];
 const ENDINGS: [&str; 9] = [".js", ".mjs", ".cjs", ".ts", ".json", "/index.js", ".rb", ".lua", ".pm"];
+/// How a script speaks of its own folder. A folder below that is data.
+const OWN_FOLDER: [&str; 3] = ["__file__", "__dirname", "__dir__"];
+/// The most quoted texts of a line that may be the parts of a path.
+const PARTS_MAX: usize = 8;
 /// What Python and its tools read beside a module or above it.
 const OF_PACKAGES: [&str; 2] = ["__init__.py", "requirements.txt"];
 const OF_TESTS: [&str; 5] = ["conftest.py", "pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg"];
@@ -26,17 +30,28 @@ impl Sources {
             return;
         }
         let is_comment = |line: &&str| line.trim_start().starts_with("# ") || line.trim_start().starts_with("//");
-        let mut names = BTreeSet::new();
+        let (mut names, mut folders) = (BTreeSet::new(), BTreeSet::new());
         for line in text.lines().filter(|line| !is_comment(line)) {
             let words = line.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
-            // What follows a variable, as in "$dir/lib.sh", counts from the script's folder.
             let words = words.filter(|word| !word.is_empty() && word.len() < 256);
+            let parts = Vec::from_iter(line.split(['"', '\'']).skip(1).step_by(2).take(PARTS_MAX));
+            // As in `here / "data" / "keys.json"`.
+            let joined = (0..parts.len()).flat_map(|from| (from..parts.len()).map(move |to| (from, to)));
+            let joined = joined.map(|(from, to)| parts[from..=to].join("/")).filter(|name| !name.starts_with('/'));
+            names.extend(joined.filter(|name| name.contains('.') && name.len() < 256));
+            if OWN_FOLDER.iter().any(|word| line.contains(word)) && !parts.is_empty() {
+                folders.insert(normal(&folder.join(parts.join("/"))));
+            }
+            // What follows a variable, as in "$dir/lib.sh", counts from the script's folder.
             let words = words.flat_map(|word| [word, word.split_once('/').map_or(word, |(_, rest)| rest)]);
             let words = Vec::from_iter(words.filter(|word| !word.starts_with('/')));
             names.extend(words.iter().filter(|word| word.contains(['.', '/'])).map(|word| (*word).to_owned()));
             if ending != "py" && IMPORTS.iter().any(|verb| words.iter().any(|word| word.starts_with(verb))) {
                 names.extend(words.iter().flat_map(|word| ENDINGS.map(|ending| format!("{word}{ending}"))));
             }
+        }
+        for below in folders.iter().filter(|path| path.is_dir() && path.starts_with(folder) && *path != folder) {
+            self.add_tree(below, &|_| true);
         }
         let places = self.places(folder);
         let files = names.iter().flat_map(|name| places.iter().map(move |place| normal(&place.join(name))));

@@ -25,7 +25,7 @@ fn packed(root: &Path) -> (String, String, Sources) {
 #[test]
 fn an_adapter_brings_its_imports_and_nothing_that_is_secret_or_unused() {
     let adapter = "import os, wire as w\nfrom pkg import (\n  a,  # first\n  b)\ndef f():\n    import linked\n\
-        open('schema.sql'); open('.env'); open('../secret.txt')\n";
+        open('schema.sql'); open('.env'); open('credentials.json'); open('../private.txt')\n";
     let root = project(&[
         (
             "t/d.toml",
@@ -40,17 +40,21 @@ fn an_adapter_brings_its_imports_and_nothing_that_is_secret_or_unused() {
         ("t/schema.sql", ""),
         ("t/unused.py", ""),
         ("t/.env", ""),
+        ("t/credentials.json", ""),
         ("t/env/pyvenv.cfg", ""),
-        ("secret.txt", ""),
+        ("private.txt", ""),
         ("store", COMPILED),
     ]);
-    symlink(root.path().join("secret.txt"), root.path().join("t/linked.py")).unwrap();
+    symlink(root.path().join("private.txt"), root.path().join("t/linked.py")).unwrap();
     let (files, omitted, sources) = packed(root.path());
     assert_eq!(
         files,
         "t/d.toml t/my adapter.py t/pkg/__init__.py t/pkg/a.py t/pkg/b.py t/pkg/c.py t/schema.sql t/wire.py"
     );
-    assert_eq!(omitted, "secret.txt Outside, store Program, t/.env Hidden, t/env Environment, t/linked.py Outside");
+    assert_eq!(
+        omitted,
+        "private.txt Outside, store Program, t/.env Hidden, t/credentials.json Secret, t/env Environment, t/linked.py Outside"
+    );
     assert_eq!(sources.manifest().programs, [Path::new("store")]);
 }
 
@@ -80,6 +84,19 @@ fn tests_bring_what_their_runner_finds_in_their_folder() {
     assert_eq!(with("['sh', '-c', 'pytest tests']"), usual.replace("tests/", "tests/rows.csv tests/"));
     assert_eq!(with("['./run.sh']"), "a.js b.js lib.sh run.sh t/d.toml");
     assert_eq!(with("['redis-benchmark']"), "t/d.toml");
+}
+
+#[test]
+fn a_path_may_be_put_together_from_its_parts() {
+    let script = "open(here / 'data' / 'keys.json')\nCASES = os.path.join(os.path.dirname(__file__), \"cases\")";
+    let root = project(&[
+        ("t/d.toml", "adapter.command = ['{here}/a.py']"),
+        ("t/a.py", script),
+        ("t/data/keys.json", ""),
+        ("t/data/other.json", ""),
+        ("t/cases/1.txt", ""),
+    ]);
+    assert_eq!(packed(root.path()).0, "t/a.py t/cases/1.txt t/d.toml t/data/keys.json");
 }
 
 #[test]

@@ -23,7 +23,7 @@ use crate::systems::sources::{Sources, relative};
 
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
-        return Err(usage(format!("{} is not a run folder; results/latest is one", args.run.display())));
+        return Err(usage(format!("{} is not a run folder; `temblor run` makes one", args.run.display())));
     }
     let path = destination(args)?.context("an archive has a name")?;
     let failed = || format!("failed to pack {}", args.run.display());

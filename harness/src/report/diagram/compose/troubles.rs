@@ -135,6 +135,9 @@ impl Scene<'_> {
                 listed(nodes.into_iter().map(|node| self.evidence.nodes[node].as_str()))
             );
         }
+        if fault.links.is_empty() {
+            return format!("{}{}", fault.name(), fault.aim());
+        }
         let what = match (fault.f.as_str(), fault.mode.as_str()) {
             ("partition", "hold") => " holds",
             ("partition", _) => " cuts",
