@@ -114,7 +114,7 @@ pub(super) const OF_NODES: &[Checker] = &[
     Checker {
         name: "one-leader-per-term",
         kind: PropertyKind::Safety,
-        definition: "no two nodes, and no two lives of one node, lead the same term, and no node follows a different \
+        definition: "no two nodes, and no two incarnations of one node, lead the same term, and no node follows a different \
                      leader in it",
         source: "Ongaro and Ousterhout 2014, election safety",
         exercise: "reports that name the leader of a term, after the first one",
@@ -171,7 +171,7 @@ pub(super) const OF_NODES: &[Checker] = &[
     Checker {
         name: "commit-order",
         kind: PropertyKind::Safety,
-        definition: "within a life, the commit index never falls or passes the end of the log, and committed entries \
+        definition: "between restarts, the commit index never falls or passes the end of the log, and committed entries \
                      stay in the log",
         source: "Ongaro and Ousterhout 2014, figure 2, commitIndex",
         exercise: "reported commit indices",

@@ -120,7 +120,7 @@ pub const FAULTS: &[FaultEntry] = &[
     FaultEntry {
         name: "clock-strobe",
         class: "clock",
-        what: "the wall clock is wrong and right in turns",
+        what: "the wall clock alternates between an offset and the true time",
         parameters: "node, offset_us, period_us",
         evidence: "how often the machine read its clock meanwhile",
         within: |_| true,
@@ -162,7 +162,7 @@ pub const FAULTS: &[FaultEntry] = &[
         class: "kill",
         what: "the node is killed several times, each time soon after its restart",
         parameters: "node, kills, down_us, up_us",
-        evidence: "each wait status, and how many lives ended before they were ready",
+        evidence: "each wait status, and how many incarnations ended before they were ready",
         within: recovers,
     },
     FaultEntry {
@@ -170,7 +170,7 @@ pub const FAULTS: &[FaultEntry] = &[
         class: "kill",
         what: "the node is killed, restarted, and killed again before it can have recovered",
         parameters: "node, down_us, up_us",
-        evidence: "each wait status, and how many lives ended before they were ready",
+        evidence: "each wait status, and how many incarnations ended before they were ready",
         within: recovers,
     },
     FaultEntry {
