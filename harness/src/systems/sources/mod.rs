@@ -167,7 +167,7 @@ impl Sources {
             self.folders.iter().any(|folder| folder.canonicalize().is_ok_and(|folder| target.starts_with(folder)))
         };
         if self.omitted.get(path) == Some(&Omission::Program) || self.files.contains(path) {
-        } else if looks_secret(path) {
+        } else if looks_secret(path) && !is_hidden(path) {
             self.omitted.insert(path.to_owned(), Omission::Secret);
         } else if is_within(path) && path.canonicalize().is_ok_and(is_linked_within) {
             self.add_file(path);
