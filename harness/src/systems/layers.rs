@@ -34,7 +34,11 @@ impl Stack {
 
     /// The command that starts a node: this program, as `temblor node`.
     pub(super) fn launch(&self) -> Result<Launch> {
-        let program: PathBuf = std::env::current_exe().context("failed to find this program's own file")?;
+        // A root that has only this program has no /proc.
+        let as_called =
+            || Some(super::program::searched(std::env::args_os().next()?.as_ref())).filter(|it| it.is_file());
+        let program = std::env::current_exe().ok().filter(|file| file.exists()).or_else(as_called);
+        let program: PathBuf = program.context("failed to find this program's own file")?;
         let mut arguments = vec!["node".to_owned(), self.algorithm.name.to_owned()];
         let fanout = self.fanout.map(|fanout| fanout.to_string());
         let options =
