@@ -75,6 +75,14 @@ pub struct PastRun {
     _unpacked: Option<TempDir>,
 }
 
+/// Which files of its system a run from an archive uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Files {
+    Packed,
+    /// Those at the paths that the run names.
+    Original,
+}
+
 /// The parts of `run.json` that matter here.
 #[derive(Deserialize)]
 struct Record {
@@ -122,8 +130,12 @@ impl PastRun {
     /// # Errors
     /// There is none, or its `plan.json` or `run.json` is not what a run writes.
     pub fn open(folder: &Path) -> Result<Self> {
+        Self::open_with(folder, Files::Packed)
+    }
+
+    fn open_with(folder: &Path, files: Files) -> Result<Self> {
         if let Some(unpacked) = unzipped(folder)? {
-            let inside = Self::open(unpacked.path())?;
+            let inside = Self::open_with(unpacked.path(), files)?;
             return Ok(Self { origin: folder.to_owned(), _unpacked: Some(unpacked), ..inside });
         }
         if !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
@@ -162,7 +174,7 @@ impl PastRun {
             script: read.script.filter(|script| !script.command.is_empty()),
             images,
             system_version: read.system["version"].as_str().map(str::to_owned),
-            manifest: Manifest::read(folder)?,
+            manifest: if files == Files::Packed { Manifest::read(folder)? } else { None },
             is_admitted: false,
             _unpacked: None,
         };

@@ -46,7 +46,7 @@ pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
 
 fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     die_of_panics();
-    let past = PastRun::open_to_repeat(run, Path::new("results"), false)?;
+    let past = PastRun::open_to_repeat(run, Path::new("results"), false, consent)?;
     past.check_planned()?;
     let history = History::open(&past.folder)?;
     admit_checker(&history, consent);

@@ -42,7 +42,7 @@ pub fn replay(args: &ReplayArgs) -> Result<Exit> {
 }
 
 fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
-    let mut past = PastRun::open_to_repeat(&args.run, &args.out, false)?;
+    let mut past = PastRun::open_to_repeat(&args.run, &args.out, false, Consent::of(args.trust))?;
     let mut args = ReplayArgs { judge: as_then(&args.judge, &past.folder)?, ..args.clone() };
     let version = past.typed(args.bin.clone(), args.upgrade_to.clone())?;
     upgrade::check_executor(past.foreign.as_ref(), args.executor.unwrap_or(past.executor))?;

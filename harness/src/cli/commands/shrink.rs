@@ -54,7 +54,8 @@ struct Outcome<'a> {
 /// Shrinks the plan of a run.
 pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let begun = Instant::now();
-    let (mut past, mut args) = (PastRun::open_to_repeat(&args.run, &args.out, true)?, args.clone());
+    let (mut past, mut args) =
+        (PastRun::open_to_repeat(&args.run, &args.out, true, Consent::of(args.trust))?, args.clone());
     past.check_planned()?;
     let version = past.typed(args.programs.bin.clone(), args.programs.upgrade_to.clone())?;
     past.enter_its_folder(&mut args.out)?;
@@ -216,20 +217,19 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
     keep(&plan, outcome.plan)?;
     let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
     let exit = repeat(&run, None, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
-    show(past, folder.as_deref(), outcome)?;
+    folder.map_or(Ok(()), |folder| show(past, &folder, outcome))?;
     Ok(exit)
 }
 
 /// Keeps the result with the original run, and with a run of the smallest plan. Their pages tell it, and the latter is explained.
-fn show(past: &PastRun, run: Option<&Path>, Outcome { plan, failure, end }: &Outcome<'_>) -> Result<()> {
+fn show(past: &PastRun, run: &Path, Outcome { plan, failure, end }: &Outcome<'_>) -> Result<()> {
     let judge = as_then(&JudgeArgs::default(), &past.folder)?;
-    for folder in run.into_iter().chain([&*past.folder]) {
+    for folder in [run, &past.folder] {
         Shrunk::write(folder, plan, &failure.property, matches!(end, End::Done))
             .with_context(|| format!("failed to write {}", folder.join(SHRUNK).display()))?;
         let history = History::open(folder)?;
         html::run::write(&history, &history.judge(&options(&judge)?)?, folder, &folder.join(REPORT))?;
     }
-    let Some(run) = run else { return Ok(()) };
     explain::explain(&ExplainArgs {
         path: run.to_owned(),
         all: false,

@@ -6,15 +6,17 @@ use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context, Result};
 
-use super::PastRun;
+use super::{Files, PastRun};
 use crate::config::node_command::has_tag;
 use crate::host::terminal::note;
 use crate::host::text::{quoted_path, wrap};
 use crate::store::checker::sha256;
 use crate::store::history::{is_archive, unzipped_in};
 use crate::store::manifest::{Manifest, SYSTEM};
+use crate::systems::daemons::test_commands::Script;
 use crate::systems::program::searched;
 use crate::systems::sources::relative;
+use crate::systems::trust::{Consent, admit};
 
 /// The folder among the results in which archives are unpacked.
 const UNPACKED: &str = "unpacked";
@@ -22,12 +24,16 @@ const UNPACKED: &str = "unpacked";
 impl PastRun {
     /// Opens a run for a command that makes new runs in `out`. These name the files of an archive, so it stays unpacked there:
     /// always if `is_written`, because the command leaves its result in the run's folder.
-    pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool) -> Result<Self> {
-        let mut past = Self::open(run)?;
+    pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool, consent: Consent) -> Result<Self> {
+        let (mut past, mut files) = (Self::open(run)?, Files::Packed);
+        if past.manifest.is_some() && consent == Consent::Missing && Self::was_made_here(run)? {
+            note(&wrap("this uses your own files of the system; with --trust it uses those in the archive", 0));
+            (past, files) = (Self::open_with(run, Files::Original)?, Files::Original);
+        }
         if is_archive(run) && (past.manifest.is_some() || is_written) {
             let folder = unpack(run, &out.join(UNPACKED))?;
             note(&format!("unpacked: {}", folder.display()));
-            past = Self { origin: run.to_owned(), ..Self::open(&folder)? };
+            past = Self { origin: run.to_owned(), ..Self::open_with(&folder, files)? };
         }
         if let Some(manifest) = &past.manifest {
             link_programs(manifest, &past.folder.join(SYSTEM))?;
@@ -36,6 +42,21 @@ impl PastRun {
             past.find_programs();
         }
         Ok(past)
+    }
+
+    /// Whether the user has the files that a run names, and has started them before.
+    fn was_made_here(run: &Path) -> Result<bool> {
+        let (mut past, here) = (Self::open_with(run, Files::Original)?, std::env::current_dir()?);
+        let mut is_trusted = || {
+            past.enter_its_folder(&mut here.clone())?;
+            let launch = past.system()?.untrusted_launch(past.foreign.as_ref())?;
+            let is_asked = past.foreign.is_some() || launch.is_described();
+            let script = past.script.as_ref().and_then(Script::launch);
+            admit(is_asked.then_some(&launch).into_iter().chain(&script), run, Consent::Missing)
+        };
+        let answer = is_trusted().is_ok();
+        std::env::set_current_dir(here)?;
+        Ok(answer)
     }
 
     /// Lets the packed files take the place of the sender's.

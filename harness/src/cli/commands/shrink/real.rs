@@ -1,7 +1,7 @@
 //! `temblor shrink` on real processes, where the budget bounds the search and the runs that confirm its result.
 
 use std::cell::Cell;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
@@ -88,14 +88,11 @@ pub(super) fn shrink(
     if interrupts.count() > 0 {
         return Ok(interrupted(past, Executor::Processes));
     }
-    let kept = |evidence: &PathBuf| {
+    if let Some(evidence) = &search.evidence {
         let folder = create_group(&args.out, &system.name(), smallest.seed)?;
-        move_run(evidence, &folder).map(|()| folder)
-    };
-    let run = search.evidence.as_ref().map(kept).transpose()?;
-    // If no run has failed, the failure may just be rare.
-    let end = if run.is_some() { end } else { End::OutOfTime };
-    show(past, run.as_deref(), &Outcome { plan: &smallest, failure, end })?;
+        move_run(evidence, &folder)?;
+        show(past, &folder, &Outcome { plan: &smallest, failure, end })?;
+    }
     search.error.take().iter().for_each(complain);
     Ok(Exit::Violation)
 }
