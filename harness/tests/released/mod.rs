@@ -18,7 +18,7 @@ use clap::error::ErrorKind;
 
 use crate::command::Temblor;
 
-const RELEASES: [&str; 3] = ["621c35f", "8419b5c", "63564870"];
+const RELEASES: [&str; 4] = ["621c35f", "8419b5c", "63564870", "c1b90ba7"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
