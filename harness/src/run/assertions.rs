@@ -26,7 +26,7 @@ pub(super) struct Assertions {
 
 impl Conductor<'_> {
     /// Takes a line that a process has written.
-    pub(crate) fn sdk_wrote(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
+    pub(super) fn sdk_wrote(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
         self.set_time(now_ns);
         self.assertions.lines += 1;
         match serde_json::from_slice::<Value>(line) {

@@ -14,6 +14,7 @@ use super::conductor::Conductor;
 use super::node;
 use crate::host::pattern::{contains, template};
 use crate::systems::daemons::test_commands::When;
+use crate::testbed::disk::served::is_meant;
 
 /// The most behaviours of a run. A log of random words has no end of them.
 const BEHAVIOURS_MAX: usize = 3_000;
@@ -53,7 +54,7 @@ pub(super) type Sightings = BTreeMap<(Stage, String), Sighting>;
 
 impl Conductor<'_> {
     /// Takes a line of a node's logs.
-    pub(crate) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
+    pub(super) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
         self.set_time(now_ns);
         let template = template(line);
         self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text)));
@@ -62,17 +63,10 @@ impl Conductor<'_> {
         }
     }
 
-    /// Takes so many calls on a file. `matches` says whether a pattern stands for it.
-    pub(crate) fn called(
-        &mut self,
-        now_ns: u64,
-        node: usize,
-        (call, path): (Call, &str),
-        times: u64,
-        matches: impl Fn(&str) -> bool,
-    ) {
+    /// Takes so many calls on a file.
+    pub(super) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
         self.set_time(now_ns);
-        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && matches(file)));
+        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && is_meant(file, path)));
         let behaviour = Behaviour::Calls(call, &template(path)).to_string();
         if Behaviour::parse(&behaviour).is_some() {
             self.saw(node, behaviour, times);

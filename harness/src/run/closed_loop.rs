@@ -56,8 +56,8 @@ impl Conductor<'_> {
         self.phase = Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min));
     }
 
-    /// How far it has got for the disk of this node, after so many inputs.
-    pub(crate) fn progress(&self, node: usize, inputs: usize) -> Progress {
+    /// How far it has got for the disk of this node.
+    pub(crate) fn progress(&self, node: usize) -> Progress {
         let (state, sent) = (&self.nodes[node], self.closed_loop.sent);
         let period = match (state.incarnation, state.stage) {
             _ if state.impaired_by.is_some() => Period::AfterError,
@@ -69,6 +69,12 @@ impl Conductor<'_> {
         let is_open = self.is_in_main_phase() && state.is_up() && self.closed_loop.done_ns.is_none();
         let period = (is_open && !self.is_handling_a_fault()).then_some(period);
         let at_us = self.now_ns.saturating_sub(self.due_ns(0)) / 1_000;
-        Progress { inputs, at_us, sent, ended: sent.saturating_sub(self.clients.awaited().count()), period }
+        Progress {
+            inputs: self.input_count(),
+            at_us,
+            sent,
+            ended: sent.saturating_sub(self.clients.awaited().count()),
+            period,
+        }
     }
 }

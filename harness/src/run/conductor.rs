@@ -16,8 +16,11 @@ use super::assertions::Assertions;
 use super::behaviours::Sightings;
 use super::clients::Clients;
 use super::closed_loop::ClosedLoop;
+use super::commands::{Command, Outbox};
 use super::executions::Executions;
 use super::first_start::FirstStart;
+use super::inputs::InputLog;
+use super::jobs::JobTimers;
 use super::lateness::Samples;
 use super::nemesis::{Active, Rollout};
 use super::node::{ClusterNode, Stage};
@@ -34,7 +37,7 @@ use super::rewrite::Rewrite;
 use super::scenes::Scenes;
 use super::schedule::{Schedule, ScheduleEntry, position};
 use super::scripts::Scripts;
-use super::setup::{Startup, is_step};
+use super::setup::Startup;
 use super::test_turns::Turns;
 use super::triggers::Triggers;
 use super::waiting::Waiting;
@@ -90,8 +93,8 @@ pub struct Conductor<'a> {
     pub(super) readiness: Readiness,
     pub(super) scripts: Scripts,
     pub(super) assertions: Assertions,
-    /// What a person who follows the run should learn at once.
-    pub(crate) news: Vec<String>,
+    pub(super) job_timers: JobTimers,
+    pub(super) input_log: InputLog,
     /// How often the nodes have been probed before; each time has numbers of its own.
     pub(super) probe_rounds: u64,
     /// The lateness that excuses a restarted node that is not ready, if any does.
@@ -106,7 +109,7 @@ pub struct Conductor<'a> {
     /// The changes of members and versions that are due and wait, in their order, by their positions in the plan.
     pub(super) queued: Vec<usize>,
     /// The aim of the fault that is beginning.
-    pub(super) aim: Option<&'a Aim>,
+    pub(super) aim: Option<Aim>,
     /// When the daemons that were started alone have had their time to get ready, in ns.
     pub(super) daemons_ready_ns: u64,
     /// What became of such a daemon whose node never got ready.
@@ -123,7 +126,7 @@ pub struct Conductor<'a> {
     pub(super) rollout: Rollout,
     /// Whether a signal has ended the plan.
     pub(super) is_interrupted: bool,
-    pub(super) orders: Vec<Order>,
+    pub(super) orders: Outbox,
     /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
     pub(super) errors: BTreeMap<String, (u64, String)>,
     /// By request: how many ended, how many of them as not supported, and the last such error.
@@ -181,7 +184,8 @@ impl<'a> Conductor<'a> {
             readiness: Readiness::default(),
             scripts: Scripts::default(),
             assertions: Assertions::default(),
-            news: Vec::new(),
+            job_timers: JobTimers::default(),
+            input_log: InputLog::default(),
             probe_rounds: 0,
             restart_lateness: None,
             skipped: BTreeMap::new(),
@@ -200,7 +204,7 @@ impl<'a> Conductor<'a> {
             late_versions: BTreeSet::new(),
             rollout: Rollout::default(),
             is_interrupted: false,
-            orders: Vec::new(),
+            orders: Outbox::default(),
             errors: BTreeMap::new(),
             unsupported: BTreeMap::new(),
             report: Report::default(),
@@ -208,7 +212,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// Handles an event completely.
-    pub fn react(&mut self, now_ns: u64, event: Event) {
+    pub(super) fn handle_event(&mut self, now_ns: u64, event: Event) {
         self.set_time(now_ns);
         match event {
             Event::Started(node) => {
@@ -243,9 +247,6 @@ impl<'a> Conductor<'a> {
             Event::Impaired { fault, node } => self.impair(fault, node),
             Event::Overflowed { node, what } => self.overflowed(node, &what),
             Event::Forgotten(fault) => self.forgotten(fault),
-            Event::Administered { fault, outcome, .. } if self.attempted(fault, &outcome) => {}
-            Event::Administered { fault, outcome, .. } if self.executed(fault, &outcome) => {}
-            Event::Administered { fault, outcome, .. } if self.checked_readiness(fault, &outcome) => {}
             Event::Administered { fault, outcome, .. } => self.administered(fault, outcome),
             Event::Seen(anchor) => self.schedule.frame_seen(now_ns, anchor),
             Event::Weighed(lateness) => self.weighed(lateness),
@@ -259,7 +260,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// Gives waiting operations to free clients.
-    fn serve(&mut self) {
+    pub(super) fn serve(&mut self) {
         let plan = self.task.plan;
         while let Some((since_ns, at)) = self.next_served() {
             let is_late =
@@ -289,7 +290,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// Handles one entry that is due. Returns whether there was one.
-    pub fn wake(&mut self, now_ns: u64) -> bool {
+    pub(super) fn handle_due(&mut self, now_ns: u64) -> bool {
         self.set_time(now_ns);
         self.end_overdue_waits();
         self.sample_lateness();
@@ -302,20 +303,16 @@ impl<'a> Conductor<'a> {
             self.act(due);
             self.serve();
         }
-        due.is_some()
+        due.is_some() || self.wake_job()
     }
 
     /// When the next entry is due, in ns.
     pub fn next_ns(&self) -> Option<u64> {
         let of_tests = self.layout.tests.first().and_then(|_| self.next_test_ns());
-        [self.schedule.next_ns(), self.triggers.next_ns(), self.samples.next_ns, of_tests].into_iter().flatten().min()
-    }
-
-    /// The orders for the ground. Their causes have already been written.
-    pub fn orders(&mut self) -> Vec<Order> {
-        self.excuse_executions();
-        self.recorder.write();
-        std::mem::take(&mut self.orders)
+        [self.schedule.next_ns(), self.triggers.next_ns(), self.samples.next_ns, self.job_timers.next_ns(), of_tests]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Writes the whole history so far. Returns whether that succeeded.
@@ -324,14 +321,8 @@ impl<'a> Conductor<'a> {
         self.recorder.failure().is_none()
     }
 
-    /// The events within the `count`-th input of a node: after how many outputs, how much later, in ns, and which.
-    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
-        let leads = self.leader_of(0) == Some(node);
-        self.schedule.within_input(now_ns, node, count, leads)
-    }
-
     /// Does this after a delay, in ns.
-    pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
+    pub(super) fn follow_input(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
         self.set_time(now_ns);
         match due {
             ScheduleEntry::Fault(at) if delay_ns == 0 => self.begin_fault(at),
@@ -377,7 +368,6 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Rested => self.clients.wake(),
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.lift_fault(id),
-            ScheduleEntry::Turn(id) if is_step(id) => self.advance_start(),
             ScheduleEntry::Turn(id) => self.turn(id),
             ScheduleEntry::Overdue(client, msg_id) => self.clients.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
@@ -398,14 +388,16 @@ impl<'a> Conductor<'a> {
         if !self.not_restarted(node, why) {
             let failure = format!("failed to start node {}: {why}", self.name(node));
             self.report.failure.get_or_insert(failure);
-            self.abort();
+            self.end_at_once();
         }
     }
 
     /// Records a node's misbehaviour. The user sees only the first one.
     pub(super) fn explain(&mut self, node: usize, what: String) {
         if !std::mem::replace(&mut self.nodes[node].is_troubled, true) {
-            self.news.extend(self.is_scripted().then(|| format!("{} {what}", self.name(node))));
+            if self.is_scripted() {
+                self.orders.push(Command::News(format!("{} {what}", self.name(node))));
+            }
             self.orders.push(Order::Explain { node, what });
         }
     }

@@ -12,12 +12,12 @@ const LINES_MAX: u32 = 10;
 
 impl Conductor<'_> {
     /// Names the daemon whose end is the node's next exit, if it is one.
-    pub(crate) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
+    pub(super) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
         self.nodes[node].ended_daemon = daemon;
     }
 
     /// Takes a line of a log that is forbidden, or that would be if the description had the key.
-    pub(crate) fn logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
+    pub(super) fn logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
         self.set_time(now_ns);
         let (name, Hit { process, text, lines, is_forbidden }) = (self.name(node), hit);
         let is_member = self.is_member(node);
@@ -48,7 +48,7 @@ impl Conductor<'_> {
     }
 
     /// Takes the latest error in the logs of such a node.
-    pub(crate) fn set_error(&mut self, node: usize, error: Option<String>) {
+    pub(super) fn set_error(&mut self, node: usize, error: Option<String>) {
         self.nodes[node].error = self.nodes[node].refusal.clone().or(error);
     }
 

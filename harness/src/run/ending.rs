@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{Kind, PartitionMode, Plan};
 
 use super::conductor::Conductor;
+use super::fault_ids;
 
 impl Conductor<'_> {
     /// Ends the main phase: from now on, nothing reaches the plan's faulty nodes.
@@ -44,7 +45,7 @@ impl Conductor<'_> {
 
 /// The partition between the plan's faulty nodes and all others, with an unused id.
 fn cut_off(plan: &Plan) -> (u32, Kind) {
-    let id = 1 + plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0);
+    let id = fault_ids::unused(plan, 0);
     let pairs = plan.nodes.iter().flat_map(|from| plan.nodes.iter().map(move |to| (from, to)));
     let cut = pairs.filter(|(from, to)| from != to && (plan.faulty.contains(from) || plan.faulty.contains(to)));
     let cut = cut.map(|(from, to)| (from.clone(), to.clone())).collect();

@@ -15,10 +15,8 @@ use super::recorder::Type;
 use super::test_turns::Slot;
 use crate::host::text::seconds;
 use crate::systems::daemons::test_commands::{TestLayout, When};
-use crate::testbed::machines::control::FLOODED;
+use crate::testbed::machines::control::{FLOODED, JobId};
 
-/// The lowest id of an execution. Those of faults are lower, and those of set-up steps higher.
-const FIRST_ID: u32 = 1 << 31;
 /// How long a machine may take to confirm that it has ended one, in ns.
 const CANCEL_NS: u64 = 2_000_000_000;
 /// How much of the output of a success is recorded, in characters.
@@ -57,7 +55,7 @@ impl Conductor<'_> {
     /// Begins a test, or this command of a script.
     pub(super) fn execute(&mut self, test: TestLayout, node: usize, slot: Result<Slot, (u64, Vec<String>)>) {
         self.executions.count += 1;
-        let (id, client) = (FIRST_ID + self.executions.count, self.clients.make());
+        let (id, client) = (self.executions.count, self.clients.make());
         let seed = (mix(self.task.plan.seed, &[self.executions.count.into()]) >> 33) as u32;
         let (name, when, judges) = (&test.name, test.when, test.judges);
         let mut value = json!({ "node": self.name(node), "name": name, "when": when, "judges": judges, "seed": seed });
@@ -69,7 +67,7 @@ impl Conductor<'_> {
             }
         };
         self.recorder.any_client(client, Type::Invoke, "test", &value, None);
-        self.orders.push(Order::Administer { fault: id, node, admin });
+        self.order_job(JobId::Test(id), node, admin);
         let (begun_ns, until_ns) = (self.now_ns, self.now_ns + test.limit_us * 1_000);
         let execution =
             Execution { test, slot, node, client, value, begun_ns, until_ns, excuse: None, is_cancelled: false };
@@ -86,7 +84,7 @@ impl Conductor<'_> {
 
     /// Ends those that have reached their limits.
     pub(super) fn limit_executions(&mut self) {
-        if !self.faults.is_empty() {
+        if !self.is_nemesis_idle() {
             self.executions.disturbed_ns = Some(self.now_ns);
         }
         let overdue = self.executions.running.iter().filter(|(_, of)| of.until_ns <= self.now_ns);
@@ -111,7 +109,8 @@ impl Conductor<'_> {
         };
         execution.excuse = execution.excuse.take().or(excuse);
         (execution.is_cancelled, execution.until_ns) = (true, self.now_ns + CANCEL_NS);
-        self.orders.push(Order::Administer { fault: id, node: execution.node, admin: Admin::Cancel });
+        let node = execution.node;
+        self.order_job(JobId::Test(id), node, Admin::Cancel);
     }
 
     /// Excuses those whose machines the next orders hit.
@@ -143,15 +142,15 @@ impl Conductor<'_> {
     }
 
     /// Adds the test cases that have failed to the execution whose outcome comes next.
-    pub(crate) fn add_cases(&mut self, id: u32, cases: Vec<Value>) {
+    pub(super) fn add_cases(&mut self, id: u32, cases: Vec<Value>) {
         if let Some(execution) = self.executions.running.get_mut(&id).filter(|_| !cases.is_empty()) {
             execution.value["cases"] = cases.into();
         }
     }
 
-    /// Handles the outcome of a command, if this is the id of an execution. Returns whether it is.
-    pub(super) fn executed(&mut self, id: u32, outcome: &Outcome) -> bool {
-        let Some(execution) = self.executions.running.get_mut(&id) else { return false };
+    /// Handles the outcome of an execution.
+    pub(super) fn executed(&mut self, id: u32, outcome: &Outcome) {
+        let Some(execution) = self.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
             Outcome::Ran { status, output } if status == FLOODED => {
                 (&**status, &**output, Some(format!("it wrote {status}")))
@@ -167,7 +166,6 @@ impl Conductor<'_> {
         let is_first = self.executions.disturbed_ns.is_none() && !self.turns.passed.contains_key(&execution.test.name);
         execution.excuse = execution.excuse.take().or(excuse.filter(|_| !is_first));
         self.conclude_execution(id, status, output);
-        true
     }
 
     fn conclude_execution(&mut self, id: u32, status: &str, output: &str) {

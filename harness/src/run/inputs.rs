@@ -1,106 +1,215 @@
-//! The inputs of a conductor. It does no IO, so a new one that gets them again is in the same state, with the same history.
-//!
-//! That is how a run goes on from a crash point of another: its plan has one more fault, which waits for the call of that point.
+//! The conductor's only entry. It does no IO, so a new conductor that gets the same inputs writes the same history.
 
 use serde_json::Value;
+use temblor_workloads::plan::Call;
 
 use super::conductor::Conductor;
-use super::order::{Event, Life, Order};
+use super::order::{Event, Order, Outcome};
+use super::schedule::ScheduleEntry;
+use crate::systems::daemons::Hit;
+use crate::testbed::machines::control::JobId;
 
-/// The time to settle in a hasty run, in ms.
-const HASTY_BOUND_MS: u64 = 250;
-
-/// One input, with its time in ns.
+/// Everything that can change the state of a run.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
-    Begin(u64),
-    Event(u64, Event),
-    /// One entry that is due, or all of them.
-    Wake(u64),
-    WakeAll(u64),
-    Look(u64),
-    /// The ground has taken the orders.
-    Orders,
+    Begin,
+    Event(Event),
+    /// Handle one entry that is due, or all of them.
+    Wake,
+    WakeAll,
+    /// End the phase if it is over.
+    Look,
+    Interrupt(String),
+    Abort,
+    /// The ground is about to take the commands.
+    Dispatch,
     /// The ground is a new one, on which no process runs yet.
     NewGround,
+    /// In virtual time, a node takes its `count`-th input.
+    NodeInput {
+        node: usize,
+        count: u64,
+    },
+    /// An entry that waited for such an input is due after this delay.
+    Follow {
+        delay_ns: u64,
+        due: ScheduleEntry,
+    },
+    JobEnded {
+        job: JobId,
+        outcome: Outcome,
+    },
+    /// The JUnit cases that failed in the execution whose end comes next.
+    FailedCases {
+        execution: u32,
+        cases: Vec<Value>,
+    },
+    LogLine {
+        node: usize,
+        line: String,
+    },
+    ForbiddenLine {
+        node: usize,
+        hit: Hit,
+    },
+    /// The latest error in the logs of a node that is not ready.
+    LastError {
+        node: usize,
+        error: Option<String>,
+    },
+    SdkLine {
+        node: usize,
+        process: String,
+        line: Vec<u8>,
+    },
+    DiskCalls {
+        node: usize,
+        call: Call,
+        path: String,
+        times: u64,
+    },
+    /// The daemon that caused the node's next exit, if one did.
+    ExitCause {
+        node: usize,
+        daemon: Option<String>,
+    },
+    DaemonTerminated {
+        node: usize,
+        daemon: String,
+        status: String,
+    },
+    /// A line from a script on the control socket.
+    Request {
+        connection: u64,
+        line: Vec<u8>,
+    },
+    Disconnected {
+        connection: u64,
+    },
 }
 
-/// A crash at a call, as a ground would report it.
+/// An input as it is recorded.
 #[derive(Clone, Debug)]
-pub(crate) struct CrashReport {
-    pub fault: u32,
-    pub node: usize,
-    /// The evidence of the call, and of a loss of power.
-    pub call: Value,
-    pub files: Option<Vec<Value>>,
+pub(crate) struct TimedInput {
+    pub now_ns: u64,
+    pub input: Input,
 }
 
-impl CrashReport {
-    /// Its inputs at this time. The order to start the node again is left for the ground.
-    pub fn inputs(self, now_ns: u64) -> Vec<Input> {
-        let (Self { fault, node, call, files }, status) = (self, "signal 9".to_owned());
-        let mut inputs = vec![Input::WakeAll(now_ns), Input::Event(now_ns, Event::Caught { fault, evidence: call })];
-        inputs.extend([Input::Orders, Input::Event(now_ns, Event::Exited { node, status, why: None })]);
-        if let Some(files) = files {
-            inputs.extend([
-                Input::Orders,
-                Input::Event(now_ns, Event::Damaged { fault, node, files, synced: [].into() }),
-            ]);
-        }
-        inputs.push(Input::NewGround);
-        inputs
-    }
+/// What the sender of an input learns at once.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    /// Whether an entry was due, or a phase was over.
+    has_advanced: bool,
+    /// The entries that waited for a node's input.
+    cuts: Vec<(u32, u64, ScheduleEntry)>,
 }
+
+/// The inputs so far, if the run records them.
+#[derive(Debug, Default)]
+pub(super) struct InputLog(Option<Vec<TimedInput>>);
 
 impl Conductor<'_> {
-    /// Takes inputs of the past, whose orders were carried out then. Returns how often they have cut the power.
-    pub(crate) fn replay<'i>(&mut self, inputs: impl IntoIterator<Item = &'i Input>) -> u64 {
+    /// Begins the run by starting the first nodes.
+    pub fn begin(&mut self, now_ns: u64) {
+        self.apply(now_ns, Input::Begin);
+    }
+
+    /// Handles an event completely.
+    pub fn react(&mut self, now_ns: u64, event: Event) {
+        self.apply(now_ns, Input::Event(event));
+    }
+
+    /// Handles one entry that is due. Returns whether there was one.
+    pub fn wake(&mut self, now_ns: u64) -> bool {
+        self.apply(now_ns, Input::Wake).has_advanced
+    }
+
+    /// Continues with the next phase if this one is over. Returns whether anything has changed.
+    pub fn look(&mut self, now_ns: u64) -> bool {
+        self.apply(now_ns, Input::Look).has_advanced
+    }
+
+    /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
+    pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
+        self.apply(now_ns, Input::Interrupt(reason.to_owned()));
+    }
+
+    /// Ends the run at once.
+    pub fn abort(&mut self) {
+        self.apply(self.now_ns, Input::Abort);
+    }
+
+    /// The events within the `count`-th input of a node: after how many outputs, how much later, in ns, and which.
+    pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
+        self.apply(now_ns, Input::NodeInput { node, count }).cuts
+    }
+
+    /// Does this after a delay, in ns.
+    pub fn follow(&mut self, now_ns: u64, delay_ns: u64, due: ScheduleEntry) {
+        self.apply(now_ns, Input::Follow { delay_ns, due });
+    }
+
+    /// Records an input, and handles it.
+    pub(crate) fn apply(&mut self, now_ns: u64, input: Input) -> Applied {
+        if let Some(log) = &mut self.input_log.0 {
+            log.push(TimedInput { now_ns, input: input.clone() });
+        }
+        let mut applied = Applied::default();
+        match input {
+            Input::Begin => self.begin_run(now_ns),
+            Input::Event(event) => self.handle_event(now_ns, event),
+            Input::Wake => applied.has_advanced = self.handle_due(now_ns),
+            Input::WakeAll => while self.handle_due(now_ns) {},
+            Input::Look => applied.has_advanced = self.advance_phase(now_ns),
+            Input::Interrupt(reason) => self.handle_interrupt(now_ns, &reason),
+            Input::Abort => self.end_at_once(),
+            Input::Dispatch => self.excuse_executions(),
+            Input::NewGround => self.start_the_others(),
+            Input::NodeInput { node, count } => {
+                let leads = self.leader_of(0) == Some(node);
+                applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
+            }
+            Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
+            Input::JobEnded { job, outcome } => self.job_ended(now_ns, job, outcome),
+            Input::FailedCases { execution, cases } => self.add_cases(execution, cases),
+            Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
+            Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),
+            Input::LastError { node, error } => self.set_error(node, error),
+            Input::SdkLine { node, process, line } => self.sdk_wrote(now_ns, node, &process, &line),
+            Input::DiskCalls { node, call, path, times } => self.called(now_ns, node, (call, &path), times),
+            Input::ExitCause { node, daemon } => self.blame_daemon(node, daemon),
+            Input::DaemonTerminated { node, daemon, status } => self.add_status(node, &daemon, &status),
+            Input::Request { connection, line } => self.requested(now_ns, connection, &line),
+            Input::Disconnected { connection } => self.disconnected(now_ns, connection),
+        }
+        applied
+    }
+
+    /// Records all inputs from now on.
+    pub(crate) fn record_inputs(&mut self) {
+        self.input_log.0.get_or_insert_default();
+    }
+
+    /// How many it has recorded.
+    pub(super) fn input_count(&self) -> usize {
+        self.input_log.0.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Ends the recording, if there is one.
+    pub(crate) fn take_inputs(&mut self) -> Option<Vec<TimedInput>> {
+        self.input_log.0.take()
+    }
+
+    /// Takes inputs of the past, whose commands were carried out then. Returns how often they have cut the power.
+    pub(crate) fn replay(&mut self, inputs: &[TimedInput]) -> u64 {
         let mut cuts = 0;
-        for input in inputs {
-            match *input {
-                Input::Begin(now_ns) => self.begin(now_ns),
-                Input::Event(now_ns, ref event) => self.react(now_ns, event.clone()),
-                Input::Wake(now_ns) => _ = self.wake(now_ns),
-                Input::WakeAll(now_ns) => while self.wake(now_ns) {},
-                Input::Look(now_ns) => _ = self.look(now_ns),
-                Input::Orders => {
-                    self.excuse_executions();
-                    cuts += self.orders.drain(..).filter(|order| matches!(order, Order::CutPower(_))).count() as u64;
-                }
-                Input::NewGround => self.start_the_others(),
+        for TimedInput { now_ns, input } in inputs {
+            self.apply(*now_ns, input.clone());
+            if let Input::Dispatch = input {
+                let done = std::mem::take(&mut self.orders);
+                cuts += done.iter().filter(|order| matches!(order, Order::CutPower(_))).count() as u64;
             }
         }
         cuts
-    }
-
-    /// The time of its latest input, in ns.
-    pub(crate) fn now_ns(&self) -> u64 {
-        self.now_ns
-    }
-
-    /// Makes the run end as soon as nothing is owed, and give up early. What is missing then proves nothing.
-    pub(crate) fn hasten(&mut self, ready_us: u64) {
-        self.is_hasty = true;
-        (self.task.bound_ms, self.task.init_timeout_us) = (self.task.bound_ms.min(HASTY_BOUND_MS), ready_us);
-    }
-
-    /// Gives it these times back.
-    pub(crate) fn slow_down(&mut self, bound_ms: u64, ready_us: u64) {
-        (self.is_hasty, self.task.bound_ms, self.task.init_timeout_us) = (false, bound_ms, ready_us);
-    }
-
-    /// The machines of clients keep nothing, so they begin again without a new incarnation.
-    fn start_the_others(&mut self) {
-        let is_starting =
-            |node| self.orders.iter().any(|of| matches!(of, Order::Start { node: its, .. } if *its == node));
-        for node in
-            Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].is_up() && !is_starting(*node)))
-        {
-            self.abandon(Some(node), ("crashed", "the store crashed before it answered"));
-            self.end_executions(Some(node), "the store crashed");
-            let life = Life { incarnation: self.nodes[node].incarnation, seed: self.task.plan.seed };
-            self.orders.push(Order::Start { node, life });
-        }
-        self.advance_loop();
     }
 }

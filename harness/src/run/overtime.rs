@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use temblor_workloads::plan::{Aim, Fault};
+use temblor_workloads::plan::Fault;
 
 use super::conductor::Conductor;
+use super::fault_ids;
 use super::node::Stage;
 use super::phases::Phase;
 use super::schedule::ScheduleEntry;
@@ -30,19 +31,14 @@ pub(super) struct Overtime {
 
 impl<'a> Conductor<'a> {
     /// The fault of the plan or of a script that has this id, or that was repeated under it.
-    pub(super) fn planned(&self, id: u32) -> Option<&'a Fault> {
+    pub(super) fn planned(&self, id: u32) -> Option<&Fault> {
         let faults = &self.task.plan.faults;
         self.overtime
             .repeated
             .get(&id)
             .map(|at| &faults[*at])
             .or_else(|| faults.iter().find(|fault| fault.id == id))
-            .or_else(|| self.scripts.faults.get(&id).copied())
-    }
-
-    /// The aim of the fault with this id.
-    pub(crate) fn aim_of(&self, id: u32) -> Option<&'a Aim> {
-        self.planned(id)?.on.as_ref()
+            .or_else(|| self.scripts.faults.get(&id).map(|fault| &**fault))
     }
 
     /// Goes on for a moment, if that is needed and allowed. Returns whether it does.
@@ -50,7 +46,7 @@ impl<'a> Conductor<'a> {
         let Some(bound_us) = self.task.plan.surroundings.overtime_us.filter(|_| self.task.is_real) else {
             return false;
         };
-        let is_busy = self.overtime.until_ns.is_some() && !self.faults.is_empty();
+        let is_busy = self.overtime.until_ns.is_some() && !self.is_nemesis_idle();
         let missing = self.missing_effect();
         if !is_busy && missing.is_none()
             || self.scenes.is_cut_short
@@ -71,15 +67,13 @@ impl<'a> Conductor<'a> {
             self.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
             self.faults.keys().for_each(|id| self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id)));
         }
-        let is_calm = self.faults.is_empty() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
+        let is_calm = self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
         if let Some((name, at)) = missing.filter(|_| is_calm) {
             let tries = self.overtime.tries.entry(name.clone()).or_default();
             let for_us = ((bound_us / FIRST_PART) << *tries).max(4);
             *tries += 1;
             // The id after the plan's is that of the cut for good.
-            let id = 2
-                + self.task.plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0)
-                + self.overtime.repeated.len() as u32;
+            let id = fault_ids::unused(self.task.plan, 1 + self.overtime.repeated.len());
             self.overtime.repeated.insert(id, at);
             let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
             self.inject(&fault, self.task.plan.faults[at].on.as_ref());

@@ -119,7 +119,7 @@ impl Drain {
 
 impl Conductor<'_> {
     /// Begins the run by starting the first nodes.
-    pub fn begin(&mut self, now_ns: u64) {
+    pub(super) fn begin_run(&mut self, now_ns: u64) {
         self.set_time(now_ns);
         self.set_aside();
         if self.task.plan.surroundings.from_first_start && self.task.is_real {
@@ -147,7 +147,7 @@ impl Conductor<'_> {
             Phase::Starting(until_ns) => {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
-            Phase::Healing { until_ns, .. } => (self.faults.is_empty() && !self.awaits_first_start(), *until_ns),
+            Phase::Healing { until_ns, .. } => (self.is_nemesis_idle() && !self.awaits_first_start(), *until_ns),
             // The last attempt to be served gets its time too.
             Phase::Reading(until_ns, _) if self.awaits_recovery() => {
                 (self.clients.unanswered(None).is_empty(), *until_ns)
@@ -166,7 +166,7 @@ impl Conductor<'_> {
     }
 
     /// Continues with the next phase if this one is over. Returns whether anything has changed.
-    pub fn look(&mut self, now_ns: u64) -> bool {
+    pub(super) fn advance_phase(&mut self, now_ns: u64) -> bool {
         if now_ns < self.look_ns() {
             return false;
         }
@@ -184,7 +184,7 @@ impl Conductor<'_> {
                 self.orders.push(Order::Weigh);
                 self.phase = Phase::ExcusingRestart { again };
             }
-            Phase::Healing { .. } if self.faults.is_empty() && !self.late_versions.is_empty() => {
+            Phase::Healing { .. } if self.is_nemesis_idle() && !self.late_versions.is_empty() => {
                 self.change_version_late()
             }
             Phase::Healing { .. } => self.drain(),
@@ -235,7 +235,7 @@ impl Conductor<'_> {
     }
 
     /// Handles an interrupt. The first one heals the run, so that the history can be judged; the next one ends it at once.
-    pub fn interrupt(&mut self, now_ns: u64, reason: &str) {
+    pub(super) fn handle_interrupt(&mut self, now_ns: u64, reason: &str) {
         self.set_time(now_ns);
         self.is_interrupted = true;
         self.drop_waits();
@@ -250,12 +250,12 @@ impl Conductor<'_> {
                 self.phase = Phase::Over;
             }
             Phase::Starting(_) | Phase::Excusing | Phase::Main(_) | Phase::Waiting(_) => self.heal(),
-            _ => self.abort(),
+            _ => self.end_at_once(),
         }
     }
 
     /// Ends the run at once.
-    pub fn abort(&mut self) {
+    pub(super) fn end_at_once(&mut self) {
         (self.phase, self.report.aborted) = (Phase::Over, true);
     }
 
@@ -371,7 +371,7 @@ impl Conductor<'_> {
         let mut span_ns = HEAL_TIMEOUT_NS;
         let may_restart =
             |Fault { fault, .. }: &Fault| fault.ends_lives() || fault.needs_disk() || fault.changes_version();
-        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().copied());
+        let mut faults = self.task.plan.faults.iter().chain(self.scripts.faults.values().map(|fault| &**fault));
         if self.awaits_recovery() && faults.any(may_restart) || self.is_in_first_start() {
             self.orders.push(Order::Watch);
             span_ns = self.ready_ns();
@@ -407,7 +407,7 @@ impl Conductor<'_> {
         self.give_up_first_start();
         self.give_up_upgrade_command();
         (0..self.nodes.len()).for_each(|node| self.end_probation_of(node));
-        let kind = if self.faults.is_empty() { Type::Ok } else { Type::Info };
+        let kind = if self.is_nemesis_idle() { Type::Ok } else { Type::Info };
         self.give_up_change();
         let mut value = self.forget_faulty();
         let lacking = self.unsupported.iter().filter(|(_, (_, refused, _))| *refused > 0 && self.task.is_real);
@@ -463,7 +463,7 @@ impl Conductor<'_> {
             (drain.begun_ns, drain.unmet) = (now_ns, self.obligations.unmet());
         }
         let is_gone =
-            self.task.is_real && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+            self.task.is_real && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         // Nothing shows when a daemon is ready that was started alone, so it gets as much time as a node.
         let waited_ns = now_ns.saturating_sub(drain.begun_ns.max(self.daemons_ready_ns));
         let waited_ns =

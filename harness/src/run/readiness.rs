@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::conductor::Conductor;
-use super::order::{Admin, Order, Outcome};
+use super::order::{Admin, Outcome};
 use super::setup::{RETRY_NS, failure};
-
-/// The lowest id of such a command. Those of faults are lower, and those of tests higher.
-const FIRST_ID: u32 = 1 << 30;
+use crate::testbed::machines::control::JobId;
 
 /// The commands of one wait, by their nodes.
 #[derive(Debug, Default)]
@@ -33,9 +31,9 @@ impl Conductor<'_> {
             let check = self.readiness.nodes.entry(node).or_insert(Check::Failed(0));
             if matches!(*check, Check::Failed(retry_ns) if retry_ns <= self.now_ns) {
                 self.readiness.count += 1;
-                let id = FIRST_ID + self.readiness.count;
+                let id = self.readiness.count;
                 *check = Check::Running(id);
-                self.orders.push(Order::Administer { fault: id, node, admin: Admin::CheckReady });
+                self.order_job(JobId::Readiness(id), node, Admin::CheckReady);
             }
         }
         asked.iter().all(|node| self.readiness.nodes[node] == Check::Passed)
@@ -45,17 +43,15 @@ impl Conductor<'_> {
     pub(super) fn forget_readiness(&mut self) {
         for (node, check) in std::mem::take(&mut self.readiness.nodes) {
             if let Check::Running(id) = check {
-                self.orders.push(Order::Administer { fault: id, node, admin: Admin::Cancel });
+                self.order_job(JobId::Readiness(id), node, Admin::Cancel);
             }
         }
     }
 
-    /// Handles the outcome of a command, if this is the id of one of them. Returns whether it is.
-    pub(super) fn checked_readiness(&mut self, id: u32, outcome: &Outcome) -> bool {
-        let Some(check) = self.readiness.nodes.values_mut().find(|check| **check == Check::Running(id)) else {
-            return false;
-        };
-        *check = failure(outcome).map_or(Check::Passed, |_| Check::Failed(self.now_ns + RETRY_NS));
-        true
+    /// Handles the outcome of a command, unless it has been forgotten.
+    pub(super) fn checked_readiness(&mut self, id: u32, outcome: &Outcome) {
+        if let Some(check) = self.readiness.nodes.values_mut().find(|check| **check == Check::Running(id)) {
+            *check = failure(outcome).map_or(Check::Passed, |_| Check::Failed(self.now_ns + RETRY_NS));
+        }
     }
 }

@@ -128,7 +128,7 @@ impl Conductor<'_> {
         if works || !is_ready || self.now_ns >= wait.until_ns {
             self.forget_readiness();
         }
-        let is_gone = is_calm && self.faults.is_empty() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        let is_gone = is_calm && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
             let scene = &plan.scenes[self.scenes.begun];
             // A plan by hand may wait for less than the system may take, or be about one that never serves.

@@ -160,7 +160,6 @@ impl Schedule {
             + self.scenes.iter().map(Vec::len).sum::<usize>();
         self.queue.retain(|Reverse((_, _, due))| {
             matches!(due, ScheduleEntry::Timeout(..) | ScheduleEntry::Release(_) | ScheduleEntry::Watch(_))
-                || matches!(due, ScheduleEntry::Turn(id) if super::setup::is_step(*id))
         });
         *self = Self { queue: std::mem::take(&mut self.queue), pushed: self.pushed, ..Self::default() };
         let note = |count: usize, why: &str| {

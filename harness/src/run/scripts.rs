@@ -6,6 +6,7 @@ mod recording;
 mod shorthand;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -14,7 +15,9 @@ use temblor_workloads::plan::{Fault, Plan, TIME_MAX_US, When};
 use temblor_workloads::setting::Setting;
 use temblor_workloads::validity::{check, check_against};
 
+use super::commands::Command;
 use super::conductor::Conductor;
+use super::fault_ids;
 use super::node::Stage;
 use super::phases::Phase;
 use super::schedule::ScheduleEntry;
@@ -28,7 +31,7 @@ use shorthand::Injection;
 const FAULTS_MAX: usize = 1_000;
 const COMMANDS_MAX: usize = 64;
 /// The ids of their faults begin so far above those of a plan, which repeats some of its own.
-const ID_GAP: u32 = 1_000;
+const ID_GAP: usize = 1_000;
 
 /// A line from a script.
 #[derive(Debug, Deserialize)]
@@ -63,10 +66,9 @@ pub(super) struct Scripts {
     /// The system, and a plan with their faults so far.
     checked: Option<(Setting, Plan)>,
     has_clocks: bool,
-    /// Their faults, by id. The nemesis borrows them as it does those of the plan.
-    pub faults: BTreeMap<u32, &'static Fault>,
+    /// Their faults, by id.
+    pub faults: BTreeMap<u32, Arc<Fault>>,
     waits: Vec<(u64, Wait)>,
-    replies: Vec<(u64, Value)>,
     /// Until when no fault of the plan begins, in ns.
     pub quiet_until_ns: u64,
     /// Whether the script runs though the cluster has failed to start.
@@ -104,20 +106,15 @@ impl Conductor<'_> {
         json!({ "faults": self.scripted_faults(), "length_us": self.turns.healed_ns.saturating_sub(self.due_ns(0)) / 1_000 })
     }
 
-    /// The replies that are due, each with its connection. Their orders have to be carried out first.
-    pub(crate) fn replies(&mut self) -> Vec<(u64, Value)> {
-        std::mem::take(&mut self.scripts.replies)
-    }
-
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {
         let mut line = json!({ "ok": reply.is_ok() });
         let fields = reply.unwrap_or_else(|error| json!({ "error": error }));
         fields.as_object().into_iter().flatten().for_each(|(key, value)| line[key] = value.clone());
-        self.scripts.replies.push((connection, line));
+        self.orders.push(Command::Reply { connection, line });
     }
 
     /// Handles a line of a connection, which sends no other until it has the reply.
-    pub(crate) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
+    pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
         let request = serde_json::from_slice(line).map_err(|error| format!("this is not a request: {error}"));
         let reply = request.and_then(|request| match request {
@@ -172,8 +169,9 @@ impl Conductor<'_> {
         if self.scripts.faults.len() >= FAULTS_MAX {
             return Err(format!("scripts get at most {FAULTS_MAX} faults in a run"));
         }
-        let first = self.task.plan.faults.iter().map(|fault| fault.id + ID_GAP).max().unwrap_or(0);
-        let id = 1 + self.scripts.faults.keys().next_back().copied().unwrap_or(first);
+        let gap = if self.task.plan.faults.is_empty() { 0 } else { ID_GAP };
+        let mut ids = (gap + self.scripts.faults.len()..).map(|nth| fault_ids::unused(self.task.plan, nth));
+        let id = ids.find(|id| !self.scripts.faults.contains_key(id)).expect("scripts have few faults");
         let fault = self.expand(injection, id, When::AtUs(self.plan_time_us()))?;
         self.check_machines(&fault)?;
         let (setting, plan) = self.scripts.checked.as_mut().expect("only such a run has a socket");
@@ -182,8 +180,7 @@ impl Conductor<'_> {
             plan.faults.pop();
             return Err(flaw.what);
         }
-        // A run has few of them.
-        self.scripts.faults.insert(id, Box::leak(Box::new(fault)));
+        self.scripts.faults.insert(id, Arc::new(fault));
         Ok(id)
     }
 
@@ -246,9 +243,7 @@ impl Conductor<'_> {
                     Err(Ok(json!({ "id": id, "effect": has_effect })))
                 }
                 Wait::InForce(id) if self.is_in_force(id) => Err(Ok(json!({ "id": id }))),
-                Wait::Lifted(ids, _) if ids.iter().all(|id| !self.faults.contains_key(id)) => {
-                    Err(Ok(json!({ "lifted": ids })))
-                }
+                Wait::Lifted(ids, _) if self.are_lifted(&ids) => Err(Ok(json!({ "lifted": ids }))),
                 Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
                     Err(Err("the faults are lifted, but a restarted node has not got ready".to_owned()))
                 }
@@ -261,8 +256,13 @@ impl Conductor<'_> {
         }
     }
 
+    /// Whether these faults are over. If they were the last ones, so is the command of an upgrade.
+    fn are_lifted(&self, ids: &[u32]) -> bool {
+        ids.iter().all(|id| !self.faults.contains_key(id)) && (!self.faults.is_empty() || self.is_nemesis_idle())
+    }
+
     fn try_to_begin(&mut self, id: u32) -> Result<Wait, String> {
-        let fault = self.scripts.faults[&id];
+        let fault = &Arc::clone(&self.scripts.faults[&id]);
         let begun = match self.is_in_main_phase() {
             true if self.is_next_in_line(fault) => self.try_to_inject(fault, fault.on.as_ref()),
             true => return Ok(Wait::Turn(id)),
@@ -329,6 +329,6 @@ impl Conductor<'_> {
         let nodes = (0..self.nodes.len()).filter(|node| self.nodes[*node].stage == Stage::Ready);
         let nodes =
             Vec::from_iter(nodes.map(|at| format!("{} {}", self.name(at), crate::testbed::machines::address(at))));
-        self.news.push(format!("up: {}", nodes.join(", ")));
+        self.orders.push(Command::News(format!("up: {}", nodes.join(", "))));
     }
 }

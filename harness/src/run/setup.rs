@@ -2,21 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::commands::Command;
 use super::conductor::Conductor;
 use super::node::Stage;
-use super::order::{Admin, Order, Outcome};
+use super::order::{Admin, Outcome};
 use super::phases::Phase;
-use super::schedule::ScheduleEntry;
 use crate::host::text::seconds;
+use crate::testbed::machines::control::JobId;
 
 /// The pause between two attempts, in ns.
 pub(super) const RETRY_NS: u64 = 200_000_000;
 
 /// After failing for so long, a step shows why, in ns.
 const TOLD_NS: u64 = 3_000_000_000;
-
-/// The highest id that no step has.
-pub(super) const BELOW_STEPS: u32 = u32::MAX - 100_000;
 
 /// The progress of the start.
 #[derive(Debug, Default)]
@@ -41,16 +39,6 @@ struct Trial {
     /// How the last one ended.
     failure: Option<String>,
     is_told: bool,
-}
-
-/// The id under which a step runs. Those of faults count up from 1.
-fn id_of(step: usize) -> u32 {
-    u32::MAX - step as u32
-}
-
-/// Whether this is the id of a step.
-pub(super) fn is_step(id: u32) -> bool {
-    id > BELOW_STEPS
 }
 
 impl Conductor<'_> {
@@ -102,24 +90,25 @@ impl Conductor<'_> {
         !self.startup.tried.is_empty()
     }
 
-    /// Handles the outcome of an attempt, if this is the id of a step. Returns whether it is.
-    pub(super) fn attempted(&mut self, id: u32, outcome: &Outcome) -> bool {
-        let step = (u32::MAX - id) as usize;
-        let Some(trial) = self.startup.tried.get_mut(&step) else { return false };
+    /// Handles the outcome of an attempt.
+    pub(super) fn attempted(&mut self, step: usize, outcome: &Outcome) {
+        let Some(trial) = self.startup.tried.get_mut(&step) else { return };
         trial.failure = failure(outcome);
         if let Some(why) = &trial.failure {
             if self.now_ns - trial.begun_ns > TOLD_NS && !std::mem::replace(&mut trial.is_told, true) {
                 let (number, node) = (self.layout.setup[step].step + 1, self.layout.setup[step].node);
-                self.news.push(format!("set-up step {number} on {} still ends with {why}", self.task.plan.nodes[node]));
+                self.orders.push(Command::News(format!(
+                    "set-up step {number} on {} still ends with {why}",
+                    self.task.plan.nodes[node]
+                )));
             }
             trial.retry_ns = Some(self.now_ns + RETRY_NS);
-            self.schedule.push(self.now_ns + RETRY_NS, ScheduleEntry::Turn(id));
+            self.job_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
         } else {
             self.startup.tried.remove(&step);
             self.startup.done.insert(step);
             self.startup.progress_ns = self.now_ns;
         }
-        true
     }
 
     /// Tries the steps again whose machine has ended while they ran.
@@ -127,7 +116,7 @@ impl Conductor<'_> {
         let steps =
             Vec::from_iter(self.startup.tried.keys().copied().filter(|step| self.layout.setup[*step].node == node));
         for step in steps {
-            self.attempted(id_of(step), &Outcome::Refused("its machine has ended".to_owned()));
+            self.attempted(step, &Outcome::Refused("its machine has ended".to_owned()));
         }
     }
 
@@ -172,7 +161,7 @@ impl Conductor<'_> {
             is_told: false,
         });
         if trial.retry_ns.take_if(|retry_ns| *retry_ns <= now_ns).is_some() {
-            self.orders.push(Order::Administer { fault: id_of(at), node: step.node, admin: Admin::SetUp(step.step) });
+            self.order_job(JobId::SetUp(at), step.node, Admin::SetUp(step.step));
         }
     }
 

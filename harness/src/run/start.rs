@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::commands::Command;
 use super::conductor::Conductor;
 use super::node::Stage;
 use super::order::{Lateness, Order};
@@ -103,7 +104,7 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Info, "interrupted", &value);
         if self.is_scripted() {
             self.scripts.has_failed_start = true;
-            self.news.push(format!("the cluster failed to start: {} {what}", self.name(node)));
+            self.orders.push(Command::News(format!("the cluster failed to start: {} {what}", self.name(node))));
             return self.begin_main_phase();
         }
         self.end_executions(None, "the system never started");

@@ -18,6 +18,8 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_workloads::plan::{Anchor, Bite, Fault, Kind, Link, Operation, Plan, PlannedFate, Seen, When};
 use temblor_workloads::shrink::Moments as Timetable;
 
+use crate::run::fault_ids;
+
 /// The longest line of a trace that temblor writes, in bytes.
 const LINE_MAX: u64 = 1 << 20;
 
@@ -73,7 +75,7 @@ pub fn concrete(plan: &Plan, begin_ns: u64, history: impl Read, trace: impl Read
     });
     concrete.faults.retain_mut(|fault| stays(fault, &moments, &frames, us));
     let bites = Kind::Bites { frames: bites(&frames, us), silent: moments.deaths.keys().cloned().collect() };
-    let id = plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0) + 1;
+    let id = fault_ids::unused(plan, 0);
     concrete.faults.push(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault: bites });
     Ok(concrete)
 }
@@ -98,7 +100,7 @@ pub fn bitten(plan: &Plan, trace: impl Read, usual_ns: u64) -> std::io::Result<O
     if bites.is_empty() || concrete.faults.len() == plan.faults.len() {
         return Ok(None);
     }
-    let id = plan.faults.iter().map(|fault| fault.id).max().unwrap_or(0) + 1;
+    let id = fault_ids::unused(plan, 0);
     let fault = Kind::Bites { frames: bites, silent: Vec::new() };
     concrete.faults.push(Fault { id, when: When::AtUs(0), for_us: None, on: None, fault });
     Ok(Some(concrete))

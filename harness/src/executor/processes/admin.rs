@@ -3,53 +3,55 @@
 use std::io;
 
 use super::Machine;
-use crate::run::order::{Admin, Event, Outcome};
+use crate::run::inputs::Input;
+use crate::run::order::{Admin, Outcome};
 use crate::store::logs::last_lines;
 use crate::store::test_cases::failed_in;
 use crate::systems::daemons::test_commands::{Execution, Test, When, junit};
 use crate::systems::daemons::{AdminCommand, Extent, Membership};
-use crate::testbed::machines::control::{Request, Response};
+use crate::testbed::machines::control::{JobId, Request, Response};
 
 /// How many lines of a script's output the history gets.
 const LINES: usize = 20;
 
 impl Machine<'_> {
-    /// Sends a node's machine the request of a fault.
-    pub(super) fn administer(&mut self, fault: u32, node: usize, admin: Admin) {
-        let run = |which, peer| self.admin_command(fault, &which, node, peer);
-        let request = match admin {
-            Admin::Run { action, peer } => run(AdminCommand::Action(action), peer),
-            Admin::SetUp(step) => run(AdminCommand::Setup(step), node),
-            Admin::Remove(peer) => run(AdminCommand::Remove, peer),
-            Admin::Add(peer) => run(AdminCommand::Add, peer),
-            Admin::Promote(peer) => run(AdminCommand::Promote, peer),
-            Admin::Upgrade(key) => run(AdminCommand::Upgrade(key), node),
-            Admin::CheckReady => run(AdminCommand::Ready, node),
-            Admin::Test { test, server, seed } => {
-                self.test_command(Execution { id: fault, test: &self.tests[test], server, seed }, node)
+    /// Sends a node's machine the request of a job.
+    pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
+        let run = |which, peer| self.admin_command(job, &which, node, peer);
+        let request = match (admin, job) {
+            (Admin::Run { action, peer }, _) => run(AdminCommand::Action(action), peer),
+            (Admin::SetUp(step), _) => run(AdminCommand::Setup(step), node),
+            (Admin::Remove(peer), _) => run(AdminCommand::Remove, peer),
+            (Admin::Add(peer), _) => run(AdminCommand::Add, peer),
+            (Admin::Promote(peer), _) => run(AdminCommand::Promote, peer),
+            (Admin::Upgrade(key), _) => run(AdminCommand::Upgrade(key), node),
+            (Admin::CheckReady, _) => run(AdminCommand::Ready, node),
+            (Admin::Test { test, server, seed }, JobId::Test(id)) => {
+                self.test_command(Execution { id, test: &self.tests[test], server, seed }, node)
             }
-            Admin::Execute(command) => {
+            (Admin::Execute(command), JobId::Test(id)) => {
                 let test = &Test::new("exec", command, When::Script);
-                self.test_command(Execution { id: fault, test, server: node, seed: 0 }, node)
+                self.test_command(Execution { id, test, server: node, seed: 0 }, node)
             }
-            Admin::Cancel => Ok(Request::Cancel { fault }),
-            Admin::Terminate => Ok(Request::Terminate { fault }),
-            Admin::Daemon(daemon, order) => Ok(Request::Order { fault, daemon, order }),
+            (Admin::Cancel, _) => Ok(Request::Cancel { job }),
+            (Admin::Terminate, JobId::Fault(fault)) => Ok(Request::Terminate { fault }),
+            (Admin::Daemon(daemon, order), JobId::Fault(fault)) => Ok(Request::Order { fault, daemon, order }),
+            (admin, _) => unreachable!("{job:?} never asks for {admin:?}"),
         };
         match request {
             Ok(request) if self.seats[node].life.as_ref().is_some_and(|life| life.request(&request)) => {}
-            Ok(_) => self.refuse(fault, node, "the machine does not take requests".to_owned()),
-            Err(error) => self.refuse(fault, node, error.to_string()),
+            Ok(_) => self.refuse(job, "the machine does not take requests".to_owned()),
+            Err(error) => self.refuse(job, error.to_string()),
         }
     }
 
-    fn admin_command(&self, fault: u32, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
+    fn admin_command(&self, job: JobId, which: &AdminCommand, node: usize, peer: usize) -> io::Result<Request> {
         let (folder, plan) = (self.setup.folder, self.setup.plan);
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let mut program = real.admin_command(which, cluster, peer, &folder.data(&plan.nodes[node]))?;
         program.environment.insert(super::berth::WORKLOAD.to_owned(), plan.workload.clone());
-        Ok(Request::Run { fault, program })
+        Ok(Request::Run { job, program })
     }
 
     fn test_command(&self, execution: Execution<'_>, node: usize) -> io::Result<Request> {
@@ -57,11 +59,12 @@ impl Machine<'_> {
         let real = self.launch_of(node).real.as_ref().expect("only real systems have tests");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let (program, folder) = real.test_command(execution, cluster, &folder.data(&plan.nodes[node]))?;
-        Ok(Request::Test { fault: execution.id, program, folder })
+        Ok(Request::Test { job: JobId::Test(execution.id), program, folder })
     }
 
     /// Takes what a command has left in files, in case it was a test. Returns the end of its output.
-    fn collect(&mut self, id: u32, node: usize, output: String) -> String {
+    fn collect(&mut self, job: JobId, node: usize, output: String) -> String {
+        let JobId::Test(id) = job else { return output };
         let Some(test) = self.conductor.test_of(id) else { return output };
         let logs = self.setup.folder.file("nodes");
         // The output of a script goes to the user, and from there to its log.
@@ -74,7 +77,7 @@ impl Machine<'_> {
         if cases.is_empty() {
             let _ = std::fs::remove_file(&junit).or_else(|_| std::fs::remove_dir_all(&junit));
         }
-        self.conductor.add_cases(id, cases);
+        self.apply(Input::FailedCases { execution: id, cases });
         output
     }
 
@@ -82,24 +85,26 @@ impl Machine<'_> {
     pub(super) fn responded(&mut self, node: usize, response: Response) {
         // What was logged until now belongs to the time of the fault.
         self.read_logs(node, Extent::Piece);
-        let (fault, outcome) = match response {
+        let (job, outcome) = match response {
             Response::Ended { daemon, status, is_terminated: true } => {
-                return self.conductor.add_status(node, &daemon, &status);
+                return self.apply(Input::DaemonTerminated { node, daemon, status });
             }
             Response::Ended { daemon, status, .. } => return self.seats[node].ended_daemon = Some((daemon, status)),
-            Response::Ran { fault, status: Some(status), output } => {
-                (fault, Outcome::Ran { status, output: self.collect(fault, node, output) })
+            Response::Ran { job, status: Some(status), output } => {
+                (job, Outcome::Ran { status, output: self.collect(job, node, output) })
             }
-            Response::Ran { fault, status: None, output } => (fault, Outcome::Refused(output)),
-            Response::Done { fault, effect } => (fault, effect.map_or_else(Outcome::Refused, Outcome::Done)),
+            Response::Ran { job, status: None, output } => (job, Outcome::Refused(output)),
+            Response::Done { fault, effect } => {
+                (JobId::Fault(fault), effect.map_or_else(Outcome::Refused, Outcome::Done))
+            }
             Response::Terminated { fault, statuses, is_complete } => {
-                (fault, Outcome::Terminated { statuses, is_complete })
+                (JobId::Fault(fault), Outcome::Terminated { statuses, is_complete })
             }
         };
-        self.notify(Event::Administered { fault, node, outcome });
+        self.apply(Input::JobEnded { job, outcome });
     }
 
-    fn refuse(&mut self, fault: u32, node: usize, why: String) {
-        self.notify(Event::Administered { fault, node, outcome: Outcome::Refused(why) });
+    fn refuse(&mut self, job: JobId, why: String) {
+        self.apply(Input::JobEnded { job, outcome: Outcome::Refused(why) });
     }
 }

@@ -2,8 +2,10 @@
 
 use super::Machine;
 use crate::host::clock::RunClock;
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::inputs::{CrashReport, Input};
+use crate::run::continuation::CrashReport;
+use crate::run::inputs::{Input, TimedInput};
 use crate::run::order::Order;
 use crate::testbed::disk::served::{CrashPoints, DiskState, RecordedCall};
 use crate::testbed::machines::preparing;
@@ -25,7 +27,7 @@ pub(crate) struct Continuation<'a> {
 /// A run up to a crash.
 #[derive(Clone)]
 pub(crate) struct Past<'a> {
-    pub inputs: &'a [Input],
+    pub inputs: &'a [TimedInput],
     pub calls: &'a [RecordedCall],
     pub crash: CrashReport,
     /// What the crash has left.
@@ -35,7 +37,7 @@ pub(crate) struct Past<'a> {
 /// What a run has recorded.
 #[derive(Debug)]
 pub(crate) struct Recorded {
-    pub inputs: Vec<Input>,
+    pub inputs: Vec<TimedInput>,
     pub points: CrashPoints,
     /// The disk in the end.
     pub disk: DiskState,
@@ -47,8 +49,7 @@ pub(crate) struct Recorded {
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     node: usize,
-    /// `None` unless it records.
-    inputs: Option<Vec<Input>>,
+    records: bool,
     /// Whether the conductor has got a past, and how often the power failed in it.
     pub boots: Option<u64>,
     pub is_hasty: bool,
@@ -63,14 +64,16 @@ impl Continuation<'_> {
         (bound_ms, ready_us): (u64, u64),
     ) -> (RunClock, Recording) {
         let (node, is_hasty) = (self.node, self.hasty_ready_us.is_some());
-        let mut recording = Recording { node, inputs: self.records.then(Vec::new), is_hasty, ..Recording::default() };
+        let mut recording = Recording { node, records: self.records, is_hasty, ..Recording::default() };
+        if self.records {
+            conductor.record_inputs();
+        }
         // Every recording was hasty.
         conductor.hasten(ready_us);
         if let Some(Past { inputs, crash, .. }) = &self.past {
-            let before = conductor.replay(*inputs);
+            let before = conductor.replay(inputs);
             let crash = crash.clone().inputs(conductor.now_ns());
             (recording.boots, recording.is_counting) = (Some(before + conductor.replay(&crash)), true);
-            recording.inputs.iter_mut().for_each(|all| all.extend(inputs.iter().chain(&crash).cloned()));
         }
         match self.hasty_ready_us {
             Some(ready_us) => conductor.hasten(ready_us),
@@ -93,27 +96,26 @@ impl Machine<'_> {
         }
     }
 
-    /// Keeps an input of the conductor, if the run records.
-    pub(super) fn log(&mut self, input: impl FnOnce() -> Input) {
-        if let Some(inputs) = &mut self.recording.inputs {
-            inputs.push(input());
+    /// Passes on a log line or a disk call. No plan of an exploration waits for one, and each of its states would replay them all.
+    pub(super) fn observe(&mut self, input: Input) {
+        if !self.recording.is_hasty {
+            self.apply(input);
         }
     }
 
     /// Tells the disk how far the history has got. That comes before these orders, so a point has all requests that it may show.
-    pub(super) fn publish_progress(&mut self, orders: &[Order]) {
-        let Recording { node, inputs: Some(inputs), is_counting, .. } = &mut self.recording else { return };
-        inputs.push(Input::Orders);
-        let (mut progress, disk) = (self.conductor.progress(*node, inputs.len()), self.disks.of(*node));
+    pub(super) fn publish_progress(&mut self, orders: &[Command]) {
+        let Recording { node, records: true, is_counting, .. } = &mut self.recording else { return };
+        let (mut progress, disk) = (self.conductor.progress(*node), self.disks.of(*node));
         let begins = progress.period.is_some() && !std::mem::replace(is_counting, true);
         // The history would be ahead of the disk.
-        progress.period.take_if(|_| orders.iter().any(|order| matches!(order, Order::WriteBack)));
+        progress.period.take_if(|_| orders.iter().any(|order| matches!(order, Command::Order(Order::WriteBack, _))));
         disk.inspect(|disk| disk.set_progress(progress, begins));
     }
 
     /// What the run has recorded, if it has.
     pub(super) fn take_recorded(&mut self) -> Option<Recorded> {
-        let (inputs, disk) = (self.recording.inputs.take()?, self.disks.of(self.recording.node)?);
+        let (inputs, disk) = (self.conductor.take_inputs()?, self.disks.of(self.recording.node)?);
         let (points, disk, memory) = disk.take_points()?;
         Some(Recorded { inputs, points, disk, memory })
     }

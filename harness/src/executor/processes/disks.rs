@@ -13,8 +13,9 @@ use tokio::sync::{Notify, mpsc};
 use super::Machine;
 use super::events::ControllerEvent;
 use crate::host::containment::Family;
+use crate::run::inputs::Input;
 use crate::run::order::Event;
-use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, is_meant, seed_of};
+use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed_of};
 
 /// The disks of all nodes; none if the plan has none.
 pub(super) struct Disks {
@@ -100,7 +101,7 @@ impl Machine<'_> {
     /// Tells it the calls that a node has made since the last time.
     pub(super) fn read_calls(&mut self, node: usize) {
         for ((call, path), times) in self.disks.of(node).map(ServedDisk::calls).unwrap_or_default() {
-            self.conductor.called(self.clock.now_ns(), node, (call, &path), times, |pattern| is_meant(pattern, &path));
+            self.observe(Input::DiskCalls { node, call, path, times });
         }
     }
 

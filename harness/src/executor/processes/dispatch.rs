@@ -11,6 +11,7 @@ use super::shim::Shim;
 use super::wakes::HALTED;
 use crate::host::containment::status_text;
 use crate::run::envelope::{self, Body, CONTROLLER};
+use crate::run::inputs::Input;
 use crate::run::order::{self, Misdeed};
 use crate::run::said::{self, Said};
 use crate::run::services::{self, Call};
@@ -55,7 +56,7 @@ impl Machine<'_> {
                 // The machine passes a daemon's status on as well as an exit code can.
                 let of_daemon = self.seats[node].ended_daemon.clone().filter(|_| status.code().is_some());
                 let status = of_daemon.as_ref().map_or_else(|| status_text(status), |(_, status)| status.clone());
-                self.conductor.blame_daemon(node, of_daemon.map(|(daemon, _)| daemon));
+                self.apply(Input::ExitCause { node, daemon: of_daemon.map(|(daemon, _)| daemon) });
                 self.notify(order::Event::Exited { node, status, why: None });
             }
             ControllerEvent::Unplaced { node } => {
@@ -79,9 +80,9 @@ impl Machine<'_> {
                 if let Some(socket) = &mut self.socket {
                     socket.waiting.insert(connection, reply);
                 }
-                self.conductor.requested(self.clock.now_ns(), connection, &request);
+                self.apply(Input::Request { connection, line: request });
             }
-            ControllerEvent::Disconnected(connection) => self.conductor.disconnected(self.clock.now_ns(), connection),
+            ControllerEvent::Disconnected(connection) => self.apply(Input::Disconnected { connection }),
             ControllerEvent::Disk => self.heed_disks(),
             ControllerEvent::Woken => self.notify(order::Event::Halted(HALTED)),
             ControllerEvent::Frame(anchor) => self.notify(order::Event::Seen(anchor)),

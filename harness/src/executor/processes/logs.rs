@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Machine;
+use crate::run::inputs::Input;
 use crate::run::order::Event;
 use crate::run::said::{Indication, Said};
 use crate::store::logs::last_error;
@@ -45,7 +46,7 @@ impl Machine<'_> {
                 }
                 Sign::Event(event) => Indication::Other("event".to_owned(), serde_json::json!({ "name": event })),
                 Sign::Line(line) => {
-                    self.conductor.wrote_line(self.clock.now_ns(), node, &line);
+                    self.observe(Input::LogLine { node, line });
                     continue;
                 }
                 // A process may have seen another one die of the same kill.
@@ -53,7 +54,7 @@ impl Machine<'_> {
                 Sign::Hit(hit) => {
                     // An error of its disk may be the cause.
                     self.heed_disks();
-                    self.conductor.logged(self.clock.now_ns(), node, hit);
+                    self.apply(Input::ForbiddenLine { node, hit });
                     continue;
                 }
             };
@@ -76,7 +77,7 @@ impl Machine<'_> {
                 Some((daemon, _)) => last_error(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
                 None => seat.logs.iter().find_map(|(daemon, log)| last_error(log.path(), daemon.is_none())),
             };
-            self.conductor.set_error(node, error);
+            self.apply(Input::LastError { node, error });
         }
     }
 }

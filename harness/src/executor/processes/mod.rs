@@ -22,6 +22,7 @@ mod output;
 mod processor;
 mod pulse;
 mod rehearsal;
+mod replay_check;
 mod sdk;
 mod seat;
 mod shim;
@@ -32,6 +33,7 @@ mod wakes;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
@@ -54,9 +56,9 @@ pub(crate) use socket::control_folder;
 
 use super::create;
 use crate::host::clock::RunClock;
-use crate::host::terminal::news;
 use crate::host::text::listed;
 use crate::run::behaviours::OBSERVED;
+use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::inputs::Input;
 use crate::run::order::Order;
@@ -153,7 +155,11 @@ struct Machine<'a> {
     tests: Vec<Test>,
     socket: Option<Socket>,
     sdk: sdk::SdkFiles,
+    /// The replies to scripts that are due, by connection.
+    replies: Vec<(u64, Value)>,
     recording: Recording,
+    /// A second conductor, if the run has to check that its inputs give its history.
+    twin: Option<Conductor<'a>>,
 }
 
 /// Runs a plan. The run folder has the history afterwards, in any case.
@@ -174,7 +180,14 @@ pub(crate) async fn run_in(
     let Setup { plan, launch, bound_ms, init_timeout_us, .. } = *setup;
     let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
     let tests = tests.map_err(|why| anyhow!("the system {why}"))?;
-    let mut conductor = conductor(setup, &tests)?;
+    let path = setup.folder.file("history.jsonl");
+    let is_checked = replay_check::is_wanted() && continuation.is_none();
+    let mut twin = is_checked.then(|| conductor(setup, &tests, None)).transpose()?;
+    let conductor = create(&path).and_then(|file| conductor(setup, &tests, Some(Box::new(file))));
+    let mut conductor = conductor.with_context(|| format!("failed to write {}", path.display()))?;
+    if is_checked {
+        conductor.record_inputs();
+    }
     let prepared = continuation.as_ref().map(|of| of.prepare(&mut conductor, (bound_ms, init_timeout_us)));
     let (clock, recording) = prepared.unwrap_or_else(|| (RunClock::start(), Recording::default()));
     let network = network::open(setup, clock)?;
@@ -184,6 +197,7 @@ pub(crate) async fn run_in(
     let has_clocks = plan.has_clock_faults() || script.is_some_and(|script| !script.is_plain && can_give_clocks());
     let mut socket = None;
     if let Some(setting) = setting.filter(|_| !tests.is_empty() && continuation.is_none()) {
+        twin = twin.map(|twin| twin.with_scripts(setting.clone(), has_clocks));
         conductor = conductor.with_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (--out DIR puts it elsewhere)")?);
@@ -209,7 +223,9 @@ pub(crate) async fn run_in(
         tests,
         socket,
         sdk: BTreeMap::new(),
+        replies: Vec::new(),
         recording,
+        twin,
     };
     continuation.iter().for_each(|continuation| machine.continue_from(continuation));
     let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
@@ -219,22 +235,19 @@ pub(crate) async fn run_in(
 }
 
 /// The conductor of a run with these tests, which has begun its history.
-fn conductor<'a>(setup: &Setup<'a>, tests: &[Test]) -> Result<Conductor<'a>> {
-    let path = setup.folder.file("history.jsonl");
-    let unwritten = || format!("failed to write {}", path.display());
-    let file = create(&path).with_context(unwritten)?;
+fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>) -> io::Result<Conductor<'a>> {
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
     let guarantees = launch.real.as_ref().map(|real| real.description.guarantees());
     let recorder = match &guarantees {
-        Some(guarantees) => Recorder::begin_with(Some(Box::new(file)), 0, &guarantees.sealed_in(header)),
-        None => Recorder::begin(Some(Box::new(file)), 0, header),
+        Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.sealed_in(header)),
+        None => Recorder::begin(file, 0, header),
     };
     let layout = launch.real.as_ref().map(|real| Layout {
         refuses_downgrades: launch.upgrade.iter().flat_map(|new| &new.real).any(|new| real.cannot_follow(new)),
         ..real.description.layout(plan, &header.spares, tests)
     });
     let task = Task { plan, header, bound_ms, init_timeout_us, is_real: launch.real.is_some() };
-    Ok(Conductor::new(task, recorder.with_context(unwritten)?)
+    Ok(Conductor::new(task, recorder?)
         .with_guarantees(guarantees.unwrap_or_default())
         .with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))))
 }
@@ -247,14 +260,12 @@ impl Machine<'_> {
         let mut logs_due = tokio::time::interval(logs::PAUSE);
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         if self.recording.boots.is_none() {
-            let now_ns = self.clock.now_ns();
-            self.log(|| Input::Begin(now_ns));
-            self.conductor.begin(now_ns);
+            self.apply(Input::Begin);
         }
         loop {
             self.serve();
             self.catch_up().await;
-            self.answer_people();
+            self.answer_scripts();
             if self.conductor.is_over() {
                 return;
             }
@@ -277,18 +288,18 @@ impl Machine<'_> {
     /// Handles everything that is due, with all consequences. The record is written before anything leaves.
     async fn catch_up(&mut self) {
         loop {
-            while self.wake() {}
-            let orders = self.conductor.orders();
+            while self.conductor.wake(self.clock.now_ns()) {}
+            let orders = self.conductor.commands();
             self.publish_progress(&orders);
             if !self.conductor.flush() {
                 return self.conductor.abort();
             }
-            if orders.is_empty() && !self.look() {
+            if orders.is_empty() && !self.conductor.look(self.clock.now_ns()) {
                 return;
             }
             for order in orders {
-                let starts = matches!(order, Order::Start { .. });
-                self.carry_out(order);
+                let starts = matches!(order, Command::Order(Order::Start { .. }, _));
+                self.obey(order);
                 if starts {
                     // Many nodes connect to many proxies, so leave time to accept them.
                     tokio::task::yield_now().await;
@@ -297,23 +308,9 @@ impl Machine<'_> {
         }
     }
 
-    fn wake(&mut self) -> bool {
-        let now_ns = self.clock.now_ns();
-        let was_due = self.conductor.wake(now_ns);
-        self.log(|| if was_due { Input::Wake(now_ns) } else { Input::WakeAll(now_ns) });
-        was_due
-    }
-
-    fn look(&mut self) -> bool {
-        let now_ns = self.clock.now_ns();
-        self.log(|| Input::Look(now_ns));
-        self.conductor.look(now_ns)
-    }
-
-    /// Sends scripts their replies, and prints the news.
-    fn answer_people(&mut self) {
-        std::mem::take(&mut self.conductor.news).iter().for_each(|text| news(text));
-        for (connection, reply) in self.conductor.replies() {
+    /// Sends scripts their replies.
+    fn answer_scripts(&mut self) {
+        for (connection, reply) in std::mem::take(&mut self.replies) {
             // It may have gone meanwhile.
             let _ = self.socket.as_mut().and_then(|socket| socket.waiting.remove(&connection)).map(|to| to.send(reply));
         }
@@ -339,6 +336,7 @@ impl Machine<'_> {
         let mut troubles =
             [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();
         troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
+        self.check_replay(&mut facts)?;
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use temblor_workloads::plan::Kind;
+use temblor_workloads::plan::{Aim, Kind};
 use temblor_workloads::reboot::Write;
 
 use super::berth::Berth;
@@ -18,6 +18,8 @@ use super::signals::{self, ExpectedState};
 use super::writes::Watch;
 use super::{Launch, Machine, Waits};
 use crate::executor::inflict;
+use crate::host::terminal::news;
+use crate::run::commands::Command;
 use crate::run::envelope::{self, CONTROLLER, Extensions, Init, OBSERVE, Transport};
 use crate::run::inputs::Input;
 use crate::run::large_values::wire_body;
@@ -25,11 +27,22 @@ use crate::run::order::{self, Lateness, Life, Order, OutgoingRequest, Signalled}
 use crate::run::schedule::FrameAnchor;
 use crate::systems::daemons::Extent;
 use crate::testbed::disk::directory::Directory;
+use crate::testbed::machines::control::JobId;
 use crate::testbed::proxy::Awaited;
 
 impl<'a> Machine<'a> {
-    /// Carries out an order, which has already been recorded.
-    pub(super) fn carry_out(&mut self, order: Order) {
+    /// Carries out a command, which has already been recorded.
+    pub(super) fn obey(&mut self, command: Command) {
+        match command {
+            Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
+            Command::Job { job, node, admin } => self.administer(job, node, admin),
+            Command::Reply { connection, line } => self.replies.push((connection, line)),
+            Command::News(text) => news(&text),
+        }
+    }
+
+    fn carry_out(&mut self, order: Order, aim: Option<&Aim>) {
+        let ports = aim.map_or(&[][..], |aim| &aim.ports);
         match order {
             Order::Start { node, life } => self.start(node, life),
             Order::Ask { node, request } => self.ask(node, request),
@@ -51,7 +64,7 @@ impl<'a> Machine<'a> {
             }
             Order::Continue { fault, node } => self.signal(fault, node, ExpectedState::Continued),
             Order::Disturb { fault, kind, links } => {
-                self.network.limit(fault, self.ports_of(fault));
+                self.network.limit(fault, ports);
                 self.network.apply(fault, &kind, &links);
             }
             Order::Calm { fault, .. } => {
@@ -59,16 +72,16 @@ impl<'a> Machine<'a> {
                 self.notify(order::Event::Bitten { fault, bites });
             }
             Order::Reset { fault, links } => {
-                self.network.limit(fault, self.ports_of(fault));
+                self.network.limit(fault, ports);
                 let bites = self.network.reset(fault, &links);
                 self.notify(order::Event::Bitten { fault, bites });
             }
-            Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, synced),
+            Order::Damage { fault, node, kind, synced } => self.damage(fault, node, &kind, aim, synced),
             Order::AwaitWrite { fault, node, write, wait_us } => self.await_write(fault, node, write, wait_us),
             Order::AwaitIo { fault, node, kind } => {
                 _ = self.disks.awaiting(fault, node).inspect(|disk| disk.begin(fault, &kind, None))
             }
-            Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind),
+            Order::Degrade { fault, node, kind } => self.degrade(fault, node, &kind, aim),
             Order::Restore { fault, node } => self.restore(fault, node),
             Order::Forget(fault) if self.end_wait_on_disk(fault) => {}
             Order::Forget(fault) => {
@@ -76,7 +89,7 @@ impl<'a> Machine<'a> {
                 let event = if has_sprung { order::Event::Wrote(fault) } else { order::Event::Forgotten(fault) };
                 self.notify(event);
             }
-            Order::Administer { fault, node, admin } => self.administer(fault, node, admin),
+            Order::Administer { fault, node, admin } => self.administer(JobId::Fault(fault), node, admin),
             Order::LookOut(anchors) => self.look_out(&anchors),
             Order::Explain { node, what } => {
                 let is_unended = self.seats[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
@@ -93,10 +106,10 @@ impl<'a> Machine<'a> {
         }
     }
 
-    fn damage(&mut self, fault: u32, node: usize, kind: &Kind, mut synced: order::Synced) {
+    fn damage(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>, mut synced: order::Synced) {
         let mut directory = Directory::new(&self.setup.folder.data(&self.setup.plan.nodes[node]));
         let mut files = match self.disks.of(node) {
-            Some(disk) => disk.damage(fault, kind, self.conductor.aim_of(fault).and_then(|aim| aim.file.as_deref())),
+            Some(disk) => disk.damage(fault, kind, aim.and_then(|aim| aim.file.as_deref())),
             None => inflict(kind, &mut directory, &mut synced),
         };
         if matches!(kind, Kind::Wipe { .. }) {
@@ -119,14 +132,12 @@ impl<'a> Machine<'a> {
         self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
     }
 
-    fn ports_of(&self, fault: u32) -> &'a [u16] {
-        self.conductor.aim_of(fault).map_or(&[], |aim| &aim.ports)
+    pub(super) fn notify(&mut self, event: order::Event) {
+        self.apply(Input::Event(event));
     }
 
-    pub(super) fn notify(&mut self, event: order::Event) {
-        let now_ns = self.clock.now_ns();
-        self.log(|| Input::Event(now_ns, event.clone()));
-        self.conductor.react(now_ns, event);
+    pub(super) fn apply(&mut self, input: Input) {
+        self.conductor.apply(self.clock.now_ns(), input);
     }
 
     /// The version that a node has.
@@ -198,10 +209,9 @@ impl<'a> Machine<'a> {
         }
     }
 
-    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind) {
+    fn degrade(&mut self, fault: u32, node: usize, kind: &Kind, aim: Option<&Aim>) {
         if kind.needs_disk() {
-            let at = self.conductor.aim_of(fault).and_then(|aim| aim.at.as_ref());
-            self.disks.of(node).inspect(|disk| disk.begin(fault, kind, at));
+            self.disks.of(node).inspect(|disk| disk.begin(fault, kind, aim.and_then(|aim| aim.at.as_ref())));
         }
         self.clocks.begin(fault, node, kind);
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::Machine;
 use crate::host::files::open_regular;
+use crate::run::inputs::Input;
 use crate::systems::daemons::{Extent, sdk_folder};
 
 /// The file of the SDKs, and that of programs without one.
@@ -28,7 +29,9 @@ impl Machine<'_> {
                     // Where two processes share a file, one may leave a hole.
                     let lines =
                         piece.split(|byte| [b'\n', 0].contains(byte)).filter(|line| !line.trim_ascii().is_empty());
-                    lines.for_each(|line| self.conductor.sdk_wrote(self.clock.now_ns(), node, &process, line));
+                    for line in lines {
+                        self.apply(Input::SdkLine { node, process: process.clone(), line: line.to_vec() });
+                    }
                     if piece.is_empty() || matches!(extent, Extent::Piece) {
                         break;
                     }

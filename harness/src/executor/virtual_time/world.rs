@@ -15,6 +15,7 @@ use super::network::{Transit, VirtualNetwork};
 use crate::executor::inflict;
 use crate::run::behaviours::Sequences;
 use crate::run::client_op::Asked;
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::large_values::wire_body;
 use crate::run::order::OutgoingRequest;
@@ -171,11 +172,11 @@ impl<'a, C: Cluster> World<'a, C> {
     /// Carries out the conductor's orders, and those that follow from them.
     pub(super) fn obey(&mut self) {
         loop {
-            let orders = self.conductor.orders();
+            let orders = self.conductor.commands();
             if orders.is_empty() {
                 return;
             }
-            orders.into_iter().for_each(|order| self.carry_out(order));
+            orders.into_iter().filter_map(Command::into_order).for_each(|order| self.carry_out(order));
         }
     }
 

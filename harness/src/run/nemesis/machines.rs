@@ -75,7 +75,7 @@ impl Conductor<'_> {
 
     /// Records that a fault has given a node a reason to stop.
     pub(in crate::run) fn impair(&mut self, id: u32, node: usize) {
-        let is_single = self.aim_of(id).is_some_and(|aim| aim.at.is_some());
+        let is_single = self.planned(id).and_then(|fault| fault.on.as_ref()).is_some_and(|aim| aim.at.is_some());
         if let Some(Active { what: What::Machine(degradation), .. }) = self.faults.get_mut(&id) {
             (degradation.has_failed, degradation.is_ending) = (true, is_single);
             // After a short write, the program gets a moment to try the rest.
@@ -88,7 +88,8 @@ impl Conductor<'_> {
     /// Handles such a node that has exited by itself.
     pub(in crate::run) fn stopped_itself(&mut self, node: usize, status: &str) {
         let Some(cause) = self.nodes[node].impaired_by else { return };
-        let fault = self.planned(cause).map(|fault| &fault.fault);
+        let fault = self.planned(cause).map(|fault| fault.fault.clone());
+        let fault = fault.as_ref();
         let (name, f) = (self.name(node), fault.map_or("fault", name_of));
         let restored_ns = self.nodes[node].restored_ns;
         if restored_ns.is_some_and(|restored_ns| self.nodes[node].started_ns >= restored_ns) {
@@ -121,7 +122,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn overflowed(&mut self, node: usize, what: &str) {
         let reason = format!("the disk of {} {what}", self.name(node));
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason, "harness": true }));
-        self.abort();
+        self.end_at_once();
     }
 }
 

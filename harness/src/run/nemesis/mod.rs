@@ -34,7 +34,6 @@ use membership::Change;
 use pauses::{Pause, Stutter};
 use probation::Probation;
 use reboots::Reboot;
-use upgrade_commands::UpgradeCommand;
 pub(super) use versions::Rollout;
 
 /// A fault in force.
@@ -61,7 +60,6 @@ enum What {
     Probation(Probation),
     Daemon(DaemonFault),
     Change(Change),
-    UpgradeCommand(UpgradeCommand),
 }
 
 /// The interval at which a fault checks for a restarting node, in ns.
@@ -69,11 +67,11 @@ const AWAITED_NS: u64 = 20_000_000;
 /// The longest wait for such a node if the fault has no end, in ns.
 const AWAITED_MAX_NS: u64 = 5_000_000_000;
 
-impl<'a> Conductor<'a> {
+impl Conductor<'_> {
     /// Begins the fault at this position in the plan.
     pub(super) fn begin_fault(&mut self, at: usize) {
         let fault = &self.task.plan.faults[at];
-        self.aim = fault.on.as_ref();
+        self.aim.clone_from(&fault.on);
         if self.is_queued_behind(at)
             || self.is_awaited(fault)
             || self.is_put_off(&fault.fault)
@@ -110,7 +108,7 @@ impl<'a> Conductor<'a> {
     }
 
     /// Begins a fault, with its aim from the plan. The history says so if that is impossible.
-    pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) {
+    pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&Aim>) {
         let (id, kind) = (fault.id, &fault.fault);
         self.closed_loop.faults += 1;
         if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
@@ -121,7 +119,7 @@ impl<'a> Conductor<'a> {
             false => self.try_to_inject(fault, aim),
         };
         let Err(why) = begun else { return };
-        self.aim = aim;
+        self.aim = aim.cloned();
         let mut value = json!({ "id": id, "class": class_of(kind) });
         if let Some(node) = kind.target().and_then(|name| self.named(name).ok()) {
             value["node"] = json!(self.name(node));
@@ -138,9 +136,9 @@ impl<'a> Conductor<'a> {
     }
 
     /// Begins a fault, or says why that is impossible.
-    pub(super) fn try_to_inject(&mut self, fault: &Fault, aim: Option<&'a Aim>) -> Result<(), String> {
+    pub(super) fn try_to_inject(&mut self, fault: &Fault, aim: Option<&Aim>) -> Result<(), String> {
         let (id, kind) = (fault.id, &fault.fault);
-        self.aim = aim;
+        self.aim = aim.cloned();
         aim.filter(|aim| !aim.role.is_empty()).inspect(|aim| self.recorder.aim(id, aim.to_string()));
         let begun = match kind {
             _ if fault.process().is_some() => self.hit_daemon(fault),
@@ -163,17 +161,19 @@ impl<'a> Conductor<'a> {
         begun
     }
 
+    /// Whether no fault is in force, and no command of an upgrade is under way.
+    pub(super) fn is_nemesis_idle(&self) -> bool {
+        self.faults.is_empty() && self.rollout.command.is_none()
+    }
+
     /// Whether all faults in force are crashes, or wait for their moment to be one.
     pub(super) fn has_only_crashes(&self) -> bool {
-        self.faults.values().all(|active| matches!(active.what, What::Reboot(_) | What::UpgradeCommand(_)))
+        self.faults.values().all(|active| matches!(active.what, What::Reboot(_)))
     }
 
     /// Whether no fault is in force, except for crashes whose nodes have been started again.
     pub(super) fn is_undisturbed(&self) -> bool {
-        self.faults.values().all(|active| match &active.what {
-            What::Reboot(of) => of.is_lifted,
-            what => matches!(what, What::UpgradeCommand(_)),
-        })
+        self.faults.values().all(|active| matches!(&active.what, What::Reboot(of) if of.is_lifted))
     }
 
     /// Whether a crash or an error has struck, and is not over yet.
@@ -238,7 +238,6 @@ impl<'a> Conductor<'a> {
             Some(What::Probation(_)) => self.lift_probation(id),
             Some(What::Daemon(_)) => self.lift_daemon_fault(id),
             Some(What::Change(_)) => self.lift_change(id),
-            Some(What::UpgradeCommand(_)) => self.turn_upgrade_command(),
             None => {}
         }
     }
@@ -250,7 +249,6 @@ impl<'a> Conductor<'a> {
             Some(What::Reboot(_)) => self.terminated(id, outcome),
             Some(What::Daemon(_)) => self.daemon_obeyed(id, outcome),
             Some(What::Change(_)) => self.change_attempted(id, &outcome),
-            Some(What::UpgradeCommand(_)) => self.upgrade_command_ended(&outcome),
             _ => {}
         }
     }
@@ -262,7 +260,6 @@ impl<'a> Conductor<'a> {
             Some(What::Stutter(_)) => self.turn_stutter(id),
             Some(What::Reboot(_)) => self.turn_reboot(id),
             Some(What::Change(_)) => self.turn_change(id),
-            Some(What::UpgradeCommand(_)) => self.turn_upgrade_command(),
             _ => {}
         }
     }
@@ -291,7 +288,7 @@ impl<'a> Conductor<'a> {
 
     /// The nodes that the beginning fault hits if it names none.
     fn all_aimed_at(&self) -> Vec<usize> {
-        self.aim.filter(|aim| !aim.role.is_empty()).map_or_else(
+        self.aim.as_ref().filter(|aim| !aim.role.is_empty()).map_or_else(
             || (0..self.nodes.len()).collect(),
             |aim| self.layout.roles[self.role_named(&aim.role)].nodes.clone(),
         )
@@ -300,7 +297,7 @@ impl<'a> Conductor<'a> {
     /// The position of a node or of the leader.
     fn named(&self, name: &str) -> Result<usize, String> {
         if name == LEADER {
-            let role = self.aim.map_or(0, |aim| self.role_named(&aim.role));
+            let role = self.aim.as_ref().map_or(0, |aim| self.role_named(&aim.role));
             return self.leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
         }
         Ok(self.meant(name))

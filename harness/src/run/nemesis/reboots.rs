@@ -133,7 +133,7 @@ impl Conductor<'_> {
     }
 
     /// Records how a process has ended after SIGTERM. The shutdown may never be complete.
-    pub(crate) fn add_status(&mut self, node: usize, daemon: &str, status: &str) {
+    pub(in crate::run) fn add_status(&mut self, node: usize, daemon: &str, status: &str) {
         if let Some(active) = self.stopped_by(node).and_then(|id| self.faults.get_mut(&id)) {
             active.value["statuses"][daemon] = json!(status);
         }

@@ -2,18 +2,18 @@
 //!
 //! Each runs on a member of the role, and is repeated until it succeeds. Its time only counts while no fault is in force.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use temblor_workloads::plan::Kind;
 
-use super::{AWAITED_NS, Active, What};
+use super::AWAITED_NS;
 use crate::host::text::seconds;
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
-use crate::run::order::{Admin, Order, Outcome};
+use crate::run::order::{Admin, Outcome};
 use crate::run::recorder::Type;
-use crate::run::schedule::ScheduleEntry;
-use crate::run::setup::{BELOW_STEPS as ID, RETRY_NS, failure};
+use crate::run::setup::{RETRY_NS, failure};
 use crate::systems::daemons::Upgrade;
+use crate::testbed::machines::control::JobId;
 
 /// A command that has not succeeded yet.
 #[derive(Clone, Debug)]
@@ -76,25 +76,22 @@ impl Conductor<'_> {
             calm_ns,
             failure: None,
         };
-        // With this name, the next change of a version waits for it.
-        let earlier =
-            self.faults.insert(ID, Active { f: "upgrade", value: Value::Null, what: What::UpgradeCommand(command) });
+        let earlier = self.rollout.command.replace(command);
         assert!(earlier.is_none(), "one command runs at a time");
-        self.schedule.push(self.now_ns, ScheduleEntry::Turn(ID));
+        self.job_timers.set(JobId::Upgrade, self.now_ns);
         true
     }
 
     /// Begins an attempt or ends one, if it is time for that.
-    pub(super) fn turn_upgrade_command(&mut self) {
+    pub(in crate::run) fn turn_upgrade_command(&mut self) {
         let Some(mut command) = self.upgrade_command().cloned() else { return };
         if self.is_in_a_hurry() || self.stopped_rollout().is_some() {
             self.rollout.failure = self.stopped_rollout().or(Some("the run has ended early".to_owned()));
             return self.drop_upgrade_command();
         }
         let limit_ns = self.layout.upgrade.limit.map_or(self.ready_ns(), |us| us.saturating_mul(1_000));
-        let is_changing =
-            self.faults.iter().any(|(id, active)| *id != ID && matches!(active.f, "upgrade" | "downgrade"));
-        if self.faults.len() > 1 {
+        let is_changing = self.faults.values().any(|active| matches!(active.f, "upgrade" | "downgrade"));
+        if !self.faults.is_empty() {
             command.calm_ns = self.now_ns;
         } else if self.now_ns - command.calm_ns > limit_ns {
             return self.fail_upgrade_command(&format!("within {} s", seconds(limit_ns / 1_000)));
@@ -106,22 +103,22 @@ impl Conductor<'_> {
         match command.running {
             Some((node, since_ns)) if self.now_ns - since_ns > limit_ns && !command.is_cancelled => {
                 command.is_cancelled = true;
-                self.orders.push(Order::Administer { fault: ID, node, admin: Admin::Cancel });
+                self.order_job(JobId::Upgrade, node, Admin::Cancel);
             }
             None if self.now_ns >= command.next_ns && !is_changing && !members.is_empty() => {
                 let node = members[command.attempts % members.len()];
                 (command.running, command.is_cancelled) = (Some((node, self.now_ns)), false);
                 command.attempts += 1;
-                self.orders.push(Order::Administer { fault: ID, node, admin: Admin::Upgrade(command.key) });
+                self.order_job(JobId::Upgrade, node, Admin::Upgrade(command.key));
             }
             _ => {}
         }
         *self.upgrade_command().expect("it was there") = command;
-        self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Turn(ID));
+        self.job_timers.set(JobId::Upgrade, self.now_ns + AWAITED_NS);
     }
 
     /// Handles the end of an attempt.
-    pub(super) fn upgrade_command_ended(&mut self, outcome: &Outcome) {
+    pub(in crate::run) fn upgrade_command_ended(&mut self, outcome: &Outcome) {
         let now_ns = self.now_ns;
         let Some(command) = self.upgrade_command() else { return };
         let Some((node, _)) = command.running.take() else { return };
@@ -130,7 +127,7 @@ impl Conductor<'_> {
             let (name, attempts) = (command.key, command.attempts);
             let value = json!({ "name": name, "at": self.name(node), "attempts": attempts, "output": output });
             self.recorder.nemesis(Type::Info, "upgrade-command", &value);
-            self.faults.remove(&ID);
+            self.rollout.command = None;
         }
     }
 
@@ -162,12 +159,12 @@ impl Conductor<'_> {
 
     fn drop_upgrade_command(&mut self) {
         if let Some((node, _)) = self.upgrade_command().and_then(|command| command.running) {
-            self.orders.push(Order::Administer { fault: ID, node, admin: Admin::Cancel });
+            self.order_job(JobId::Upgrade, node, Admin::Cancel);
         }
-        self.faults.remove(&ID);
+        self.rollout.command = None;
     }
 
     fn upgrade_command(&mut self) -> Option<&mut UpgradeCommand> {
-        if let What::UpgradeCommand(command) = &mut self.faults.get_mut(&ID)?.what { Some(command) } else { None }
+        self.rollout.command.as_mut()
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use temblor_workloads::plan::Kind;
 
+use super::upgrade_commands::UpgradeCommand;
 use crate::host::text::{and_listed, counted};
 use crate::run::conductor::Conductor;
 use crate::run::node::Stage;
@@ -16,6 +17,8 @@ const STOP_NS: u64 = 10_000_000_000;
 /// How far the changes of the version have got.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Rollout {
+    /// The command before or after the changes, until it has succeeded.
+    pub(super) command: Option<UpgradeCommand>,
     /// The nodes whose version has changed.
     changed: BTreeSet<usize>,
     /// The key of the latest command that has begun the way up or down.
@@ -54,6 +57,7 @@ impl Conductor<'_> {
                 || self.has_daemon_fault(node)
         };
         self.faults.values().any(|active| matches!(active.f, "upgrade" | "downgrade"))
+            || self.rollout.command.is_some()
             || self.next_to_change(kind).is_ok_and(is_busy)
     }
 

@@ -150,7 +150,7 @@ impl Conductor<'_> {
     }
 
     /// Handles the end of a connection. What it had asked for may still happen.
-    pub(crate) fn disconnected(&mut self, now_ns: u64, connection: u64) {
+    pub(in crate::run) fn disconnected(&mut self, now_ns: u64, connection: u64) {
         self.set_time(now_ns);
         if let Some(Process { client, open: Some((f, value)) }) =
             self.scripts.recording.processes.remove(&Err(connection))

@@ -53,7 +53,8 @@ pub(super) enum Suspect {
 pub(super) fn comes_after_points(trial: &Trial<'_>, Recording { recorded, .. }: &Recording) -> bool {
     let points = &recorded.points;
     let inputs = &recorded.inputs[..points.points.last().map_or(0, |point| points.calls[point.call].progress.inputs)];
-    let last_ns = inputs.iter().rev().find_map(|input| if let Input::Event(ns, _) = input { Some(*ns) } else { None });
+    let last_ns =
+        inputs.iter().rev().find(|of| matches!(of.input, Input::Event(_) | Input::JobEnded { .. })).map(|of| of.now_ns);
     let mut ends =
         violations(&trial.execution.verdict).into_iter().map(|(_, of)| of.steps.iter().map(|step| step.time).max());
     ends.all(|end_ns| end_ns > last_ns)

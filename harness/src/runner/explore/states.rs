@@ -7,7 +7,7 @@ use temblor_workloads::plan::{Crash, Plan};
 
 use super::plans::Lineage;
 use crate::executor::processes::{Past, Recorded};
-use crate::run::inputs::CrashReport;
+use crate::run::continuation::CrashReport;
 use crate::testbed::disk::served::{Digest, DiskState, RecordedCall, evidence_of, seed_of};
 
 /// A run whose crash points are known.

@@ -43,7 +43,7 @@ pub(crate) struct Forbidden {
 }
 
 /// A line with such a text.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Hit {
     /// The program.
     pub process: String,

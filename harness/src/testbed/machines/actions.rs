@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use super::blueprint::{Blueprint, Program};
-use super::control::{FLOODED, Response};
+use super::control::{FLOODED, JobId, Response};
 use super::init::{daemon, logged, spawn};
 use crate::host::containment::{begin_session, status_text};
 use crate::testbed::clock::keep_true_clock;
@@ -23,7 +23,7 @@ const OUTPUT_MAX: u64 = 64 << 20;
 
 /// A command that is running.
 pub(super) struct Action {
-    pub fault: u32,
+    pub job: JobId,
     pub pid: Pid,
     log: PathBuf,
     /// Its output, which goes to the log when it has ended: another run of the action may write at the same time.
@@ -34,7 +34,7 @@ pub(super) struct Action {
 
 impl Action {
     /// Starts it; a test has a folder. The error says why that failed.
-    pub fn begin(blueprint: &Blueprint, fault: u32, program: &Program, folder: Option<&Path>) -> Result<Self, String> {
+    pub fn begin(blueprint: &Blueprint, job: JobId, program: &Program, folder: Option<&Path>) -> Result<Self, String> {
         let failed = |error: io::Error| format!("failed to start {}: {error}", program.name);
         let output = tempfile::tempfile_in("/tmp").map_err(failed)?;
         let mut command = if folder.is_some() { logged(program, &output) } else { daemon(blueprint, program, &output) };
@@ -45,7 +45,7 @@ impl Action {
             None => _ = command.process_group(0),
         }
         let pid = spawn(program, keep_true_clock(command))?;
-        Ok(Self { fault, pid, log: blueprint.log(program), output, is_test: folder.is_some(), has_flooded: false })
+        Ok(Self { job, pid, log: blueprint.log(program), output, is_test: folder.is_some(), has_flooded: false })
     }
 
     pub fn kill(&self) {
@@ -67,7 +67,7 @@ impl Action {
             self.kill();
         }
         let status = if self.has_flooded { FLOODED.to_owned() } else { status_text(status) };
-        Response::Ran { fault: self.fault, status: Some(status), output: self.keep_output().unwrap_or_default() }
+        Response::Ran { job: self.job, status: Some(status), output: self.keep_output().unwrap_or_default() }
     }
 
     /// Appends the output to the log, and returns its end.

@@ -30,15 +30,28 @@ pub(crate) const SDK_VARIABLE: &str = "TEMBLOR_SDK";
 /// The status of a command that was ended for its output.
 pub(crate) const FLOODED: &str = "more than 64 MB of output";
 
+/// Who a command on a machine belongs to. Each kind has numbers of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum JobId {
+    Fault(u32),
+    /// A set-up step, by its position in the layout.
+    SetUp(usize),
+    Readiness(u32),
+    /// An execution of a test, or a command of a script.
+    Test(u32),
+    /// The command before or after an upgrade; one runs at a time.
+    Upgrade,
+}
+
 /// A message to the machine.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Run the command of an action.
-    Run { fault: u32, program: Program },
+    Run { job: JobId, program: Program },
     /// Run a test, in this folder and a session of its own. Its end is that of all its processes.
-    Test { fault: u32, program: Program, folder: std::path::PathBuf },
+    Test { job: JobId, program: Program, folder: std::path::PathBuf },
     /// Kill such a command.
-    Cancel { fault: u32 },
+    Cancel { job: JobId },
     /// Send SIGTERM to the daemons. The machine then waits to be killed.
     Terminate { fault: u32 },
     /// Do something to one daemon, while the rest of the machine goes on.
@@ -63,7 +76,7 @@ pub enum DaemonOrder {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     /// The command of an action has ended. Without a status it never started, and the output says why.
-    Ran { fault: u32, status: Option<String>, output: String },
+    Ran { job: JobId, status: Option<String>, output: String },
     /// The daemons have ended with these statuses, or have had their time.
     Terminated { fault: u32, statuses: BTreeMap<String, String>, is_complete: bool },
     /// A daemon has ended, after SIGTERM or by itself. In the second case the machine ends too.

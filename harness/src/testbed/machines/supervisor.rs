@@ -17,7 +17,7 @@ use temblor_checkers::status::crash_signal;
 
 use super::actions::Action;
 use super::blueprint::{Blueprint, Program};
-use super::control::{Channel, DaemonOrder, Request, Response, line};
+use super::control::{Channel, DaemonOrder, JobId, Request, Response, line};
 use super::daemons::{Daemons, parents, send};
 use super::init::start;
 use crate::host::containment::{ANY, Wait, reap, status_text};
@@ -123,10 +123,10 @@ impl<'a> Supervisor<'a> {
         while let Some(end) = memchr::memchr(b'\n', &self.unread) {
             let request: Vec<u8> = self.unread.drain(..=end).collect();
             match serde_json::from_slice(&request)? {
-                Request::Run { fault, program } => self.begin(fault, &program, None)?,
-                Request::Test { fault, program, folder } => self.begin(fault, &program, Some(&folder))?,
-                Request::Cancel { fault } => {
-                    self.actions.iter().filter(|action| action.fault == fault).for_each(Action::kill);
+                Request::Run { job, program } => self.begin(job, &program, None)?,
+                Request::Test { job, program, folder } => self.begin(job, &program, Some(&folder))?,
+                Request::Cancel { job } => {
+                    self.actions.iter().filter(|action| action.job == job).for_each(Action::kill);
                 }
                 Request::Order { fault, daemon, order } => {
                     if let Some(effect) = self.carry_out(fault, &daemon, order)? {
@@ -169,10 +169,10 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Begins the command of an action, or a test in its folder.
-    fn begin(&mut self, fault: u32, program: &Program, folder: Option<&Path>) -> io::Result<()> {
-        match unblocked(|| Action::begin(self.blueprint, fault, program, folder))? {
+    fn begin(&mut self, job: JobId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
+        match unblocked(|| Action::begin(self.blueprint, job, program, folder))? {
             Ok(action) => self.actions.push(action),
-            Err(why) => self.respond(&Response::Ran { fault, status: None, output: why }),
+            Err(why) => self.respond(&Response::Ran { job, status: None, output: why }),
         }
         Ok(())
     }

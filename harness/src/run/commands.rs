@@ -1,0 +1,79 @@
+//! The conductor's only exit: the released [`Order`]s, and what they can't express.
+
+use serde_json::Value;
+use temblor_workloads::plan::Aim;
+
+use super::conductor::Conductor;
+use super::inputs::Input;
+use super::order::{Admin, Order};
+use crate::testbed::machines::control::JobId;
+
+/// Something for the ground to do.
+#[derive(Debug)]
+pub(crate) enum Command {
+    /// An order, with the aim of its fault.
+    Order(Order, Option<Box<Aim>>),
+    /// Start or cancel a job on the machine of a node.
+    Job { job: JobId, node: usize, admin: Admin },
+    /// Answer a script, once all orders and their consequences are carried out.
+    Reply { connection: u64, line: Value },
+    /// Tell the person who follows the run.
+    News(String),
+}
+
+/// The commands that the ground has not taken yet.
+#[derive(Debug, Default)]
+pub(super) struct Outbox(Vec<Command>);
+
+impl From<Order> for Command {
+    fn from(order: Order) -> Self {
+        Self::Order(order, None)
+    }
+}
+
+impl Command {
+    pub fn into_order(self) -> Option<Order> {
+        if let Self::Order(order, _) = self { Some(order) } else { None }
+    }
+}
+
+impl Outbox {
+    pub fn push(&mut self, command: impl Into<Command>) {
+        self.0.push(command.into());
+    }
+
+    pub fn extend(&mut self, orders: impl IntoIterator<Item = Order>) {
+        self.0.extend(orders.into_iter().map(Command::from));
+    }
+
+    /// The orders among them.
+    pub fn iter(&self) -> impl Iterator<Item = &Order> {
+        self.0.iter().filter_map(|command| if let Command::Order(order, _) = command { Some(order) } else { None })
+    }
+}
+
+impl Conductor<'_> {
+    /// The orders for the ground. Their causes have already been written.
+    pub fn orders(&mut self) -> Vec<Order> {
+        // Only descriptions have jobs and scripts, and no public function gives a conductor one.
+        self.commands().into_iter().filter_map(Command::into_order).collect()
+    }
+
+    /// The commands for the ground. Their causes have already been written.
+    pub(crate) fn commands(&mut self) -> Vec<Command> {
+        self.apply(self.now_ns, Input::Dispatch);
+        self.recorder.write();
+        let mut commands = std::mem::take(&mut self.orders.0);
+        for command in &mut commands {
+            if let Command::Order(order, aim) = command
+                && let Order::Disturb { fault, .. }
+                | Order::Reset { fault, .. }
+                | Order::Damage { fault, .. }
+                | Order::Degrade { fault, .. } = order
+            {
+                *aim = self.planned(*fault).and_then(|fault| fault.on.clone()).map(Box::new);
+            }
+        }
+        commands
+    }
+}

@@ -1,0 +1,59 @@
+//! Jobs are the commands that machines run for the conductor. Their ids say who gets their outcomes and timers.
+
+use std::collections::BTreeMap;
+
+use super::commands::Command;
+use super::conductor::Conductor;
+use super::order::{Admin, Outcome};
+use crate::testbed::machines::control::JobId;
+
+/// When each job needs attention again, in ns. Unlike the schedule, they outlive the main phase.
+#[derive(Debug, Default)]
+pub(super) struct JobTimers(BTreeMap<JobId, u64>);
+
+impl JobTimers {
+    pub fn set(&mut self, job: JobId, at_ns: u64) {
+        self.0.insert(job, at_ns);
+    }
+
+    pub fn next_ns(&self) -> Option<u64> {
+        self.0.values().copied().min()
+    }
+
+    fn pop(&mut self, now_ns: u64) -> Option<JobId> {
+        let (&job, _) = self.0.iter().find(|(_, at_ns)| **at_ns <= now_ns)?;
+        self.0.remove(&job).map(|_| job)
+    }
+}
+
+impl Conductor<'_> {
+    /// Starts or cancels a job.
+    pub(super) fn order_job(&mut self, job: JobId, node: usize, admin: Admin) {
+        self.orders.push(Command::Job { job, node, admin });
+    }
+
+    pub(super) fn job_ended(&mut self, now_ns: u64, job: JobId, outcome: Outcome) {
+        self.set_time(now_ns);
+        match job {
+            JobId::Fault(id) => self.administered(id, outcome),
+            JobId::SetUp(step) => self.attempted(step, &outcome),
+            JobId::Readiness(check) => self.checked_readiness(check, &outcome),
+            JobId::Test(execution) => self.executed(execution, &outcome),
+            JobId::Upgrade => self.upgrade_command_ended(&outcome),
+        }
+        self.advance_start();
+        self.serve();
+    }
+
+    /// Handles one timer that is due. Returns whether there was one.
+    pub(super) fn wake_job(&mut self) -> bool {
+        let Some(job) = self.job_timers.pop(self.now_ns) else { return false };
+        match job {
+            JobId::SetUp(_) => self.advance_start(),
+            JobId::Upgrade => self.turn_upgrade_command(),
+            JobId::Fault(_) | JobId::Readiness(_) | JobId::Test(_) => unreachable!("{job:?} sets no timer"),
+        }
+        self.serve();
+        true
+    }
+}
