@@ -162,7 +162,10 @@ impl Cell {
 
     /// The nodes of the run with this seed.
     pub(super) fn nodes_of(&self, seed: u64) -> Vec<String> {
-        self.system.node_names(self.size(seed))
+        match &self.system.search {
+            Some(search) if !search.table.node_names.is_empty() => search.table.node_names.clone(),
+            _ => self.system.node_names(self.size(seed)),
+        }
     }
 
     /// The number of nodes in the run with this seed.

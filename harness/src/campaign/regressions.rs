@@ -95,7 +95,7 @@ impl Regression {
             shape: shape.to_owned(),
             sentence: sentence.to_owned(),
             executor: executor.name().to_owned(),
-            judged_by: Options::default(),
+            judged_by: super::search::options(cell),
             bug: cell.system.bug().map(str::to_owned),
             node: cell.foreign.as_ref().map(|node| node.seen_from(base)),
             program: hash_of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),

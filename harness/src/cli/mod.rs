@@ -260,15 +260,17 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     let is_searchable = |name: &str| {
         command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
     };
-    let Some((_, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
+    let Some((verb, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
         let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
         let system = system.map(of_nodes::SystemFlags::of).unwrap_or_default();
         let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| of_nodes::is_set(flags, "images"));
         let exports_markdown = matches.subcommand_matches("export").is_some_and(of_reports::is_markdown);
         return Ok(Asked::Verb(Box::new(cli), Flags { system, prunes_images, exports_markdown, ..Flags::default() }));
     };
-    let has_rate = flags.value_source("rate") == Some(ValueSource::CommandLine);
-    let search = SearchArgs { has_rate, ..SearchArgs::from_arg_matches(flags)? };
+    let known = command.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
+    let typed = known.filter(|flag| flags.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));
+    let typed = typed.filter_map(clap::Arg::get_long).map(str::to_owned).collect();
+    let search = SearchArgs { typed, ..SearchArgs::from_arg_matches(flags)? };
     Ok(Asked::Verb(Box::new(cli), Flags { search, ..Flags::default() }))
 }
 

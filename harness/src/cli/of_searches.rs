@@ -1,5 +1,6 @@
 //! The arguments of `run` and `test` for many runs at once, which [`super::RunArgs`] lacks.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -33,7 +34,7 @@ pub(crate) struct SearchArgs {
     /// Allow the folder's program to start, even if you have never run it from here
     #[arg(long, requires = "resume")]
     pub trust: bool,
-    /// Whether the command line has `--rate`.
+    /// The long names of the flags that the user typed, as opposed to defaults.
     #[arg(skip)]
-    pub has_rate: bool,
+    pub typed: BTreeSet<String>,
 }

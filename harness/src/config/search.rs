@@ -1,11 +1,13 @@
 //! What a user says about a search: the tables `[search]` and `explore` of a campaign, and the failures that are expected.
 
 use serde::Deserialize;
+use temblor_workloads::draw::Latency;
 use temblor_workloads::plan::Profile;
 use toml::Spanned;
 
 use super::diagnostic::Mistake;
 use super::durations::deserialize_some;
+use super::options::Concurrency;
 
 /// The table `[search]`.
 #[derive(Clone, Debug, Deserialize)]
@@ -25,12 +27,20 @@ pub(crate) struct SearchTable {
     pub min_txn_length: Option<std::num::NonZeroU8>,
     pub max_txn_length: Option<std::num::NonZeroU8>,
     pub max_writes_per_key: Option<std::num::NonZeroU32>,
+    /// What `test` adds to those.
+    pub node_names: Vec<String>,
+    pub latency_dist: Latency,
+    pub requests: Option<u32>,
+    pub blind_writes: bool,
+    pub maelstrom: bool,
 }
 
 /// The search of one combination: the table, and what its scenario leaves open.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     pub table: SearchTable,
+    /// It may depend on the size of each run.
+    pub concurrency: Option<Concurrency>,
     pub varies_rate: bool,
     pub varies_length: bool,
     pub varies_latency: bool,
@@ -73,6 +83,11 @@ impl Default for SearchTable {
             min_txn_length: None,
             max_txn_length: None,
             max_writes_per_key: None,
+            node_names: Vec::new(),
+            latency_dist: Latency::Constant,
+            requests: None,
+            blind_writes: false,
+            maelstrom: false,
         }
     }
 }

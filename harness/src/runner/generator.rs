@@ -20,6 +20,7 @@ use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
 use crate::host::terminal::note;
 use crate::host::text::{seconds, suggested, wrap};
+use crate::run::envelope::is_client_or_service;
 use crate::runner::trial::Trials;
 use crate::systems::System;
 use crate::systems::daemons::bundled;
@@ -129,13 +130,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         choose_disk(&mut plan, args);
         if args.may_miss {
             plan.maelstrom = true;
-            // Maelstrom has none of these, so none of its command lines comes to depend on them.
-            let is_of_machines = |name: &str| {
-                FAULTS
-                    .iter()
-                    .any(|fault| fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk"))
-            };
-            plan.requested.retain(|name| is_of_machines(Aim::split(name).0));
+            plan.requested.retain(|name| is_beyond_maelstrom(name));
         }
         Ok(plan)
     };
@@ -152,6 +147,25 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         }
     }
     Ok(plan)
+}
+
+/// Whether Maelstrom lacks this fault or class. Only those must have an effect under its rules: none of its command lines names one.
+pub(crate) fn is_beyond_maelstrom(requested: &str) -> bool {
+    let (name, _) = Aim::split(requested);
+    FAULTS.iter().any(|fault| fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk"))
+}
+
+/// Checks the names that a user has given the nodes.
+pub(crate) fn check_names(names: &[String]) -> Result<(), String> {
+    for (at, name) in names.iter().enumerate() {
+        let is_taken =
+            names[..at].contains(name) || is_client_or_service(name) || ["observer", "nemesis"].contains(&&**name);
+        if is_taken || name.contains('/') || ["", ".", ".."].contains(&&**name) {
+            let why = if is_taken { "it is taken" } else { "it must be a file name" };
+            return Err(format!("{name:?} can't be a node's name: {why}"));
+        }
+    }
+    Ok(())
 }
 
 /// The system with the transactions that the command line asks for.

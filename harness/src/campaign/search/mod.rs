@@ -23,6 +23,7 @@ use super::definition::Definition;
 use super::file::{LaterKeys, Mistake, Scenario};
 use super::folder::{self, CampaignFolder};
 use super::record::RunLine;
+use crate::config::options::parse_concurrency;
 use crate::config::search::Search;
 use crate::host::exit::usage;
 use crate::host::files::{read_text, replace};
@@ -86,14 +87,38 @@ pub(super) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     if shape.length_min.zip(shape.length_max).is_some_and(|(least, most)| least > most) {
         return Err(Mistake::at(spanned, "min-txn-length is more than max-txn-length"));
     }
+    shape.blind_writes = table.blind_writes;
+    (cell.wishes.latency, cell.wishes.requests) = (table.latency_dist, table.requests.map(u64::from));
+    name_nodes(cell, &table.node_names, scenario).map_err(|why| Mistake::at(spanned, why))?;
     cell.system = cell.system.clone().with_transactions(shape);
     cell.launch.in_machines |= table.machines;
-    let (varies_rate, varies_length, varies_latency) =
-        (scenario.rate.is_none(), scenario.time_limit.is_none(), scenario.latency.is_none());
-    cell.system.search = Some(Search { table, varies_rate, varies_length, varies_latency });
+    let (varies_rate, varies_length, varies_latency) = (
+        scenario.rate.is_none() && table.requests.is_none(),
+        scenario.time_limit.is_none(),
+        scenario.latency.is_none(),
+    );
+    let concurrency = scenario.concurrency.as_ref().and_then(|text| parse_concurrency(text.get_ref()).ok());
+    cell.system.search = Some(Search { table, concurrency, varies_rate, varies_length, varies_latency });
+    if cell.wishes.requests.is_some() || !spanned.get_ref().node_names.is_empty() {
+        cell.plan(0, 0).map_err(|error| Mistake::at(spanned, error.to_string()))?;
+    }
     let is_own = cell.system.real().is_some_and(|real| !real.description.workload.is_empty());
     let judge = temblor_checkers::judge::Judge::new(None, &options(cell));
     judge.err().filter(|_| !is_own).map_or(Ok(()), |error| Err(Mistake::at(spanned, error.to_string())))
+}
+
+/// Gives a combination as many nodes as there are names, if there are any.
+fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<(), String> {
+    let count = match names.len() {
+        0 => return Ok(()),
+        count @ ..=128 => count as u16,
+        count => return Err(format!("node-names has {count} names; a cluster has at most 128 nodes")),
+    };
+    if !scenario.nodes.is_empty() && cell.nodes != (count..=count) {
+        return Err(format!("node-names has {count} names, but a scenario has {}", cell.sizes()));
+    }
+    cell.nodes = count..=count;
+    generator::check_names(names)
 }
 
 /// How the runs of a combination are judged.
@@ -208,5 +233,6 @@ fn effects(cell: &Cell, plan: &Plan, observed: &Observed, line: &RunLine) -> BTr
         };
         (name.clone(), meant.filter(has_effect).count() as u64)
     };
-    cell.faults.iter().filter(|name| !name.starts_with("all") && *name != "none").map(count).collect()
+    let named = cell.faults.iter().filter(|name| !name.starts_with("all") && *name != "none");
+    named.filter(|name| !plan.maelstrom || generator::is_beyond_maelstrom(name)).map(count).collect()
 }

@@ -114,7 +114,8 @@ fn shortest_us(patience_us: u64, cell: &Cell) -> u64 {
 /// A plan with the settings of its combination. The search as a whole has to have each named fault, not each run.
 fn finished(cell: &Cell, search: &Search, mut plan: Plan) -> Plan {
     plan.topology = cell.topology;
-    plan.limit_clients(cell.clients_max);
+    plan.limit_clients(search.concurrency.map(|clients| clients.of(cell.system.main_size(&plan.nodes))));
+    plan.maelstrom |= search.table.maelstrom;
     plan.settle_us = search.table.settle.or(plan.settle_us);
     if let Some(profile) = search.table.disk {
         plan.surroundings.disk.get_or_insert_default().profile = profile;

@@ -102,7 +102,9 @@ fn in_virtual_time(
     let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
     let mut recorded = Vec::new();
     let history = History::open(&past.folder)?;
-    let trials = Trials::new(subject, executor, folder.path())?.judged_by(history.options()?);
+    let trials = Trials::new(subject, executor, folder.path())?
+        .with_init_timeout(past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US))
+        .judged_by(history.options()?);
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
     let first = trials.run(&past.plan)?.facts.history;
@@ -293,7 +295,9 @@ fn frame_by_frame(
     let path = past.folder.join(CONCRETE);
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))?;
     let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
-    let trials = Trials::new(subject, executor, folder.path())?.judged_by(options(&args.judge)?);
+    let trials = Trials::new(subject, executor, folder.path())?
+        .with_init_timeout(past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US))
+        .judged_by(options(&args.judge)?);
     let trial = trials.run(&plan)?;
     output.verdict(&trial.verdict);
     output.fact("reproduced", first_failure(&verdict) == first_failure(&trial.verdict));

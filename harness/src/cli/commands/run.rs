@@ -61,6 +61,9 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.machines && args.executor != Executor::Processes {
         return Err(usage("--machines needs --executor processes".to_owned()));
     }
+    if args.log_stderr && args.executor != Executor::Processes {
+        note("--log-stderr has no effect: it needs --executor processes");
+    }
     let system = system(args)?;
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;

@@ -21,7 +21,6 @@ use crate::config::transactions::TransactionArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{PLAN_MAX, read_named};
 use crate::host::text::{suggested, wrap};
-use crate::run::envelope::is_client_or_service;
 use crate::runner::generator;
 use crate::systems::System;
 
@@ -34,9 +33,6 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     let mut run = as_run(args);
     if many.resume.is_some() {
         return run::run(&run, many);
-    }
-    if many.time.is_some() && args.availability.is_some() {
-        return Err(usage("a search can't judge --availability; use --runs instead of --for".to_owned()));
     }
     if args.rest.has_bare_word && is_algorithm(&run) {
         run.system.algorithm = run.bin_args.remove(0);
@@ -66,9 +62,7 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
     args.rest.notes.iter().for_each(|text| remark(text));
     faults::fit(args, &system, &mut run.wishes).iter().for_each(|text| remark(text));
     let exit = run::run(&run, many)?;
-    if many.time.is_none() {
-        faults::report_none(&run, &system, exit)?;
-    }
+    faults::report_none(&run, &system, exit)?;
     Ok(exit)
 }
 
@@ -207,14 +201,7 @@ fn name_nodes(args: &TestArgs, wishes: &mut WishArgs) -> Result<()> {
             return Err(usage(format!("{} must name 1 to 128 nodes", path.display())));
         }
     }
-    for (at, name) in names.iter().enumerate() {
-        let is_taken =
-            names[..at].contains(name) || is_client_or_service(name) || ["observer", "nemesis"].contains(&&**name);
-        if is_taken || name.contains('/') || ["", ".", ".."].contains(&&**name) {
-            let why = if is_taken { "it is taken" } else { "it must be a file name" };
-            return Err(usage(format!("{name:?} can't be a node's name: {why}")));
-        }
-    }
+    generator::check_names(&names).map_err(usage)?;
     match wishes.nodes {
         _ if names.is_empty() => {}
         Some(_) => remark("the names of the nodes have no effect: their number overrides them"),
