@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf, absolute};
 /// # Errors
 /// The current folder is gone.
 pub fn seen_from(folder: &Path, path: &Path) -> io::Result<PathBuf> {
-    let (folder, path) = (without_detours(folder)?, without_detours(path)?);
+    let (folder, path) = (normalized(&absolute(folder)?), normalized(&absolute(path)?));
     let shared = folder.iter().zip(path.iter()).take_while(|(one, other)| one == other).count();
     let up = folder.iter().skip(shared).map(|_| OsStr::new(".."));
     Ok(up.chain(path.iter().skip(shared)).collect())
@@ -26,16 +26,17 @@ pub fn system_seen_from(other: &Path, folder: &Path, name: &str) -> io::Result<S
     }
 }
 
-/// The absolute path without `..`.
-fn without_detours(path: &Path) -> io::Result<PathBuf> {
+/// A path without `.` and `..`, whatever links it has. `..` never leads above its beginning.
+pub(crate) fn normalized(path: &Path) -> PathBuf {
     let mut plain = PathBuf::new();
-    for part in absolute(path)?.components() {
+    for part in path.components() {
         match part {
             Component::ParentDir => drop(plain.pop()),
+            Component::CurDir => {}
             part => plain.push(part),
         }
     }
-    Ok(plain)
+    plain
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ fn is_variable(word: &str) -> bool {
     word.contains(|c: char| c.is_ascii_digit()) || DATES.contains(&word) || is_random || is_hexadecimal
 }
 
-/// Whether a part of the line fits the pattern.
+/// Whether a part of the line fits the pattern. Unlike a wildcard for files, it takes linear time, and `?` is literal.
 pub(crate) fn contains(line: &str, pattern: &str) -> bool {
     pattern.split('*').try_fold(line, |rest, part| Some(&rest[rest.find(part)? + part.len()..])).is_some()
 }

@@ -20,6 +20,7 @@ use temblor_checkers::own::{Answer, OwnChecker};
 use tempfile::NamedTempFile;
 
 use crate::host::files::open_regular;
+use crate::host::programs;
 use crate::host::text::{abridged, harmless, quoted, quoted_path};
 use crate::host::trusted;
 
@@ -128,9 +129,14 @@ impl<'a> Program<'a> {
     /// The file that a word of the command names. The program is also looked up in `PATH`.
     fn file(&self, name: &str) -> Option<PathBuf> {
         let is_searched = self.checker.command.first().is_some_and(|program| program == name) && !name.contains('/');
-        let path = if is_searched { std::env::var_os("PATH")? } else { "".into() };
-        let mut files = std::env::split_paths(&path).map(|folder| self.folder.join(folder).join(self.filled(name)));
-        files.find(|file| file.is_file())
+        if !is_searched {
+            return Some(self.folder.join(self.filled(name))).filter(|file| file.is_file());
+        }
+        // The checker starts in its folder, so relative entries count from there.
+        let path = std::env::var_os("PATH")?;
+        let path =
+            std::env::join_paths(std::env::split_paths(&path).map(|entry| self.folder.join(entry))).unwrap_or(path);
+        programs::file_in(self.filled(name).as_ref(), &path)
     }
 
     fn hash(&self, name: &str) -> Result<String, String> {

@@ -8,6 +8,7 @@ use anyhow::Result;
 use super::System;
 use crate::config::node_command::NodeCommand;
 use crate::host::exit::usage;
+use crate::host::programs;
 use crate::host::text::quoted_path;
 use crate::systems::launch::Launch;
 
@@ -40,9 +41,7 @@ pub fn launch(NodeCommand { bin, args, env, .. }: &NodeCommand) -> Result<Launch
 pub fn searched(program: &Path) -> PathBuf {
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let is_name = program.components().count() == 1 && !program.exists();
-    let found =
-        is_name.then(|| std::env::split_paths(&folders).map(|folder| folder.join(program))).into_iter().flatten();
-    found.into_iter().find(|path| path.is_file()).unwrap_or_else(|| program.to_owned())
+    is_name.then(|| programs::file_in(program, &folders)).flatten().unwrap_or_else(|| program.to_owned())
 }
 
 /// The same for a program that has to start.

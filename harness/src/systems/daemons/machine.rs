@@ -14,6 +14,7 @@ use super::roles::{MemberCommands, Role};
 use super::site::{Life, Site, Written};
 use super::words::Words;
 use super::{Claims, MemberView, Real};
+use crate::host::wildcard::Wildcard;
 use crate::testbed::machines::{Blueprint, EXITED, Program, address, seen_inside};
 
 /// The folder of daemons that are not in the usual `PATH`.
@@ -259,7 +260,7 @@ impl Real {
     /// The user's variables that must not reach its programs. No machine can reach a proxy.
     pub(crate) fn unset(&self) -> Vec<OsString> {
         let is_unset = |name: &str| {
-            let matches = |text: &String| text.strip_suffix('*').map_or(name == text, |first| name.starts_with(first));
+            let matches = |text: &String| Wildcard::new(text).matches(name);
             PROXIES.contains(&&*name.to_lowercase()) || self.description.unset.iter().any(matches)
         };
         env::vars_os().map(|(name, _)| name).filter(|name| is_unset(&name.to_string_lossy())).collect()

@@ -1,7 +1,6 @@
 //! The programs of a real system: where they are, whether they can start, and which files take their places for another version.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -16,6 +15,7 @@ use super::roles::Role;
 use super::words::Words;
 use super::{Real, catalogue};
 use crate::host::exit::usage;
+use crate::host::programs::file_in;
 use crate::host::text::{quoted_path, suggested};
 
 /// The part of a script that is read, in bytes.
@@ -263,7 +263,7 @@ pub(super) fn file_name(program: &str) -> &str {
 
 /// A file by its absolute path, or by its name as in a shell.
 fn search(name: &str, environment: &BTreeMap<String, String>) -> Option<PathBuf> {
-    env::split_paths(environment.get("PATH")?).map(|folder| folder.join(name)).find(|file| file.is_file())
+    file_in(name.as_ref(), environment.get("PATH")?.as_ref())
 }
 
 /// The program `other` beside the file that replaces `name`. If redis-server becomes valkey-server, redis-sentinel becomes

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::Real;
 use super::identity::output_of;
+use crate::host::programs;
 
 /// Prints the interpreter, and the folder of each module in its arguments. It imports none of them.
 const PROBE: &str = "import sys
@@ -46,9 +47,10 @@ impl Real {
     fn python(&self) -> Option<&Python> {
         let find = || {
             let path = self.adapter_environment().remove("PATH")?;
-            let (folders, mut tried) = (env::split_paths(&path).chain([OF_SYSTEM.into()]), BTreeSet::new());
-            let programs = folders.filter_map(|folder| Some(folder.canonicalize().ok()?.join("python3")));
-            programs.filter(|program| program.is_file() && tried.insert(program.clone())).find_map(|of| self.probe(&of))
+            let (found, mut tried) =
+                (programs::all_in("python3".as_ref(), format!("{path}:{OF_SYSTEM}").as_ref()), BTreeSet::new());
+            let programs = found.iter().filter_map(|file| Some(file.parent()?.canonicalize().ok()?.join("python3")));
+            programs.filter(|program| tried.insert(program.clone())).find_map(|of| self.probe(&of))
         };
         self.python.get_or_init(|| if self.description.python_modules.is_empty() { None } else { find() }).as_ref()
     }

@@ -16,6 +16,7 @@ use super::roles::Which;
 use super::site::{Site, Written};
 use super::{Description, MemberView, Membership, Real};
 use crate::config::diagnostic::Mistake;
+use crate::host::programs;
 use crate::systems::launch::Launch;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE};
 use crate::testbed::machines::{Program, address, seen_inside};
@@ -259,7 +260,7 @@ impl Real {
     /// Whether a script can start this program.
     pub(crate) fn can_find(&self, program: &str) -> bool {
         let path = self.adapter_environment().remove("PATH").filter(|_| !program.contains('/')).unwrap_or_default();
-        program == "temblor" || std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
+        program == "temblor" || programs::file_in(program.as_ref(), path.as_ref()).is_some()
     }
 
     /// The tests of the run with this seed.

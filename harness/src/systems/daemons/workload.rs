@@ -18,6 +18,7 @@ use super::layout::RequestLayout;
 use super::words::{in_braces, is_known};
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
+use crate::host::programs;
 use crate::host::text::suggested;
 use crate::store::checker::{HERE, HISTORY, LIMIT_MAX_US, Program};
 use request::Request;
@@ -220,9 +221,7 @@ impl Real {
         checker.folder = self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
         checker.command.clone_from(own.check.get_ref());
         // A stored run has no description, so it must know a program from `path` or the adapter's `venv`.
-        let found = |path: &str| {
-            env::split_paths(path).map(|folder| folder.join(&checker.command[0])).find(|file| file.is_file())
-        };
+        let found = |path: &str| programs::file_in(checker.command[0].as_ref(), path.as_ref());
         let (special, usual) =
             (found(&self.adapter_environment()["PATH"]), found(&env::var("PATH").unwrap_or_default()));
         if let Some(file) = special.filter(|file| Some(file) != usual.as_ref()) {

@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result};
 
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, open_regular, read_text};
+use crate::host::paths::normalized;
 use crate::host::size::shown;
 use crate::store::manifest::{FORMAT, Manifest};
 
@@ -223,18 +224,6 @@ fn looks_secret(path: &Path) -> bool {
 
 fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
-}
-
-/// A path without `.` and `..`.
-fn normal(path: &Path) -> PathBuf {
-    let mut result = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(result.pop()),
-            part => result.push(part),
-        }
-    }
-    result
 }
 
 /// The nearest folder that has both.

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use super::{Omission, Sources, normal, text_of};
+use super::{Omission, Sources, normalized, text_of};
+use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
 /// The keys whose texts are no paths of the host.
@@ -71,8 +72,8 @@ impl Sources {
         texts.into_iter().for_each(|(purpose, text)| self.add_text(text, purpose));
         for (words, folder, is_test) in commands {
             let folder = self.home.join(folder.unwrap_or(HERE).replace(HERE, &self.home.to_string_lossy()));
-            if self.folders.contains(&normal(&folder)) {
-                self.add_command(&words, &normal(&folder), is_test);
+            if self.folders.contains(&normalized(&folder)) {
+                self.add_command(&words, &normalized(&folder), is_test);
             }
         }
     }
@@ -83,7 +84,7 @@ impl Sources {
             Vec::from_iter(command.iter().flat_map(|word| word.split(|c| DELIMITERS.contains(c)).chain([&**word])));
         let mut has_named = false;
         for word in words.iter().filter(|word| !word.is_empty()) {
-            let path = normal(&folder.join(word.replace(HERE, &self.home.to_string_lossy())));
+            let path = normalized(&folder.join(word.replace(HERE, &self.home.to_string_lossy())));
             // `test` in `go test` is no folder, and neither is a program in PATH a file.
             let is_verb = command.iter().take(2).any(|first| first == word) && ["test", "run"].contains(word);
             let is_searched = command.first().is_some_and(|first| first == word) && !word.contains('/');
@@ -103,7 +104,7 @@ impl Sources {
         // Only Python's runners make do with the files that they are given.
         let needed = RUNNERS.iter().skip(usize::from(has_named)).filter(|(names, _)| is_test && runs(names));
         for (_, patterns) in needed {
-            self.add_tree(folder, &|name| patterns.iter().any(|pattern| fits(pattern, name)));
+            self.add_tree(folder, &|name| patterns.iter().any(|pattern| Wildcard::new(pattern).matches(name)));
         }
     }
 
@@ -131,7 +132,7 @@ impl Sources {
                 }
                 let is_moved = self.add_path(&path, purpose) || self.omitted.get(&path) == Some(&Omission::Program);
                 if is_absolute && (is_moved || purpose == Use::Environment && path.starts_with(&self.home)) {
-                    self.absolute.insert(written.to_owned(), normal(Path::new(written)));
+                    self.absolute.insert(written.to_owned(), normalized(Path::new(written)));
                 }
             }
         }
@@ -139,15 +140,16 @@ impl Sources {
 
     /// The paths that exist for one that may have a word such as `{name}` in its last part; `None` if there are none.
     fn matches(&self, written: &str) -> Option<Vec<PathBuf>> {
-        let path = normal(Path::new(&written.replace(HERE, &self.home.to_string_lossy())));
+        let path = normalized(Path::new(&written.replace(HERE, &self.home.to_string_lossy())));
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some(((before, _), (_, after))) = name.split_once('{').zip(name.rsplit_once('}')) else {
             return path.exists().then(|| vec![path]);
         };
         let entries = path.parent()?.read_dir().ok()?.flatten();
         let pattern = format!("{before}*{after}");
-        let found =
-            entries.filter(|entry| fits(&pattern, &entry.file_name().to_string_lossy())).map(|entry| entry.path());
+        let found = entries
+            .filter(|entry| Wildcard::new(&pattern).matches(&entry.file_name().to_string_lossy()))
+            .map(|entry| entry.path());
         Some(Vec::from_iter(found.filter(|path| path.is_file()))).filter(|found| pattern != "*" && !found.is_empty())
     }
 
@@ -217,10 +219,4 @@ fn gather<'a>(
         }
         keys.pop();
     }
-}
-
-/// Whether a name fits a pattern with at most one `*`.
-fn fits(pattern: &str, name: &str) -> bool {
-    let Some((before, after)) = pattern.split_once('*') else { return pattern == name };
-    name.strip_prefix(before).is_some_and(|rest| rest.ends_with(after))
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::{Sources, normal, text_of};
+use super::{Sources, normalized, text_of};
 
 /// The words of a line that imports, in languages other than Python, and what a module's name lacks of its file's.
 const IMPORTS: [&str; 4] = ["import", "require", "from", "load"];
@@ -40,7 +40,7 @@ impl Sources {
             let joined = joined.map(|(from, to)| parts[from..=to].join("/")).filter(|name| !name.starts_with('/'));
             names.extend(joined.filter(|name| name.contains('.') && name.len() < 256));
             if OWN_FOLDER.iter().any(|word| line.contains(word)) && !parts.is_empty() {
-                folders.insert(normal(&folder.join(parts.join("/"))));
+                folders.insert(normalized(&folder.join(parts.join("/"))));
             }
             // What follows a variable, as in "$dir/lib.sh", counts from the script's folder.
             let words = words.flat_map(|word| [word, word.split_once('/').map_or(word, |(_, rest)| rest)]);
@@ -54,7 +54,7 @@ impl Sources {
             self.add_tree(below, &|_| true);
         }
         let places = self.places(folder);
-        let files = names.iter().flat_map(|name| places.iter().map(move |place| normal(&place.join(name))));
+        let files = names.iter().flat_map(|name| places.iter().map(move |place| normalized(&place.join(name))));
         // A compiled program that nothing names is probably the system's.
         let found = Vec::from_iter(
             files.filter(|path| path.is_file() && (text_of(path).is_some() || path.extension().is_some())),

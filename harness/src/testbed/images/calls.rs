@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::containment::{end_with_parent, status_text};
 use crate::host::info::is_temblor;
+use crate::host::programs;
 use crate::host::text::abridged;
 use crate::testbed::machines::control::line;
 
@@ -73,8 +74,7 @@ impl Call {
 
 /// Starts the helper, if this user may need it. Call this on the main thread, before the containment.
 pub(crate) fn start_helper() {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let has_engine = || std::env::split_paths(&path).any(|of| of.join("docker").exists() || of.join("podman").exists());
+    let has_engine = || ["docker", "podman"].into_iter().any(|name| programs::find(name).is_some());
     let start = || -> io::Result<UnixStream> {
         let ((ours, theirs), mut command) = (UnixStream::pair()?, Command::new(std::env::current_exe()?));
         end_with_parent(command.arg(VERB).stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null()));

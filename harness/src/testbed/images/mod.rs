@@ -19,6 +19,7 @@ mod trial;
 mod unpack;
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -87,8 +88,12 @@ impl Image {
         let first = self.config.entrypoint.iter().chain(&self.config.command).next();
         let beside = first.and_then(|program| Some(program.rsplit_once('/')?.0));
         let folders = self.config.environment["PATH"].split(':').chain(beside).chain([""]);
-        let mut paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
-        paths.find(|path| path.starts_with('/') && self.find(path).is_some_and(|file| file.is_file()))
+        let paths = folders.map(|folder| format!("{}/{name}", folder.trim_end_matches('/')));
+        let files = paths
+            .filter(|path| path.starts_with('/'))
+            .filter_map(|path| Some((self.find(&path)?.metadata().ok()?, path)));
+        // An executable one wins. Links lead within the image, so the host's lookup can't be used.
+        files.filter(|(file, _)| file.is_file()).min_by_key(|(file, _)| file.mode() & 0o111 == 0).map(|(_, path)| path)
     }
 
     /// What it is, for `run.json`. The digests of manifests change on the way through an archive, but these don't.

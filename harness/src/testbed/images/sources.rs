@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -14,6 +14,7 @@ use super::config::{ARCHITECTURE, Config, hexadecimal, is_sha256};
 use super::tree::resolve;
 use super::unpack::{HEADER_MAX, Limits, Rationed};
 use crate::host::files::open_regular;
+use crate::host::paths::normalized;
 use crate::host::text::listed;
 use crate::store::history::{FromStart, is_packed, unpacked};
 
@@ -224,13 +225,5 @@ fn several(images: &[&Value]) -> String {
 
 /// A name within an archive, without `.` and `..`.
 fn cleaned(name: &Path) -> PathBuf {
-    let mut path = PathBuf::new();
-    for part in name.components() {
-        match part {
-            Component::Normal(part) => path.push(part),
-            Component::ParentDir => _ = path.pop(),
-            _ => {}
-        }
-    }
-    path
+    normalized(name.strip_prefix("/").unwrap_or(name))
 }

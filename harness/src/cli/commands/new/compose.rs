@@ -77,7 +77,7 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
 /// Refuses a single word that is no program, since it was meant as a service.
 fn check_command(test: &str, project: &Project) -> Result<(), String> {
     let is_word = test.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-    if !is_word || resolve::program(test).is_some() {
+    if !is_word || crate::host::programs::find(test).is_some() {
         return Ok(());
     }
     let meant = suggested(test, project.services.iter().map(|service| &*service.name));

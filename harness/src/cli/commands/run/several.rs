@@ -140,8 +140,13 @@ impl Runs<'_> {
             }
             note_reached("reached in all", self.reached.as_ref());
             // Only a search has faults during the first start.
-            let lines = reached::expected(self.reached.as_ref());
-            lines.iter().filter(|line| !line.ends_with("not occur: first-start")).for_each(|line| note(&wrap(line, 2)));
+            let mut met = self.reached.clone().unwrap_or_default();
+            for entry in self.subject.system.expected_failures() {
+                if entry.shape.as_deref() == Some("first-start") && met.expected.get(&entry.label()) == Some(&0) {
+                    met.expected.remove(&entry.label());
+                }
+            }
+            reached::expected(Some(&met)).iter().for_each(|line| note(&wrap(line, 2)));
         }
         // The first violation, or what to do next.
         match self.shown.filter(|_| is_brief) {

@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
-use regex_lite::Regex;
 use serde_json::{Value, json};
 use temblor_workloads::plan::{Call, IoPoint, Kind};
 use temblor_workloads::reboot::Write;
 
+use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::faults::NAMED_MAX;
 use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
 
@@ -33,7 +33,7 @@ pub(super) enum Subject {
 
 pub(super) struct Injection {
     pub effect: Effect,
-    pattern: Option<Regex>,
+    pattern: Option<Wildcard>,
     /// The calls that it has met, in all and by file.
     pub calls: u64,
     files: BTreeMap<String, u64>,
@@ -134,14 +134,14 @@ impl Injection {
             }
             _ => unreachable!("this fault does not act on calls"),
         };
-        Self { effect, pattern: pattern.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
+        Self { effect, pattern: pattern.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new() }
     }
 
     /// An error at a single call.
     pub fn once(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
-        Self { effect, pattern: at.file.as_deref().map(glob), calls: 0, files: BTreeMap::new() }
+        Self { effect, pattern: at.file.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new() }
     }
 
     /// The wait of a power failure for a write. It strikes just before that write is synced: then most is at stake, and whatever the
@@ -281,7 +281,7 @@ pub(crate) fn evidence_of(point: &IoPoint, paths: &[String]) -> Value {
 
 impl Trap {
     /// Counts a call if it is of the awaited kind. Returns its paths if it is the awaited one, or a later one.
-    fn count(&mut self, pattern: Option<&Regex>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
+    fn count(&mut self, pattern: Option<&Wildcard>, io: &Io, volume: &Volume) -> Option<Vec<String>> {
         let paths = (io.call == Some(self.point.call)).then(|| io.paths(volume))?;
         if !matches(pattern, &paths) || !self.is_its_file(paths.last()?) {
             return None;
@@ -316,26 +316,16 @@ fn without_numbers(path: &str) -> String {
 
 /// Whether a pattern stands for a path.
 pub(crate) fn is_meant(pattern: &str, path: &str) -> bool {
-    glob(pattern).is_match(path)
+    Wildcard::new(pattern).matches_file(path)
 }
 
-fn matches(pattern: Option<&Regex>, paths: &[String]) -> bool {
-    pattern.is_none_or(|pattern| paths.iter().any(|path| pattern.is_match(path)))
-}
-
-fn glob(pattern: &str) -> Regex {
-    let (start, any) = if pattern.contains('/') { ("^", ".") } else { ("(^|/)", "[^/]") };
-    let pieces = pattern.chars().map(|c| match c {
-        '*' => format!("{any}*"),
-        '?' => any.to_owned(),
-        c => regex_lite::escape(&c.to_string()),
-    });
-    Regex::new(&format!("(?s){start}{}$", pieces.collect::<String>())).expect("it is short, and all else is escaped")
+fn matches(pattern: Option<&Wildcard>, paths: &[String]) -> bool {
+    pattern.is_none_or(|pattern| paths.iter().any(|path| pattern.matches_file(path)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{glob, without_numbers};
+    use super::{Wildcard, without_numbers};
 
     #[test]
     fn a_pattern_is_for_the_name_unless_it_has_a_slash() {
@@ -345,7 +335,7 @@ mod tests {
             ("db/*", [false, true, true, true]),
             ("wal*", [false, false, true, false]),
         ] {
-            assert_eq!(paths.map(|path| glob(pattern).is_match(path)), matching, "{pattern}");
+            assert_eq!(paths.map(|path| Wildcard::new(pattern).matches_file(path)), matching, "{pattern}");
         }
     }
 

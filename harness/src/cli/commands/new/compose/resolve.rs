@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -15,6 +14,7 @@ use serde_json::Value;
 use super::remarks::{Level, Remarks};
 use super::texts::one_line;
 use crate::host::exit::usage;
+use crate::host::programs;
 use crate::host::text::abridged;
 
 /// The largest compose file, before and after it is resolved.
@@ -68,8 +68,9 @@ pub(super) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks)
     }
     let file = absolute(from)?;
     let ways = [("docker", &["compose"][..]), ("docker-compose", &[])].into_iter();
-    let mut ways = ways
-        .filter_map(|(name, verb)| Some(Compose { program: program(name)?, verb, file: &file, variables: &variables }));
+    let mut ways = ways.filter_map(|(name, verb)| {
+        Some(Compose { program: programs::find(name)?, verb, file: &file, variables: &variables })
+    });
     let missing = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has it; no engine is \
                    needed). Or give --from the output of `docker compose config --format json`";
     let compose = ways.find(Compose::is_usable).ok_or_else(|| refused(missing.to_owned()))?;
@@ -79,13 +80,6 @@ pub(super) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks)
         remarks.add(Level::Dropped, &other.file_name().unwrap_or_default().to_string_lossy(), text);
     }
     compose.resolve(remarks).map_err(refused)
-}
-
-/// The program with this name in `PATH`.
-pub(super) fn program(name: &str) -> Option<PathBuf> {
-    let is_program =
-        |path: &PathBuf| path.metadata().is_ok_and(|of| of.is_file() && of.permissions().mode() & 0o111 != 0);
-    env::split_paths(&env::var_os("PATH")?).filter_map(|folder| absolute(folder.join(name)).ok()).find(is_program)
 }
 
 impl Compose<'_> {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Component, Path, PathBuf, absolute};
+use std::path::{Path, PathBuf, absolute};
 
+use crate::host::paths::normalized;
 use crate::host::paths::seen_from;
 
 /// The folder of the copies, beside the description.
@@ -46,14 +47,14 @@ enum Entry {
 
 impl Sources {
     pub fn new(compose_file: &Path, output: &Path) -> io::Result<Self> {
-        let named = plain(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
+        let named = normalized(absolute(compose_file)?.parent().unwrap_or(Path::new("/")));
         let output = output.canonicalize().or_else(|_| absolute(output))?;
         Ok(Self { base: named.canonicalize()?, named, output, copies: BTreeMap::new() })
     }
 
     /// A path from the folder of the compose file, if it is below that; else an absolute one, or one that begins with `~`.
     pub fn located(&self, path: &Path) -> PathBuf {
-        let whole = plain(&self.named.join(path));
+        let whole = normalized(&self.named.join(path));
         let below = whole.strip_prefix(&self.named).or_else(|_| whole.strip_prefix(&self.base));
         below.map_or_else(|_| whole.clone(), Path::to_owned)
     }
@@ -165,16 +166,4 @@ impl Sources {
         }
         Ok(())
     }
-}
-
-/// An absolute path without `.` and `..`.
-fn plain(path: &Path) -> PathBuf {
-    let mut plain = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(plain.pop()),
-            part => plain.push(part),
-        }
-    }
-    plain
 }
