@@ -135,6 +135,17 @@ impl Conductor<'_> {
         }
     }
 
+    /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.
+    pub(super) fn resume_load(&mut self) {
+        // A crash state replays a run that had no such fault.
+        if self.layout.tests.is_empty() || self.task.plan.surroundings.closed_loop {
+            return;
+        }
+        self.turns.next_ns.retain(|_, next_ns| *next_ns == u64::MAX);
+        self.turns.driver_ns = 0;
+        self.advance_tests();
+    }
+
     fn may_run(&self, Slot { node, .. }: Slot) -> bool {
         let state = &self.nodes[node];
         state.stage == Stage::Ready && state.is_up() && state.stopped_by.is_none() && self.stopped_by(node).is_none()

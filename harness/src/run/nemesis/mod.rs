@@ -110,6 +110,7 @@ impl Conductor<'_> {
     /// Begins a fault, with its aim from the plan. The history says so if that is impossible.
     pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&Aim>) {
         let (id, kind) = (fault.id, &fault.fault);
+        self.resume_load();
         self.closed_loop.faults += 1;
         if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
             self.closed_loop.done_ns = Some(self.now_ns);
