@@ -61,9 +61,7 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.machines && args.executor != Executor::Processes {
         return Err(usage("--machines needs --executor processes".to_owned()));
     }
-    if args.log_stderr && args.executor != Executor::Processes {
-        note("--log-stderr has no effect: it needs --executor processes");
-    }
+    note_idle_flags(args, many);
     let system = system(args)?;
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;
@@ -82,6 +80,20 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
         follow_runs();
     }
     several::run_all(args, Subject { system: &system, launch: &launch }, &plans, many.jobs.unwrap_or(1) as usize)
+}
+
+/// Names the flags that can't apply to this command. Releases have accepted them, so they are not refused.
+fn note_idle_flags(args: &RunArgs, many: &SearchArgs) {
+    for (is_idle, flag, needed) in [
+        (args.log_stderr && args.executor != Executor::Processes, "--log-stderr", "--executor processes"),
+        (many.no_feedback && many.time.is_none(), "--no-feedback", "--for"),
+        (many.fail_fast && many.time.is_none(), "--fail-fast", "--for"),
+        (many.trust, "--trust", "--resume"),
+    ] {
+        if is_idle {
+            note(&format!("{flag} has no effect without {needed}"));
+        }
+    }
 }
 
 /// The system of this command. A real one's promises depend on the workload, which a plan has as well.

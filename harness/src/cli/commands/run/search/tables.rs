@@ -47,14 +47,11 @@ impl Tables {
             runs,
         } = args;
         let JudgeArgs { require, fifo_gaps, availability_ppm, json: _ } = judge;
-        let SearchArgs { time: budget, fail_fast, no_feedback, resume, trust, jobs: _, typed: _ } = search;
+        let SearchArgs { time: budget, fail_fast, no_feedback, resume, trust: _, jobs: _, typed: _ } = search;
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, fifo_gaps.is_some(), resume.is_some()];
         assert!(!conflicts.contains(&true), "the command line refuses these beside --for");
         if availability_ppm.is_some() {
             return Err(usage("a search can't judge --availability; use --runs instead of --for".to_owned()));
-        }
-        if *trust {
-            crate::host::terminal::note("--trust has no effect: it is only for --resume");
         }
         let mut tables =
             Self { file: Table::new(), search: Table::new(), scenario: scenario_of(system, over.as_deref()) };
