@@ -86,6 +86,9 @@ impl Conductor<'_> {
         if let Some(request) = self.unanswered_final() {
             value["unanswered"] = request.into();
         }
+        if let Some(delay_us) = self.samples.delay_us() {
+            value["delayed_us"] = delay_us.into();
+        }
         self.recorder.nemesis(kind, "drained", &value);
         self.phase = Phase::Over;
     }

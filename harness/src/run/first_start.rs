@@ -28,7 +28,7 @@ impl Conductor<'_> {
         self.first_start = FirstStart::Open;
         self.begin_main_phase();
         // Some entries wait for the start of their node.
-        while self.wake(self.now_ns) {}
+        while self.handle_due(self.now_ns) {}
         self.advance_start();
     }
 

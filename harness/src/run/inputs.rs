@@ -21,6 +21,8 @@ pub(crate) enum Input {
     Look,
     Interrupt(String),
     Abort,
+    /// The harness or a node waited this long for a core, in ns.
+    Delayed(u64),
     /// The ground is about to take the commands.
     Dispatch,
     /// The ground is a new one, on which no process runs yet.
@@ -154,7 +156,7 @@ impl Conductor<'_> {
         if let Some(log) = &mut self.input_log.0 {
             log.push(TimedInput { now_ns, input: input.clone() });
         }
-        let mut applied = Applied::default();
+        let (mut applied, recorded) = (Applied::default(), self.input_count());
         match input {
             Input::Begin => self.begin_run(now_ns),
             Input::Event(event) => self.handle_event(now_ns, event),
@@ -163,6 +165,7 @@ impl Conductor<'_> {
             Input::Look => applied.has_advanced = self.advance_phase(now_ns),
             Input::Interrupt(reason) => self.handle_interrupt(now_ns, &reason),
             Input::Abort => self.end_at_once(),
+            Input::Delayed(delay_ns) => self.samples.add_delay(delay_ns),
             Input::Dispatch => self.excuse_executions(),
             Input::NewGround => self.start_the_others(),
             Input::NodeInput { node, count } => {
@@ -182,6 +185,7 @@ impl Conductor<'_> {
             Input::Request { connection, line } => self.requested(now_ns, connection, &line),
             Input::Disconnected { connection } => self.disconnected(now_ns, connection),
         }
+        assert_eq!(self.input_count(), recorded, "an input within another would be replayed twice");
         applied
     }
 

@@ -17,6 +17,18 @@ pub(super) struct Samples {
     /// When the ground reported last, in ns.
     reported_ns: u64,
     is_awaited: bool,
+    /// The longest delay of the whole run, in ns. It excuses nothing, but explains why a plan's timing was missed.
+    delay_ns: Option<u64>,
+}
+
+impl Samples {
+    pub fn add_delay(&mut self, delay_ns: u64) {
+        self.delay_ns = self.delay_ns.max(Some(delay_ns));
+    }
+
+    pub fn delay_us(&self) -> Option<u64> {
+        self.delay_ns.map(|ns| ns / 1_000)
+    }
 }
 
 impl Conductor<'_> {

@@ -30,6 +30,9 @@ use crate::testbed::disk::directory::Directory;
 use crate::testbed::machines::control::JobId;
 use crate::testbed::proxy::Awaited;
 
+/// The shortest delay that a history records, in ns.
+const DELAY_MIN_NS: u64 = 10_000_000;
+
 impl<'a> Machine<'a> {
     /// Carries out a command, which has already been recorded.
     pub(super) fn obey(&mut self, command: Command) {
@@ -97,6 +100,7 @@ impl<'a> Machine<'a> {
             }
             Order::Watch if self.recording.is_hasty => {}
             Order::Watch => {
+                self.report_delay(self.pulse.worst_ns(), self.waits.longest_since_ns());
                 self.pulse.reset();
                 let lives = self.seats.iter().filter_map(|seat| seat.life.as_ref());
                 self.waits = Waits::of(lives.map(|life| life.pid));
@@ -127,9 +131,18 @@ impl<'a> Machine<'a> {
             return self.notify(order::Event::Weighed(Lateness::default()));
         }
         let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
+        self.report_delay(harness_ns, node_ns);
         // A small crowd is normal, so half of the time counts.
         let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
         self.notify(order::Event::Weighed(Lateness { harness_ns, node_ns, crowd_ns }));
+    }
+
+    /// Tells the conductor of a delay that an idle machine would not have. A node's waits add up, so only a tenth of its time counts.
+    fn report_delay(&mut self, harness_ns: u64, node_ns: u64) {
+        let delay_ns = if node_ns >= self.waits.span_ns() / 10 { harness_ns.max(node_ns) } else { harness_ns };
+        if delay_ns >= DELAY_MIN_NS {
+            self.apply(Input::Delayed(delay_ns));
+        }
     }
 
     pub(super) fn notify(&mut self, event: order::Event) {

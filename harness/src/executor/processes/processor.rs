@@ -59,6 +59,11 @@ impl Waits {
         processes(&self.nodes).map(|process| self.since(process).held_up_ns(span)).max().unwrap_or(0)
     }
 
+    /// The time since then, in ns.
+    pub(super) fn span_ns(&self) -> u64 {
+        self.begun.elapsed().as_nanos() as u64
+    }
+
     /// The times of all threads of a process since then.
     fn since(&self, process: i32) -> Times {
         threads(process).fold(Times::default(), |sum, (thread, now)| {
