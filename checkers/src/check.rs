@@ -61,6 +61,17 @@ pub fn check_with<R: Read>(
     options: &Options,
     ask: impl FnOnce(&OwnChecker, u64) -> Option<Answer>,
 ) -> Result<TypedVerdict, CheckError> {
+    check_boxed(&mut || Ok(Box::new(open()?)), options, Box::new(ask))
+}
+
+type Ask<'a> = Box<dyn FnOnce(&OwnChecker, u64) -> Option<Answer> + 'a>;
+
+/// Not generic, so the reader and this loop are compiled once, and with this package's optimisations.
+fn check_boxed<'a>(
+    open: &mut dyn FnMut() -> io::Result<Box<dyn Read + 'a>>,
+    options: &Options,
+    ask: Ask<'_>,
+) -> Result<TypedVerdict, CheckError> {
     let mut reader = Reader::new(open().map_err(CheckError::Reopen)?);
     let first = reader.next().map_err(CheckError::History)?;
     // An error in the options is not an error in the file.

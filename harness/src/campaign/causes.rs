@@ -7,6 +7,7 @@ use super::identity::{Identity, Symptom, Trouble};
 use super::migration::UNRECORDED;
 use super::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
 use super::summary::{FailureSummary, dropped};
+use crate::host::sort::SortCold;
 
 /// So many runs of a failure are named.
 const NAMED: usize = 10;
@@ -66,7 +67,7 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
         .chain(cases.clone())
         .map(|sight| (identity(&sight), sight))
         .collect();
-    sights.sort_by_key(|(identity, sight)| sight.rank(identity));
+    sights.sort_cold_by_key(|(identity, sight)| sight.rank(identity));
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (identity, sight) in sights {
         // An exploration knows more about its causes.
@@ -88,12 +89,12 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
     // The plan that fails most often is the best to keep, if its run is still there.
     for group in &mut groups {
         let size = |case: &Case<'_>| case.run.cause().map(|_| case.run.ops);
-        group
-            .cases
-            .sort_by_key(|case| (case.is_dropped, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent))));
+        group.cases.sort_cold_by_key(|case| {
+            (case.is_dropped, size(case), Reverse(case.triage.map_or(0, |triage| triage.percent)))
+        });
     }
     let mut all: Vec<FailureSummary> = groups.iter().map(|group| group.summary(regressions)).collect();
-    all.sort_by_key(|failure| {
+    all.sort_cold_by_key(|failure| {
         (!failure.is_new, failure.back.is_none(), failure.count == 0, failure.runs.iter().min().copied())
     });
     all

@@ -28,6 +28,7 @@ use super::shard::Shard;
 use crate::config::options::Keep;
 use crate::host::exit::usage;
 use crate::host::files::{RECORD_MAX, read_text, read_within, replace};
+use crate::host::sort::SortCold;
 use crate::store::folder;
 
 /// The format version of a campaign's files.
@@ -254,7 +255,7 @@ pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
     // The names of folders begin with the time, so later campaigns can be skipped.
     let is_earlier = |path: &PathBuf| !path.is_symlink() && name(path) < name(&own);
     let mut paths: Vec<PathBuf> = siblings.map(|entry| entry.path()).filter(is_earlier).collect();
-    paths.sort_by_key(|path| Reverse(name(path)));
+    paths.sort_cold_by_key(|path| Reverse(name(path)));
     let read = |path: PathBuf| {
         let read: Value = serde_json::from_str(&read_within(&path, "campaign.json").ok()?).ok()?;
         (read["name"] == campaign).then(|| (name(&path), read))

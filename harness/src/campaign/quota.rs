@@ -19,6 +19,7 @@ use super::record::{Line, RunLine, TriageLine};
 use super::status::RunMark;
 use crate::host::files::read_within;
 use crate::host::size::shown;
+use crate::host::sort::SortCold;
 use crate::host::text::counted;
 
 /// The default bound, in bytes.
@@ -117,7 +118,7 @@ impl Quota {
         let first = self.first_runs();
         let mut runs: Vec<&Kept> = self.kept.values().rev().collect();
         runs.retain(|kept| kept.run.failure.is_none() || kept.triage.is_some());
-        runs.sort_by_key(|kept| (first.contains(&kept.run.k), kept.run.mark));
+        runs.sort_cold_by_key(|kept| (first.contains(&kept.run.k), kept.run.mark));
         let data = runs.iter().filter(|kept| kept.data_bytes > 0).map(|kept| (kept.run.k, false));
         data.chain(runs.iter().filter(|kept| !first.contains(&kept.run.k)).map(|kept| (kept.run.k, true))).collect()
     }

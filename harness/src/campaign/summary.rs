@@ -18,6 +18,7 @@ use super::schedule;
 use super::shard::Shard;
 use crate::campaign::status::{RunMark, combine};
 use crate::host::exit::Exit;
+use crate::host::sort::SortCold;
 use crate::host::text::counted;
 
 /// The format version of `campaign.json`.
@@ -196,7 +197,7 @@ impl Summary {
                 _ => None,
             })
             .collect();
-        runs.sort_by_key(|run| run.k);
+        runs.sort_cold_by_key(|run| run.k);
         runs.dedup_by_key(|run| run.k);
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
         let regressions = regressions(lines);

@@ -12,6 +12,7 @@ pub(crate) mod pattern;
 pub(crate) mod programs;
 pub(crate) mod relay;
 pub(crate) mod size;
+pub(crate) mod sort;
 pub(crate) mod stop_signals;
 pub mod terminal;
 pub mod text;

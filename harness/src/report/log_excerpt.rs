@@ -15,6 +15,7 @@ use temblor_checkers::verdict::Witness;
 
 use self::selection::{Selection, Weight};
 use crate::host::files::{open_within, read_within};
+use crate::host::sort::SortCold;
 use crate::store::history::History;
 use crate::store::logs;
 
@@ -84,7 +85,7 @@ pub(crate) fn around_typed(
         }
         all.extend(selection.into_lines());
     }
-    all.sort_by_key(|line| line.time_ms);
+    all.sort_cold_by_key(|line| line.time_ms);
     all
 }
 

@@ -3,6 +3,8 @@
 use temblor_checkers::steps::Actor;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Step, Verdict, Witness};
 
+use crate::host::sort::SortCold;
+
 /// A witness and its property.
 pub type Violation<'v> = (&'v PropertyVerdict, &'v Witness);
 
@@ -21,7 +23,7 @@ pub fn violations(verdict: &Verdict) -> Vec<Violation<'_>> {
     let part = if is_causal { "fifo-order" } else { "causal-order" };
     let mut all: Vec<Violation<'_>> =
         broken().flat_map(|property| property.witnesses.iter().map(move |witness| (property, witness))).collect();
-    all.sort_by_key(|(property, witness)| {
+    all.sort_cold_by_key(|(property, witness)| {
         // Two messages in different orders also have different numbers.
         let is_swap = property.property == "gap-free-order" && witness.shape == "swap";
         let follows = witness.consequence_of.is_some() || is_swap && has_no_order;

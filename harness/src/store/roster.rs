@@ -7,6 +7,7 @@ use memchr::memmem::Finder;
 use temblor_checkers::header::Header;
 
 use super::export::moments::Op;
+use crate::host::sort::SortCold;
 
 /// What a history says about its nodes. Without a header it says nothing.
 #[derive(Debug, Default)]
@@ -94,7 +95,7 @@ impl Roster {
     /// All nodes in that order.
     pub(crate) fn by_role(&self) -> Vec<&RosterEntry> {
         let mut nodes = Vec::from_iter(0..self.nodes.len());
-        nodes.sort_by_key(|node| self.rank(*node));
+        nodes.sort_cold_by_key(|node| self.rank(*node));
         nodes.into_iter().map(|node| &self.nodes[node]).collect()
     }
 

@@ -18,6 +18,7 @@ use super::{Nodes, System};
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::usage;
+use crate::host::sort::SortCold;
 use crate::host::terminal::TRY;
 use crate::host::text::{counted, suggested};
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test};
@@ -153,7 +154,7 @@ impl System {
             setting.features.roles.iter().filter(|_| self.real().is_some_and(|real| real.description.has_roles()));
         let mut roles: Vec<NodeRole> =
             roles.map(|role| NodeRole::new(&role.name, role.nodes.clone(), role.serves, role.faulty_max)).collect();
-        roles.sort_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
+        roles.sort_cold_by_key(|role| setting.nodes.iter().position(|node| role.nodes.contains(node)));
         roles
     }
 

@@ -31,6 +31,7 @@ use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_named};
 use crate::host::info;
 use crate::host::paths::seen_from;
+use crate::host::sort::SortCold;
 use crate::host::terminal::{control, progress};
 use crate::host::text::{counted, harmless, quoted, quoted_path, seconds, wrap};
 use crate::runner::execution::die_of_panics;
@@ -400,7 +401,7 @@ fn look_for_canaries(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line])
 fn try_regressions(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line], share: Option<Duration>) -> Result<()> {
     let begun = Instant::now();
     let mut all = regressions::load_for(&ground.definition.cells, &ground.definition.regressions)?;
-    all.sort_by_key(|regression| (regression.is_real(), regression.plan.length_us));
+    all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
     let (cells, base) = (&ground.definition.cells, &ground.definition.base);
     // All shards count in the same order.
     let mut turn = 0;
@@ -411,7 +412,7 @@ fn try_regressions(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line], s
         turn += u64::from(cell.is_some());
     }
     let before = folder::before(ground.folder.path(), &ground.definition.name);
-    due.sort_by_key(|(regression, ..)| Reverse(earlier::waited(&regression.name(), &before)));
+    due.sort_cold_by_key(|(regression, ..)| Reverse(earlier::waited(&regression.name(), &before)));
     for (regression, cell, is_own) in due {
         // Failures that this campaign found before it was resumed are not from an earlier one.
         let known = |line: &Line| match line {

@@ -15,6 +15,7 @@ use crate::cli::HuntArgs;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
+use crate::host::sort::SortCold;
 use crate::host::text::{counted, seconds, suggested, wrap};
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::{Hunt, HuntResult, Quiet, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
@@ -182,7 +183,7 @@ fn side_by_side<'a, T: Sync, R: Send>(workers: usize, items: &'a [T], work: impl
         }
     });
     let mut results = results.into_inner().expect("no worker panics while it holds the lock");
-    results.sort_by_key(|(at, _)| *at);
+    results.sort_cold_by_key(|(at, _)| *at);
     results.into_iter().map(|(_, result)| result).collect()
 }
 

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 use temblor_checkers::verdict::Bar;
 
+use crate::host::sort::SortCold;
+
 /// A bar in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed<'a> {
@@ -26,6 +28,6 @@ pub fn place(bars: &[Bar]) -> (Vec<Placed<'_>>, usize) {
     let column = |at_ns: u64| moments.partition_point(|moment| *moment < at_ns);
     let mut placed: Vec<Placed<'_>> =
         bars.iter().map(|bar| Placed { bar, from: column(bar.begin_ns), to: bar.end_ns.map(column) }).collect();
-    placed.sort_by_key(|placed| (placed.from, placed.to));
+    placed.sort_cold_by_key(|placed| (placed.from, placed.to));
     (placed, moments.len())
 }

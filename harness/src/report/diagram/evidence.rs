@@ -25,6 +25,7 @@ use super::orders::Track;
 use super::payments::Payments;
 use super::silence::Silence;
 use super::{OrderOf, Table, messages_of};
+use crate::host::sort::SortCold;
 
 /// The number of lines to read after the last step, because pipes race and faults may still end.
 const SLACK: u64 = 100_000;
@@ -121,7 +122,7 @@ pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps)
     let tables = tables.into_iter().flatten().collect();
     let suspicion = reading.silence.cause();
     reading.seen.extend(reading.events.into_ops());
-    reading.seen.sort_by_key(|seen| seen.index);
+    reading.seen.sort_cold_by_key(|seen| seen.index);
     let (faults, kills) = reading.faults.into_all();
     Ok(Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion, steps })
 }

@@ -7,6 +7,7 @@ use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::messages_of;
 use super::passage::Passage;
+use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
 
 /// The most lanes that fit beside their notes.
@@ -37,7 +38,7 @@ pub fn choose(
     for node in carriers(frames, &concerned(witness, evidence)) {
         add(&mut chosen, node, BYSTANDERS_MAX);
     }
-    chosen.sort_by_key(|node| roster.rank(*node));
+    chosen.sort_cold_by_key(|node| roster.rank(*node));
     chosen
 }
 

@@ -8,6 +8,7 @@ use temblor_checkers::verdict::Witness;
 
 use super::faults::FaultSpan;
 use super::{Table, TableRow};
+use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, clipped, counted, harmless, seconds};
 
 /// The most faults to describe, the most clauses for one of them, and the most files to list.
@@ -38,7 +39,7 @@ pub(super) fn suspects<'a>(witness: &Witness, faults: &'a [FaultSpan]) -> Vec<&'
     let lasting = before.into_iter().rev().filter(|fault| !fault.f.starts_with("clock") && fault.f != "disk-slow");
     let earlier = FAULTS_MAX.saturating_sub(during.len()).min(1);
     let mut suspects: Vec<&FaultSpan> = during.into_iter().take(FAULTS_MAX).chain(lasting.take(earlier)).collect();
-    suspects.sort_by_key(|fault| fault.began);
+    suspects.sort_cold_by_key(|fault| fault.began);
     suspects
 }
 
@@ -92,7 +93,7 @@ pub(super) fn table(faults: &[&FaultSpan]) -> Option<Table> {
     for (fault, value) in faults.iter().filter_map(|fault| Some((fault, fault.evidence.as_ref()?))) {
         let mut changed: Vec<Loss<'_>> =
             losses(value).into_iter().filter(|loss| loss.file["bytes"].is_array()).collect();
-        changed.sort_by_key(|loss| std::cmp::Reverse(loss.differ()));
+        changed.sort_cold_by_key(|loss| std::cmp::Reverse(loss.differ()));
         let cells = |loss: Loss<'_>| {
             vec![format!("#{}", fault.id), loss.node.to_owned(), loss.path().to_owned(), loss.change()]
         };

@@ -14,6 +14,7 @@ use super::faults::FaultSpan;
 use super::frames::{self, TracedFrame};
 use super::passage::{self, Passage};
 use super::{Table, TableRow, body, is_fault, lanes, values};
+use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, counted};
 use crate::store::roster::Roster;
 
@@ -195,7 +196,7 @@ impl Traffic {
             all = self.carriers.iter().filter(|(_, frame)| frame.arrived.is_none()).collect();
         }
         all.dedup_by_key(|(_, frame)| frame);
-        all.sort_by_key(|(_, frame)| !self.is_missed(frame));
+        all.sort_cold_by_key(|(_, frame)| !self.is_missed(frame));
         all.truncate(DRAWN);
         all
     }
@@ -210,7 +211,7 @@ impl Traffic {
             let is_at_step = self.backends.is_empty() || frame.fault.is_some_and(|id| self.at_steps.contains(&id));
             (!is_at_step, !self.is_missed(frame), self.rank((frame.from, frame.to)))
         };
-        all.sort_by_key(|(_, frame)| (weight(frame), frame.sent));
+        all.sort_cold_by_key(|(_, frame)| (weight(frame), frame.sent));
         let Some((_, first)) = all.first().copied() else { return all };
         // Another fault only counts if it did the same at about the same time.
         let is_alike = |frame: &TracedFrame| weight(frame) == weight(first) && frame.sent - first.sent < LINE_NS / 2;
@@ -329,7 +330,7 @@ impl Traffic {
             return None;
         }
         let mut links: Vec<_> = self.links.iter().collect();
-        links.sort_by_key(|(ends, link)| (self.rank(**ends), link.disturbed.is_empty()));
+        links.sort_cold_by_key(|(ends, link)| (self.rank(**ends), link.disturbed.is_empty()));
         let is_of_flows = self.naming == Naming::Flows;
         let mut rows = Vec::new();
         for ((from, to), link) in links.iter().take(LISTED) {
@@ -337,7 +338,7 @@ impl Traffic {
             let mut front = vec![format!("{} → {}", nodes[*from], nodes[*to])];
             front.extend(is_of_flows.then(|| ports.join(", ")).into_iter().chain([link.undisturbed.to_string()]));
             let mut fates: Vec<_> = link.disturbed.iter().collect();
-            fates.sort_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
+            fates.sort_cold_by_key(|(_, (_, frame))| (!self.is_missed(frame), frame.sent));
             let others = fates.split_off(fates.len().min(NAMED));
             let mut fates: Vec<String> = fates.iter().map(|(fate, (amount, _))| format!("{amount} {fate}")).collect();
             let others = others.iter().map(|(_, (amount, _))| *amount).reduce(u64::saturating_add);

@@ -11,6 +11,7 @@ use temblor_checkers::op::{Event, Kind, Process};
 use temblor_checkers::reader::{HistoryError, Reader};
 
 use super::safe_text;
+use crate::host::sort::SortCold;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "a released name")]
@@ -82,7 +83,7 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     }
     let length = pulse.length;
     pulse.faults.extend(open.into_iter().map(|(id, (name, from))| (format!("{name} #{id}"), from, length)));
-    pulse.faults.sort_by_key(|(_, from, to)| (*from, *to));
+    pulse.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
     Ok(pulse)
 }
 

@@ -10,6 +10,7 @@ use temblor_checkers::steps::{Actor, TypedSteps};
 use temblor_checkers::verdict::Witness;
 
 use super::Logged;
+use crate::host::sort::SortCold;
 use crate::report::diagram::values;
 
 /// Lines from this long before the first step are shown, in ms.
@@ -97,7 +98,7 @@ impl Selection {
     /// The lines to show.
     pub(super) fn into_lines(mut self) -> Vec<Logged> {
         let mut lines = std::mem::take(&mut self.lines);
-        lines.sort_by_key(|(line, _)| line.time_ms);
+        lines.sort_cold_by_key(|(line, _)| line.time_ms);
         let (mut about, mut errors, mut notable, mut plain) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut losses = Vec::new();
         for (line, weight) in lines {

@@ -38,7 +38,11 @@ impl Conductor<'_> {
             }
             written => written,
         };
-        let fault = Kind::deserialize(written).map_err(|error| format!("this is not a fault: {error}"))?;
+        // Through text, because a second deserializer for all kinds of fault is slow to compile.
+        let fault: Kind = serde_json::from_str(&written.to_string()).map_err(|error| {
+            let place = format!(" at line {} column {}", error.line(), error.column());
+            format!("this is not a fault: {}", error.to_string().trim_end_matches(&place))
+        })?;
         // Otherwise it would end the machine of the script too.
         let is_of_all = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
         let on = injection.on.or_else(|| is_of_all.then(|| self.layout.roles[0].name.clone().into()));

@@ -7,6 +7,7 @@ use temblor_workloads::generator::Generator;
 use temblor_workloads::plan::Behaviour;
 
 use super::{Known, Memory, file_of, key};
+use crate::host::sort::SortCold;
 
 /// So many scenes of a plan may take something from earlier ones.
 const REVISITS: usize = 40;
@@ -42,7 +43,7 @@ impl Memory {
         let again = self.behaviours.values().filter(|known| known.runs > 1);
         let again = BTreeSet::from_iter(again.filter_map(|known| file_of(&known.spot.behaviour)));
         files.retain(|(file, _)| again.is_empty() || again.contains(file.as_str()));
-        files.sort_by_key(|(_, (aimed, _))| *aimed);
+        files.sort_cold_by_key(|(_, (aimed, _))| *aimed);
         guide.files = files.into_iter().map(|(file, _)| file.clone()).collect();
         let is_possible = |known: &Known| can_serve_disks || file_of(&known.spot.behaviour).is_none();
         let is_first = |known: &Known| known.spot.stage == Stage::FirstStart;

@@ -9,6 +9,7 @@ use super::antithesis::Antithesis;
 use super::roles::Role;
 use super::test_commands::{Test, TestLayout};
 use super::{Description, Upgrade};
+use crate::host::sort::SortCold;
 
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
@@ -110,7 +111,7 @@ impl Description {
     /// The names of all nodes, role by role in the order of their start, if the main role has so many.
     pub(crate) fn node_names(&self, count: u16) -> Vec<String> {
         let mut roles: Vec<(usize, &Role)> = self.roles.iter().enumerate().collect();
-        roles.sort_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
+        roles.sort_cold_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
         let size = |at: usize, role: &Role| if at == 0 { count } else { role.nodes.unwrap_or(3) };
         roles.into_iter().flat_map(|(at, role)| (1..=size(at, role)).map(|number| role.node(number))).collect()
     }

@@ -16,6 +16,7 @@ use super::features::check_name;
 use super::mistakes::near;
 use super::nodes::ListedNode;
 use crate::config::diagnostic::Mistake;
+use crate::host::sort::SortCold;
 use crate::host::text::suggested;
 
 /// The role of the keys at the top level. Its nodes are n1, n2 and so on.
@@ -354,7 +355,7 @@ impl Description {
             let message = format!("{} would never start, because `after` goes round in a circle", role.name);
             return Err(Mistake { message, span: after.map(Spanned::span) });
         }
-        roles.sort_by_key(|role| {
+        roles.sort_cold_by_key(|role| {
             let has_daemons = self.processes_of(role).next().is_some();
             Reverse((has_daemons, role.name == TOP, role.depth, role.adapter.is_some()))
         });

@@ -5,6 +5,7 @@ use std::path::Path;
 use super::roles::{Role, TOP};
 use super::words::Words;
 use super::{MemberView, Membership, Real};
+use crate::host::sort::SortCold;
 use crate::testbed::machines::{address, address6};
 
 impl Real {
@@ -27,7 +28,7 @@ impl Real {
     pub(super) fn members(&self, role: &Role, names: &[String], view: &MemberView, viewer: usize) -> Vec<usize> {
         let is_member = |node: &usize| self.role(&names[*node]).name == role.name && !view.absent.contains(node);
         let mut members: Vec<usize> = (0..names.len()).filter(is_member).collect();
-        members.sort_by_key(|node| *node == viewer && view.joined.contains_key(node));
+        members.sort_cold_by_key(|node| *node == viewer && view.joined.contains_key(node));
         members
     }
 

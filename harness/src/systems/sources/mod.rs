@@ -17,6 +17,7 @@ use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, open_regular, read_text};
 use crate::host::paths::normalized;
 use crate::host::size::shown;
+use crate::host::sort::SortCold;
 use crate::store::manifest::{FORMAT, Manifest};
 
 /// The most files, and their size in bytes.
@@ -188,7 +189,7 @@ impl Sources {
     /// Adds the files below a folder that have fitting names, without those that tools have made.
     fn add_tree(&mut self, folder: &Path, fits: &dyn Fn(&str) -> bool) {
         let mut entries = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten());
-        entries.sort_by_key(fs::DirEntry::file_name);
+        entries.sort_cold_by_key(fs::DirEntry::file_name);
         self.visits += entries.len();
         for entry in entries {
             let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 use super::{Omission, Sources, normalized, text_of};
+use crate::host::sort::SortCold;
 use crate::host::wildcard::Wildcard;
 use crate::store::checker::HERE;
 
@@ -68,7 +69,7 @@ impl Sources {
         let (mut texts, mut commands) = (Vec::new(), Vec::new());
         gather(description, &mut Vec::new(), &mut texts, &mut commands);
         // What is looked up where, and what belongs to the system, decides about the rest.
-        texts.sort_by_key(|(purpose, _)| *purpose);
+        texts.sort_cold_by_key(|(purpose, _)| *purpose);
         texts.into_iter().for_each(|(purpose, text)| self.add_text(text, purpose));
         for (words, folder, is_test) in commands {
             let folder = self.home.join(folder.unwrap_or(HERE).replace(HERE, &self.home.to_string_lossy()));

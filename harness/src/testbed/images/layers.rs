@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::Image;
 use super::tree::remove;
+use crate::host::sort::SortCold;
 use crate::testbed::disk::directory::entries;
 
 /// What a layer has: the changes, with the work folder of overlayfs; or a whole copy of the image.
@@ -66,7 +67,7 @@ impl WritableLayers {
         }
         let all = all.into_iter().filter(|(_, bytes)| *bytes > 0);
         let mut all = Vec::from_iter(all.map(|((daemon, folder), bytes)| Written { daemon, folder, bytes }));
-        all.sort_by_key(|written| std::cmp::Reverse(written.bytes));
+        all.sort_cold_by_key(|written| std::cmp::Reverse(written.bytes));
         all
     }
 

@@ -16,6 +16,7 @@ use super::config::Account;
 use super::container::{Container, Mount, MountKind};
 use super::layers::{BEGUN, COPY, UPPER, WORK};
 use super::tree::{copy, open_up, remove, resolve, resolve_parent};
+use crate::host::sort::SortCold;
 use crate::host::text::quoted;
 use crate::testbed::machines::BOOT_ID;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, STOP_FAULTS};
@@ -48,7 +49,7 @@ pub(super) fn enter(container: &Container) -> Result<()> {
         add_own_programs(root).context("failed to bring temblor into the container")?;
     }
     let mut mounts = Vec::from_iter(&container.mounts);
-    mounts.sort_by_key(|mount| mount.target.components().count());
+    mounts.sort_cold_by_key(|mount| mount.target.components().count());
     for Mount { source, target, kind } in mounts {
         let mut source = source.clone();
         if *kind == MountKind::Volume {

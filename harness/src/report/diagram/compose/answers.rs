@@ -6,6 +6,7 @@ use super::super::evidence::OpMeaning;
 use super::super::orders::Track;
 use super::super::{Arrangement, Holders, Item, NodeOrder, OrderOf, messages_of, passage};
 use super::{Origin, Scene};
+use crate::host::sort::SortCold;
 use crate::host::text::listed;
 use crate::store::roster::RosterEntry;
 
@@ -26,7 +27,7 @@ impl Scene<'_> {
             items: track.items.clone(),
         };
         let mut orders: Vec<NodeOrder> = tracks.map(order).collect();
-        orders.sort_by_key(|order| !broadcasts(order.of));
+        orders.sort_cold_by_key(|order| !broadcasts(order.of));
         orders
     }
 

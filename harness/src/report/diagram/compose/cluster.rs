@@ -3,6 +3,7 @@
 use super::super::evidence::RelevantOp;
 use super::super::{Cluster, Lasts, Mark, Row, Sort, Span};
 use super::{Entry, Origin, Scene};
+use crate::host::sort::SortCold;
 use crate::host::text::harmless;
 
 /// The most changes and faults of processes to name as causes.
@@ -65,9 +66,9 @@ impl Scene<'_> {
             _ => None,
         }));
         faults.retain(|(_, fault)| fault.is_change || fault.process.is_some());
-        faults.sort_by_key(|(step, _)| step.is_none());
+        faults.sort_cold_by_key(|(step, _)| step.is_none());
         faults.truncate(NAMED);
-        faults.sort_by_key(|(_, fault)| fault.began);
+        faults.sort_cold_by_key(|(_, fault)| fault.began);
         let causes = faults.iter().filter_map(|(_, fault)| fault.as_cause(&self.evidence.nodes)).collect();
         Cluster { roles: self.roster.roles(self.lanes.iter().copied()), causes, necessary: None }
     }

@@ -3,6 +3,7 @@
 use super::super::evidence::{Evidence, OpMeaning};
 use super::super::faults::FaultSpan;
 use super::{Origin, Scene};
+use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, counted};
 use crate::report::roster::moment;
 use crate::store::shrunk::Shrunk;
@@ -55,7 +56,7 @@ impl Scene<'_> {
     /// The likeliest of the faults before the last step: those at the nodes in the drawing, the latest first.
     pub(super) fn guess(&self) -> Vec<usize> {
         let mut all = self.before_end();
-        all.sort_by_key(|at| (!self.concerns(&self.evidence.faults[*at]), usize::MAX - at));
+        all.sort_cold_by_key(|at| (!self.concerns(&self.evidence.faults[*at]), usize::MAX - at));
         all.truncate(GUESSED);
         all.sort_unstable();
         all

@@ -17,6 +17,7 @@ use super::frames::Frames;
 use super::passage::{self, Passage};
 use super::traffic::{Traffic, UNTOUCHED};
 use super::{Diagram, Fate, Row, lanes, machines};
+use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
 
@@ -201,7 +202,7 @@ impl Scene<'_> {
             Origin::Joined => (entry.row.time, 0, u64::MAX),
         };
         let mut entries = std::mem::take(&mut self.entries);
-        entries.sort_by_key(key);
+        entries.sort_cold_by_key(key);
         self.entries = entries;
     }
 

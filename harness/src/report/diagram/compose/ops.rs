@@ -5,6 +5,7 @@ use super::super::faults::FaultSpan;
 use super::super::passage::Passage;
 use super::super::{Mark, Row, Sort, lanes, passage};
 use super::{Entry, Origin, Scene};
+use crate::host::sort::SortCold;
 use crate::host::text::{clipped, harmless};
 
 /// The width of the name of an action without a mark, in columns.
@@ -42,7 +43,7 @@ impl Scene<'_> {
             _ => None,
         });
         let mut named: Vec<_> = named.collect();
-        named.sort_by_key(|(_, time, ..)| self.distance_ns(*time));
+        named.sort_cold_by_key(|(_, time, ..)| self.distance_ns(*time));
         for (at, time, lane, name) in named.into_iter().take(EVENTS_MAX) {
             let marks = vec![Mark { lane, sort: Sort::Other, label: String::new() }];
             let row = Row { time, marks, note: format!("event: {name}"), ..Row::default() };

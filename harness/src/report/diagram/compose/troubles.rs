@@ -8,6 +8,7 @@ use super::super::evidence::OpMeaning;
 use super::super::faults::FaultSpan;
 use super::super::{Lasts, Mark, Row, Sort, Span, passage};
 use super::{Entry, Origin, Scene};
+use crate::host::sort::SortCold;
 use crate::host::text::listed;
 
 /// The drawing also shows a fault that ended at most this long before the first event, in ns, because its effects may last.
@@ -31,7 +32,7 @@ impl Scene<'_> {
         };
         let faults = self.evidence.faults.iter().enumerate();
         let (mut actions, others): (Vec<_>, Vec<_>) = faults.clone().filter(shown).partition(|(_, f)| f.is_action());
-        actions.sort_by_key(|(_, action)| self.distance_ns(action.began.1));
+        actions.sort_cold_by_key(|(_, action)| self.distance_ns(action.began.1));
         let shown: Vec<usize> = actions.into_iter().take(ACTIONS_MAX).chain(others).map(|(at, _)| at).collect();
         for (at, fault) in faults {
             let step = self.step(fault.began.0);

@@ -12,6 +12,7 @@ use super::super::elections::Elections;
 use super::super::faults::Faults;
 use super::super::payments::Payments;
 use super::super::probes::Probes;
+use crate::host::sort::SortCold;
 use crate::host::text::clipped;
 use crate::store::roster::Roster;
 
@@ -167,7 +168,7 @@ pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     // Some algorithms don't report what their nodes broadcast.
     if !acts.all.iter().any(|act| matches!(act.what, ActKind::Broadcasts(_))) {
         acts.all.extend(std::mem::take(&mut acts.requested).into_values());
-        acts.all.sort_by_key(|act| act.index);
+        acts.all.sort_cold_by_key(|act| act.index);
     }
     acts.nodes = reader.names().iter().map(|(_, name)| name.to_owned()).collect();
     acts.roster = reader.header().map(Roster::of).unwrap_or_default();

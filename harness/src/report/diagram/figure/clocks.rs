@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use super::super::{Table, TableRow};
 use super::acts::{ActKind, Acts};
+use crate::host::sort::SortCold;
 
 /// What a node knows of time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +106,7 @@ fn relations(sent: &BTreeMap<u64, Clock>) -> String {
         }
     }
     if let Some(mut pair) = misleading {
-        pair.sort_by_key(|(_, clock)| clock.lamport);
+        pair.sort_cold_by_key(|(_, clock)| clock.lamport);
         let [(low, small), (high, great)] = pair;
         text.push_str(&format!(
             "Lamport timestamps can't show that: m{low} has the timestamp {}, and m{high} has {}, as if m{low} had happened \

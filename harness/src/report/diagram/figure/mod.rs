@@ -17,6 +17,7 @@ use anyhow::Result;
 use temblor_checkers::verdict::{Bar, Witness};
 
 use super::{Diagram, Item, NodeOrder, OrderOf, Table, frames};
+use crate::host::sort::SortCold;
 use acts::{Act, ActKind, Acts};
 use phrases::FrameSubject;
 
@@ -69,7 +70,7 @@ pub fn draw(history: impl Read, trace: Option<Box<dyn Read + '_>>, focus: Focus<
         })?;
     }
     let until = acts.all.iter().map(|act| act.time).max().unwrap_or(0) + AFTERMATH_NS;
-    known.sort_by_key(|(frame, _)| frame.sent);
+    known.sort_cold_by_key(|(frame, _)| frame.sent);
     let drawn_count = known.partition_point(|(frame, _)| frame.sent <= until);
     messages::add_timeouts(&mut acts, &known[..drawn_count]);
     let stamps = stamps::count(&mut acts, &known[..drawn_count]);

@@ -8,6 +8,7 @@ use super::super::faults::FaultSpan;
 use super::super::{Arrow, Cluster, Diagram, Fate, Lasts, Mark, Row, Sort, Span};
 use super::acts::{Act, ActKind, Acts};
 use super::messages::DrawnMessage;
+use crate::host::sort::SortCold;
 use crate::host::text::listed;
 
 /// An answer leaves so soon, ns.
@@ -43,7 +44,7 @@ pub fn diagram(acts: &Acts, sent: &[DrawnMessage], lost: Option<&Witness>) -> Di
     add_messages(sent, &mut entries);
     add_faults(acts, &mut entries);
     entries.extend(close(acts, lost));
-    entries.sort_by_key(|entry| entry.place);
+    entries.sort_cold_by_key(|entry| entry.place);
     let arrows = sent.iter().enumerate().filter_map(|(at, _)| arrow(acts, sent, at, &entries)).collect();
     let spans = spans(acts, &entries);
     let lanes = acts.nodes.iter().enumerate().map(|(at, name)| acts.payments.role(at, name)).collect();

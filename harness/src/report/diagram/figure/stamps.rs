@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::acts::{Act, ActKind, Acts};
 use super::messages::{DescribedFrame, is_exact};
+use crate::host::sort::SortCold;
 
 /// Lamport's timestamp, and the node that gave it, which breaks ties.
 pub type Stamp = (u64, usize);
@@ -35,7 +36,7 @@ pub fn count(acts: &mut Acts, frames: &[DescribedFrame]) -> Stamps {
         .flatten()
         .collect();
     // A node answers at the time at which it is asked.
-    events.sort_by_key(|(time, is_sent, frame)| (*time, *is_sent, frame.key.clone()));
+    events.sort_cold_by_key(|(time, is_sent, frame)| (*time, *is_sent, frame.key.clone()));
     let mut clocks = vec![(0, 0); acts.nodes.len()];
     for (time, is_sent, frame) in events {
         let place = (frame.key.clone(), frame.to);

@@ -4,6 +4,7 @@ use super::super::{Arrow, Diagram, Fate, Lasts, Row, Sort, Span};
 use super::canvas::Canvas;
 use super::glyphs::{DOWN, Glyph, LEFT, RIGHT, UP};
 use super::{Paint, WIDTH};
+use crate::host::sort::SortCold;
 use crate::host::text::{clipped, columns, folded};
 
 /// The column of the first lane, after the numbers and the times.
@@ -151,7 +152,7 @@ fn state(diagram: &Diagram, lane: usize, y: usize, layout: &Layout) -> Option<La
         mine && begin <= y && y < end
     };
     let mut states: Vec<Lasts> = diagram.spans.iter().filter(here).map(|span| span.lasts).collect();
-    states.sort_by_key(|lasts| (!matches!(lasts, Lasts::Out(_)), !matches!(lasts, Lasts::Down(_))));
+    states.sort_cold_by_key(|lasts| (!matches!(lasts, Lasts::Out(_)), !matches!(lasts, Lasts::Down(_))));
     states.first().copied()
 }
 

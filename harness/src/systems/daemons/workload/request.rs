@@ -10,6 +10,7 @@ use temblor_workloads::plan::RequestTemplate;
 use toml::Spanned;
 
 use crate::config::diagnostic::Mistake;
+use crate::host::sort::SortCold;
 
 /// A request as the description has it.
 pub(super) type Request = BTreeMap<Spanned<String>, toml::Value>;
@@ -24,7 +25,7 @@ const LITERALLY: &str = "to send it as it is, write { one_of = [...] } around it
 /// The template of a request.
 pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mistake> {
     let mut entries = Vec::from_iter(request.get_ref());
-    entries.sort_by_key(|(key, _)| key.span().start);
+    entries.sort_cold_by_key(|(key, _)| key.span().start);
     let mut fields = Map::new();
     for (key, value) in entries {
         let checked = check_key(key.get_ref(), value).and_then(|()| json(value, key.get_ref() == "type"));

@@ -9,6 +9,7 @@ use super::remarks::{Level, Remarks};
 use super::resolve::Resolved;
 use super::sources::{COPIES, Found, Sources};
 use super::texts::{Replacements, from_here, has_word, is_in, string, words_of};
+use crate::host::sort::SortCold;
 
 /// Words in the paths of what a daemon writes, and of what it only reads.
 const WRITTEN: &str = "data datalog db lib log logs store storage wal pgdata mnesia bitnami export backup backups tmp";
@@ -146,7 +147,7 @@ pub(super) fn storage(
     let mut mounter = Mounter { service, replacements, sources, remarks, storage: Storage::default() };
     let mut mounts = Vec::from_iter(&service.mounts);
     // A folder has to be there before what is mounted in it.
-    mounts.sort_by_key(|mount| &mount.target);
+    mounts.sort_cold_by_key(|mount| &mount.target);
     for mount in mounts {
         mounter.add(mount).map_err(|why| format!("services.{}, at {}: {why}", service.name, mount.target))?;
     }

@@ -8,6 +8,7 @@ use super::mounts::Source;
 use super::project::{Condition, Project, Service};
 use super::remarks::{Level, Remarks};
 use super::texts::{Replacements, has_word, is_in, mentions};
+use crate::host::sort::SortCold;
 
 /// The limits of a description. Tests need one more role.
 const ROLES_MAX: usize = 31;
@@ -228,7 +229,7 @@ fn hosts(project: &Project, node: &Node, number: usize, remarks: &mut Remarks) -
 
 /// Puts a primary first. Lets the nodes start in turn if one waits until another is healthy, or a replica waits for its primary.
 fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
-    role.nodes.sort_by_key(|node| !has_word(&node.service.name, LEADERS));
+    role.nodes.sort_cold_by_key(|node| !has_word(&node.service.name, LEADERS));
     let services = Vec::from_iter(role.nodes.iter().map(|node| node.service));
     let needs = |service: &Service| {
         Vec::from_iter(services.iter().filter_map(|other| Some((*other, *service.needs.get(&other.name)?))))
