@@ -21,6 +21,8 @@
 //! thousands of times faster. If nothing happened in a run, the test panics too, because such a run was inconclusive.
 
 mod exploration;
+#[cfg(test)]
+mod flaws;
 mod machines;
 #[cfg(test)]
 mod mutations;

@@ -1,0 +1,78 @@
+//! Conducts the run of a described system in virtual time, with a [`Store`] in place of its machines.
+
+use std::collections::VecDeque;
+
+use serde_json::Value;
+use temblor_workloads::plan::Plan;
+
+use super::store::Store;
+use crate::run::commands::Command;
+use crate::run::conductor::{Conductor, Task};
+use crate::run::inputs::Input;
+use crate::run::large_values::wire_body;
+use crate::run::order::{Event, Lateness, Order, Outcome, OutgoingRequest};
+use crate::run::recorder::Recorder;
+use crate::run::said::{Answer, Reply, Said};
+use crate::systems::System;
+
+/// How long everything takes: a start, a request, a test. In ns.
+const LATENCY_NS: u64 = 1_000_000;
+
+/// The history of a plan.
+pub fn history(system: &System, plan: &Plan, mut store: Store<'_>) -> Vec<u8> {
+    let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
+    let recorder = Recorder::begin_with(None, 0, &description.guarantees().sealed_in(&header)).unwrap();
+    let task =
+        Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
+    let layout = description.layout(plan, &header.spares, &description.test);
+    let mut conductor = Conductor::new(task, recorder).with_guarantees(description.guarantees()).with_layout(layout);
+    let (mut now_ns, mut pending) = (0, VecDeque::new());
+    conductor.begin(now_ns);
+    while !conductor.is_over() {
+        while conductor.wake(now_ns) {}
+        for command in conductor.commands() {
+            let inputs = obey(command, plan, &mut store, now_ns);
+            pending.extend(inputs.into_iter().map(|input| (now_ns + LATENCY_NS, input)));
+        }
+        let next_ns = conductor.next_ns().unwrap_or(u64::MAX).min(conductor.look_ns()).max(now_ns);
+        if pending.front().is_some_and(|(at_ns, _)| *at_ns <= next_ns) {
+            let (at_ns, input) = pending.pop_front().unwrap();
+            now_ns = at_ns;
+            conductor.apply(now_ns, input);
+        } else {
+            assert!(next_ns < u64::MAX, "the conductor waits for nothing");
+            now_ns = next_ns;
+            conductor.look(now_ns);
+        }
+    }
+    conductor.into_parts().0.finish().unwrap()
+}
+
+fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Vec<Input> {
+    if let Command::Job { job, .. } = command {
+        return vec![Input::JobEnded {
+            job,
+            outcome: Outcome::Ran { status: "code 0".to_owned(), output: String::new() },
+        }];
+    }
+    let events = match command.into_order() {
+        Some(Order::Start { node, .. }) => vec![Event::Started(node), Event::Ready { node, reports_syncs: false }],
+        Some(Order::Kill(node)) => {
+            store.restart();
+            vec![Event::Exited { node, status: "signal 9".to_owned(), why: None }]
+        }
+        Some(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } }) => {
+            let body: Value = serde_json::from_str(&wire_body(asked, plan, msg_id)).unwrap();
+            let kind = body["type"].as_str().unwrap();
+            let reply = match store.serve(kind, &body, now_ns / 1_000_000) {
+                Ok(fields) => Reply::Told(format!("{kind}_ok"), fields),
+                Err(code) => Reply::Refused(code, String::new()),
+            };
+            vec![Event::Said { node, said: Said::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
+        }
+        Some(Order::Weigh) => vec![Event::Weighed(Lateness::default())],
+        Some(Order::Watch | Order::Explain { .. }) => Vec::new(),
+        other => panic!("these plans never lead to {other:?}"),
+    };
+    events.into_iter().map(Input::Event).collect()
+}

@@ -1,0 +1,120 @@
+//! The conductor's rules for real systems, in virtual time: under every workload a flawed store is not OK, and a correct one is.
+
+mod ground;
+mod promises;
+mod store;
+
+use serde_json::{Value, json};
+use temblor_checkers::check::check;
+use temblor_checkers::options::Options;
+use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads::WORKLOADS;
+
+use crate::config::options::{Executor, SystemArgs, WishArgs};
+use crate::host::exit::Exit;
+use crate::runner::generator::drawn;
+use crate::systems::System;
+use store::Store;
+
+/// A system of one node with these further lines, and a plan with 1.5 s of requests for that node.
+fn described(lines: &str, nodes: u16) -> (System, Plan) {
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
+    let head = "format = 1\nabout = 'a store'\nnodes = 1\nmodel.settle = '3s'\nmodel.patience = '100ms'";
+    std::fs::write(&file, format!("{head}\n{lines}")).unwrap();
+    let args = SystemArgs { algorithm: file.path().display().to_string(), over: None, fanout: None, http: false };
+    let system = System::find(&args, None).unwrap();
+    let (nemesis, time_limit, nodes) = (vec!["none".to_owned()], Some(1_500_000), Some(nodes));
+    let wishes =
+        WishArgs { nemesis, time_limit, nodes, rate: 100, chain_depth: 4, burst_size: 20, ..WishArgs::default() };
+    let mut plan = drawn(&system, &wishes, Executor::Processes, 1).unwrap();
+    plan.operations.iter_mut().for_each(|operation| operation.node = "n1".to_owned());
+    plan.nodes.retain(|node| node != "n2");
+    (system, Plan { length_us: 1_900_000, rules: Vec::new(), unprobed: Vec::new(), ..plan })
+}
+
+fn serving(workload: &str) -> (System, Plan) {
+    let promises = Vec::from_iter(promises::row(workload).0.split(','));
+    // Payments are drawn for a server and its client.
+    described(
+        &format!("promises.{workload} = {promises:?}\nadapter = {{ asks = ['{workload}'], command = ['true'] }}"),
+        2,
+    )
+}
+
+/// The exit code and the history of a run with this fault.
+fn run((system, plan): &(System, Plan), fault: &Value, flaw: &str) -> (u8, String) {
+    let plan = Plan { faults: vec![serde_json::from_value(fault.clone()).unwrap()], ..plan.clone() };
+    let history = ground::history(system, &plan, Store::new(&plan.workload, flaw));
+    let verdict = check(|| Ok(history.as_slice()), &Options::default()).unwrap();
+    (Exit::from(&verdict).code(), String::from_utf8(history).unwrap())
+}
+
+fn kill(at_us: u64) -> Value {
+    json!({ "id": 1, "when": { "at_us": at_us }, "fault": { "kill": { "node": "n1" } } })
+}
+
+#[test]
+fn a_store_that_loses_or_invents_data_or_stays_away_is_a_violation() {
+    let mut wrong = Vec::new();
+    for workload in WORKLOADS.iter().map(|workload| workload.name) {
+        let (store, mut flaws) = (serving(workload), vec!["none", "stays-away", "invents"]);
+        flaws.extend((workload != "echo").then_some("forgets"));
+        if ["lin-kv", "kafka", "lock", "watch", "txn-list-append", "txn-rw-register"].contains(&workload) {
+            flaws.extend(["dead-key", "frozen-key"]);
+        }
+        let codes = flaws.into_iter().map(|flaw| (workload, flaw, run(&store, &kill(1_700_000), flaw).0));
+        wrong.extend(codes.filter(|(_, flaw, code)| *code != u8::from(*flaw != "none")));
+    }
+    assert_eq!(wrong, []);
+}
+
+#[test]
+fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
+    let line = |workload: &str| {
+        let (store, kinds) = (serving(workload), promises::row(workload).1);
+        let code = |flaw: &str| run(&store, &kill(1_700_000), flaw).0;
+        let some = String::from_iter(kinds.iter().map(|kind| format!(", {kind} {}", code(&format!("refuses-{kind}")))));
+        format!("{workload}: all {}{some}\n", code("refuses"))
+    };
+    expect_test::expect![[r#"
+        broadcast: all 4, read 3
+        burst: all 4, read 3
+        chat: all 4, read 3
+        payments: all 4, read 3
+        echo: all 4
+        unique-ids: all 4
+        lin-kv: all 4, read 3, write 3, cas 3
+        g-set: all 4, read 3, add 4
+        g-counter: all 4, read 3
+        pn-counter: all 4, read 3
+        kafka: all 4, poll 3, send 3, list_committed_offsets 3
+        lock: all 4, release 3
+        watch: all 4, watch 3, remove 3, list 3
+        txn-list-append: all 4
+        txn-rw-register: all 4
+        bank: all 4, transfer 3, balances 3
+        queue: all 4, enqueue 3, dequeue 3
+        batches: all 4, batch 3, scan 3
+    "#]]
+    .assert_eq(&String::from_iter(WORKLOADS.iter().map(|workload| line(workload.name))));
+}
+
+#[test]
+fn a_fault_takes_its_whole_course_whatever_its_id() {
+    let (store, crashes) =
+        (serving("echo"), json!({ "crash-loop": { "node": "n1", "kills": 3, "down_us": 9_000, "up_us": 9_000 } }));
+    for id in [1, (1 << 30) + 1, (1 << 31) + 1, u32::MAX - 100_000, u32::MAX - 5, u32::MAX] {
+        let (code, history) = run(&store, &json!({ "id": id, "when": { "at_us": 1_000 }, "fault": crashes }), "none");
+        assert_eq!((code, history.matches(r#""f":"exit""#).count()), (0, 3), "{id}");
+    }
+}
+
+#[test]
+fn a_kill_between_two_executions_of_a_test_still_meets_one() {
+    let lines = "process = [{ name = 'd', command = ['true'] }]
+        test = [{ name = 'load', when = 'during', command = ['true'] }, { name = 'check', when = 'after', command = ['true'] }]";
+    let store = described(lines, 1);
+    for at_us in (700_000..760_000).step_by(10_000) {
+        assert_eq!(run(&store, &kill(at_us), "none").0, 0, "{at_us}");
+    }
+}

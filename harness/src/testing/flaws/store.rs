@@ -1,0 +1,229 @@
+//! A store in memory that serves every workload, and may have one flaw. `tests/described/store.py` is its counterpart on real machines.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde_json::{Map, Value, json};
+
+/// A value that no client wrote.
+const STRANGE: i64 = 987_654_321;
+/// Maelstrom's error codes.
+const UNAVAILABLE: i64 = 11;
+const MISMATCH: i64 = 22;
+
+/// The fields of a reply, or an error code.
+type Served = Result<Value, i64>;
+
+pub struct Store<'a> {
+    workload: &'a str,
+    flaw: &'a str,
+    is_restarted: bool,
+    data: Data,
+}
+
+#[derive(Default)]
+struct Data {
+    count: i64,
+    items: VecDeque<Value>,
+    values: Map<String, Value>,
+    logs: BTreeMap<String, Vec<Value>>,
+    /// The token of each lock, and the end of its lease in ms.
+    locks: BTreeMap<String, (i64, u64)>,
+    /// The key and the value of each revision, and the next revision of each watcher.
+    changes: Vec<(u64, Value)>,
+    streams: BTreeMap<u64, usize>,
+    transferred: [i64; 8],
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_u64().expect("the request has this number")
+}
+
+impl<'a> Store<'a> {
+    pub fn new(workload: &'a str, flaw: &'a str) -> Self {
+        Self { workload, flaw, is_restarted: false, data: Data::default() }
+    }
+
+    pub fn restart(&mut self) {
+        self.is_restarted = true;
+        self.data.streams.clear();
+        if self.flaw == "forgets" {
+            self.data = Data::default();
+        }
+    }
+
+    pub fn serve(&mut self, kind: &str, body: &Value, now_ms: u64) -> Served {
+        if self.refuses(kind, body) {
+            return Err(UNAVAILABLE);
+        }
+        self.data.count += 1;
+        let (key, id) = (body["key"].to_string().replace('"', ""), if self.invents() { 1 } else { self.data.count });
+        match self.workload {
+            "echo" => Ok(json!({ "echo": self.shown(&body["echo"]) })),
+            "unique-ids" => Ok(json!({ "id": id })),
+            "lin-kv" => self.register(kind, key, body),
+            "kafka" => Ok(self.log(kind, key, body)),
+            "lock" => self.lock(kind, key, body, (id, now_ms)),
+            "watch" => Ok(self.watch(kind, body)),
+            "txn-list-append" | "txn-rw-register" => Ok(self.transact(body)),
+            "bank" => self.bank(kind, body),
+            "batches" => Ok(self.batch(kind, body)),
+            _ => Ok(self.collection(kind, body)),
+        }
+    }
+
+    fn refuses(&self, kind: &str, body: &Value) -> bool {
+        let mut steps = body["txn"].as_array().into_iter().flatten();
+        let has_first_key = body["key"] == 0
+            || body["key"] == "0"
+            || body["offsets"].get("0").is_some()
+            || steps.clone().any(|step| step[1] == 0);
+        let writes = !["read", "watch", "list", "poll", "txn"].contains(&kind) || steps.any(|step| step[0] != "r");
+        match self.flaw {
+            "refuses" => true,
+            "stays-away" => self.is_restarted,
+            "dead-key" => self.is_restarted && has_first_key,
+            "frozen-key" => self.is_restarted && has_first_key && writes,
+            flaw => flaw.strip_prefix("refuses-") == Some(kind),
+        }
+    }
+
+    fn invents(&self) -> bool {
+        self.flaw == "invents"
+    }
+
+    fn shown(&self, value: &Value) -> Value {
+        if self.invents() { STRANGE.into() } else { value.clone() }
+    }
+
+    fn register(&mut self, kind: &str, key: String, body: &Value) -> Served {
+        let current = self.data.values.get(&key).unwrap_or(&Value::Null);
+        match kind {
+            "read" => return Ok(json!({ "value": self.shown(current) })),
+            "cas" if *current != body["from"] => return Err(MISMATCH),
+            _ => self.data.values.insert(key, body.get("to").unwrap_or(&body["value"]).clone()),
+        };
+        Ok(json!({}))
+    }
+
+    fn collection(&mut self, kind: &str, body: &Value) -> Value {
+        let item = match kind {
+            "read" => return self.contents(),
+            "dequeue" => return json!({ "value": self.data.items.pop_front() }),
+            "enqueue" => self.shown(&body["value"]),
+            "charge" => json!({ "key": self.data.count.to_string(), "card": body["card"], "amount": body["amount"] }),
+            _ => body.get("message").or(body.get("element")).unwrap_or(&body["delta"]).clone(),
+        };
+        self.data.items.push_back(item);
+        json!({})
+    }
+
+    fn contents(&self) -> Value {
+        let strange = if self.workload == "payments" {
+            json!({ "key": "x", "card": "1", "amount": STRANGE })
+        } else {
+            json!(STRANGE)
+        };
+        let items = Vec::from_iter(self.data.items.iter().chain(self.invents().then_some(&strange)));
+        match self.workload {
+            "payments" => json!({ "ledger": items }),
+            "g-set" => json!({ "value": items }),
+            "g-counter" | "pn-counter" => json!({ "value": items.into_iter().filter_map(Value::as_i64).sum::<i64>() }),
+            _ => json!({ "messages": items }),
+        }
+    }
+
+    fn log(&mut self, kind: &str, key: String, body: &Value) -> Value {
+        let (message, offsets) = (self.shown(&body["msg"]), body["offsets"].as_object().cloned().unwrap_or_default());
+        let Data { logs, values: committed, .. } = &mut self.data;
+        match kind {
+            "send" => {
+                let log = logs.entry(key).or_default();
+                log.push(json!([log.len(), message]));
+                json!({ "offset": log.len() - 1 })
+            }
+            "poll" => {
+                let tail = |key, at| logs.get(key).into_iter().flatten().skip(number(at) as usize).cloned().collect();
+                json!({ "msgs": Map::from_iter(offsets.iter().map(|(key, at)| (key.clone(), tail(key, at)))) })
+            }
+            "commit_offsets" => {
+                committed.extend(offsets);
+                json!({})
+            }
+            _ => {
+                let is_asked = |key: &str| body["keys"].as_array().is_some_and(|keys| keys.contains(&key.into()));
+                json!({ "offsets": Map::from_iter(committed.clone().into_iter().filter(|(key, _)| is_asked(key))) })
+            }
+        }
+    }
+
+    fn lock(&mut self, kind: &str, key: String, body: &Value, (token, now_ms): (i64, u64)) -> Served {
+        let held = self.data.locks.entry(key).or_default();
+        *held = match kind {
+            "acquire" if held.1 > now_ms => return Err(UNAVAILABLE),
+            "acquire" => (token, now_ms + number(&body["lease_ms"])),
+            _ if body["token"] != held.0 => return Err(MISMATCH),
+            _ => (0, 0),
+        };
+        Ok(json!({ "token": token }))
+    }
+
+    fn watch(&mut self, kind: &str, body: &Value) -> Value {
+        let (revision, mut entries) = (self.data.changes.len(), BTreeMap::new());
+        entries.extend(self.data.changes.iter().map(|(key, value)| (*key, value)));
+        entries.retain(|_, value| !value.is_null());
+        match kind {
+            "list" => json!({ "listing": { "revision": revision, "entries": Vec::from_iter(entries) } }),
+            "watch" => {
+                let (watcher, from) = (number(&body["watcher"]), number(&body["from"]) as usize);
+                let first = self.data.streams.get(&watcher).copied().filter(|_| body["open"] != true).unwrap_or(from);
+                self.data.streams.insert(watcher, first.max(revision + 1));
+                let events = self.data.changes.iter().zip(1..).skip(first.saturating_sub(1));
+                json!({ "changes": { "events": Vec::from_iter(events.map(|((key, value), at)| json!([at, key, self.shown(value)]))) } })
+            }
+            "remove" if !entries.contains_key(&number(&body["key"])) => json!({ "revision": null }),
+            _ => {
+                self.data.changes.push((number(&body["key"]), body["value"].clone()));
+                json!({ "revision": revision + 1 })
+            }
+        }
+    }
+
+    fn transact(&mut self, body: &Value) -> Value {
+        let (mut txn, invents) = (body["txn"].clone(), self.invents());
+        for step in txn.as_array_mut().into_iter().flatten() {
+            let value = self.data.values.entry(step[1].to_string()).or_insert(Value::Null);
+            match step[0].as_str() {
+                Some("r") if !invents => step[2] = value.clone(),
+                Some("r") if self.workload == "txn-list-append" => step[2] = json!([STRANGE]),
+                Some("r") => step[2] = json!(STRANGE),
+                Some("w") => *value = step[2].clone(),
+                _ => *value = value.as_array().into_iter().flatten().chain([&step[2]]).cloned().collect(),
+            }
+        }
+        json!({ "txn": txn })
+    }
+
+    fn bank(&mut self, kind: &str, body: &Value) -> Served {
+        let balances = self.data.transferred.map(|sum| 100 + sum);
+        if kind == "balances" {
+            let each = balances.iter().enumerate().map(|(at, balance)| (at.to_string(), self.shown(&json!(balance))));
+            return Ok(json!({ "balances": Map::from_iter(each) }));
+        }
+        let [from, to, amount] = ["from", "to", "amount"].map(|field| number(&body[field]) as usize);
+        if balances[from] < amount as i64 {
+            return Err(MISMATCH);
+        }
+        self.data.transferred[from] -= amount as i64;
+        self.data.transferred[to] += amount as i64;
+        Ok(json!({}))
+    }
+
+    fn batch(&mut self, kind: &str, body: &Value) -> Value {
+        for write in body["writes"].as_array().into_iter().flatten() {
+            let value = self.shown(&write[1]);
+            self.data.values.insert(write[0].as_str().expect("a key is text").to_owned(), value);
+        }
+        self.data.values.retain(|_, value| !value.is_null());
+        if kind == "scan" { json!({ "entries": self.data.values }) } else { json!({}) }
+    }
+}
