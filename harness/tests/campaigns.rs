@@ -63,7 +63,7 @@ fn are_complete(numbers: &[u64], count: u64) {
     assert_eq!(distinct, (0..count).collect());
 }
 
-#[test]
+#[apply(trial!)]
 fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
@@ -107,10 +107,11 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn the_bound_on_disk_and_the_counts_hold_after_a_resume_and_a_merge() {
     let temblor = Temblor::new();
-    temblor.write("small.toml", format!("disk = '1kB'\ncanary = false\n{MIXED}"));
+    temblor
+        .write("small.toml", format!("disk = '1kB'\ncanary = false\n{}", MIXED.replace("shrink = 250", "shrink = 8")));
     for shard in [1, 2] {
         temblor.run(&format!("campaign small.toml --shard {shard}/2 --out s{shard} --regressions r{shard}")).expect(1);
     }
@@ -145,7 +146,7 @@ executors = ["sim"]
 time-limit = "1s"
 "#;
 
-#[test]
+#[apply(trial!)]
 fn two_bugs_in_one_build_are_two_failures_and_the_scenario_is_named() {
     let temblor = Temblor::new();
     temblor.write("two.toml", TWO_BUGS);
@@ -157,7 +158,7 @@ fn two_bugs_in_one_build_are_two_failures_and_the_scenario_is_named() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_promise_that_broke_behind_another_failure_is_not_blamed_on_the_fix() {
     let temblor = Temblor::new();
     let text = "runs = 1\ncanary = false\nshrink = 0\n[[scenario]]\nalgorithms = ['total-sequencer']\nbug = 'orders-twice'\n\
@@ -174,17 +175,18 @@ fn a_promise_that_broke_behind_another_failure_is_not_blamed_on_the_fix() {
     assert!(temblor.read("results/latest/FAILURES.md").contains("but behind another failure"));
 }
 
-#[test]
+#[apply(trial!)]
 fn any_number_of_shards_comes_to_the_same() {
     let temblor = Temblor::new();
-    temblor.write("mixed.toml", MIXED);
+    temblor.write("mixed.toml", MIXED.replace("shrink = 250", "shrink = 8"));
     let mut whole: Option<(Value, String)> = None;
     for of in [1, 3, 7] {
         for number in 1..=of {
             let ended = temblor.run(&format!(
                 "campaign mixed.toml --shard {number}/{of} --out of{of} --regressions keep-{number}of{of}"
             ));
-            assert!(matches!(ended.code, Some(0 | 1)), "{}", ended.err);
+            let has_failed = temblor.read(&format!("of{of}/latest/runs.jsonl")).contains(r#""failure":{"#);
+            assert_eq!(ended.code, Some(has_failed.into()), "{}", ended.err);
         }
         let shards: Vec<String> =
             temblor.run_folders(&format!("of{of}")).iter().map(|path| path.display().to_string()).collect();
@@ -217,7 +219,7 @@ fn any_number_of_shards_comes_to_the_same() {
     assert!(twice.said().contains("are both shard 2/3"), "{}", twice.err);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_killed_campaign_goes_on_without_losing_or_repeating_a_run() {
     let temblor = Temblor::new();
     temblor.write("slow.toml", SLOW);
@@ -233,17 +235,17 @@ fn a_killed_campaign_goes_on_without_losing_or_repeating_a_run() {
     temblor.nothing_is_left();
     let folder = temblor.run_folders("results").remove(0);
     let folder = folder.strip_prefix(temblor.folder()).unwrap().display().to_string();
-    let ended = temblor.run(&format!("campaign --resume {folder}")).expect_no_violation();
+    let ended = temblor.run(&format!("campaign --resume {folder}")).expect(0);
     assert!(ended.out.contains(": 6 of 6 runs: "), "{}", ended.out);
     are_complete(&runs(&temblor, &folder), 6);
     assert!(!temblor.file(&format!("{folder}/.scratch")).exists());
     // Once more changes nothing.
-    temblor.run(&format!("campaign --resume {folder}")).expect_no_violation();
+    temblor.run(&format!("campaign --resume {folder}")).expect(0);
     are_complete(&runs(&temblor, &folder), 6);
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn a_resume_touches_no_running_campaign_and_no_folder_that_a_stranger_names() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
@@ -267,7 +269,7 @@ fn a_resume_touches_no_running_campaign_and_no_folder_that_a_stranger_names() {
     assert!(resume().expect(2).said().contains("000007 is a link to another place"));
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_ends_a_campaign_gracefully_and_it_is_not_green() {
     let temblor = Temblor::new();
     temblor.write("slow.toml", SLOW);
@@ -279,13 +281,13 @@ fn an_interrupt_ends_a_campaign_gracefully_and_it_is_not_green() {
     until("the first run has begun", history);
     running.signal(Signal::SIGINT);
     let ended = running.end();
-    assert!(matches!(ended.code, Some(3 | 4)), "{:?}: {}", ended.code, ended.err);
+    assert_eq!(ended.code, Some(3), "{}", ended.err);
     assert!(ended.said().contains("interrupted by SIGINT; continue with temblor campaign --resume"), "{}", ended.err);
-    temblor.run("campaign --resume here/latest").expect_no_violation();
+    temblor.run("campaign --resume here/latest").expect(0);
     are_complete(&runs(&temblor, "here/latest"), 6);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_shard_that_gets_nothing_is_not_green() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
@@ -293,7 +295,7 @@ fn a_shard_that_gets_nothing_is_not_green() {
     assert!(ended.out.contains("NOTHING RAN: 0 of 0 runs; nothing ran"), "{}", ended.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_mistake_in_the_file_is_shown_where_it_is() {
     let temblor = Temblor::new();
     temblor.write("wrong.toml", "runs = 3\n\n[[scenario]]\nalgorithms = [\"fifo\"]\nfaults = [\"kil\"]\n");
@@ -305,7 +307,7 @@ fn a_mistake_in_the_file_is_shown_where_it_is() {
     assert!(!temblor.file("results").exists());
 }
 
-#[test]
+#[apply(trial!)]
 fn services_are_told_in_their_own_words() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
@@ -323,7 +325,7 @@ fn services_are_told_in_their_own_words() {
     assert!(junit.contains("<testsuites name=\"temblor\"") && junit.contains("<failure message="), "{junit}");
 }
 
-#[test]
+#[apply(trial!)]
 fn presets_conform_to_the_schema_of_campaign_files() {
     let temblor = Temblor::new();
     let schema = parsed(&temblor.run("schema campaign").expect(0).out);
@@ -337,7 +339,7 @@ fn presets_conform_to_the_schema_of_campaign_files() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn pruning_takes_what_is_old_and_leaves_what_failed() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
@@ -356,7 +358,7 @@ fn pruning_takes_what_is_old_and_leaves_what_failed() {
     temblor.run("prune nowhere --keep 1").expect(2);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_combination_without_a_run_is_named_and_no_green() {
     let temblor = Temblor::new();
     let text = "canary = false\nruns = 3\n[[scenario]]\nalgorithms = ['eager']\nfaults = ['none', 'kill']\n\
@@ -380,7 +382,7 @@ read line
 exit 3
 "#;
 
-#[test]
+#[apply(trial!)]
 fn a_node_that_never_starts_is_no_failure_to_keep() {
     let temblor = Temblor::new();
     temblor.write(
@@ -391,7 +393,7 @@ fn a_node_that_never_starts_is_no_failure_to_keep() {
     assert!(!temblor.file("regressions").exists());
 }
 
-#[test]
+#[apply(trial!)]
 fn programs_with_files_of_one_name_are_told_apart() {
     let temblor = Temblor::new();
     for folder in ["one", "two"] {
@@ -410,7 +412,7 @@ fn programs_with_files_of_one_name_are_told_apart() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     let temblor = Temblor::new();
     fs::create_dir(temblor.file("one")).unwrap();
@@ -436,7 +438,7 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     assert!(resumed.err.contains("two/./node.sh") || resumed.err.contains("two/node.sh"), "{}", resumed.err);
 }
 
-#[test]
+#[apply(trial!)]
 fn going_on_with_a_campaign_of_a_stranger_changes_nothing_elsewhere() {
     let temblor = Temblor::new();
     let text = "canary = false\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['none']\nexecutors = ['sim']\n";
@@ -453,10 +455,10 @@ fn going_on_with_a_campaign_of_a_stranger_changes_nothing_elsewhere() {
     assert!(temblor.file("precious/old").exists());
 }
 
-#[test]
+#[apply(trial!)]
 fn a_campaign_that_is_resumed_takes_its_own_failures_for_no_earlier_ones() {
     let temblor = Temblor::new();
-    let text = "name = \"own\"\ncanary = false\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
+    let text = "name = \"own\"\nshrink = 20\ncanary = false\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
                 faults = [\"partition\"]\nnodes = [4]\nexecutors = [\"sim\"]\ntime-limit = \"500ms\"\n";
     temblor.write("own.toml", text);
     temblor.run("campaign own.toml --seed 2 --runs 6").expect(1);

@@ -77,7 +77,7 @@ fn flat(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-#[test]
+#[apply(trial!)]
 fn a_cluster_with_a_job_and_a_test_becomes_a_description_with_copies_of_its_files() {
     let temblor = Temblor::new();
     temblor.write("compose.json", include_str!("compose/store.json"));
@@ -94,7 +94,7 @@ fn a_cluster_with_a_job_and_a_test_becomes_a_description_with_copies_of_its_file
     assert!(out.contains(&flat(&String::from_iter(remarks))), "the output has each comment: {out}");
 }
 
-#[test]
+#[apply(trial!)]
 fn services_that_differ_in_a_number_or_as_primary_and_replica_are_one_role() {
     let (db, other) = (json!({ "image": "db:1" }), json!({ "image": "other" }));
     let replica = json!({ "image": "pg", "depends_on": waits("pg-primary", "started") });
@@ -119,7 +119,7 @@ fn services_that_differ_in_a_number_or_as_primary_and_replica_are_one_role() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn no_node_is_called_like_the_host_of_another() {
     let etcd = json!({ "image": "etcd" });
     check(
@@ -130,7 +130,7 @@ fn no_node_is_called_like_the_host_of_another() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn one_time_jobs_never_become_roles_and_daemons_with_such_names_do() {
     let script = |image: &str, text: &str| json!({ "image": image, "entrypoint": ["sh", "-c", text] });
     let services = json!({
@@ -163,7 +163,7 @@ fn one_time_jobs_never_become_roles_and_daemons_with_such_names_do() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_circle_of_roles_loses_its_weakest_dependency_and_no_role_waits_for_health_that_needs_it() {
     let services = json!({
         "a1": { "image": "a" },
@@ -184,7 +184,7 @@ fn a_circle_of_roles_loses_its_weakest_dependency_and_no_role_waits_for_health_t
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_job_that_fills_a_volume_prepares_each_node_unless_its_result_is_random() {
     let with = |command: &str| {
         let node = json!({ "image": "db", "volumes": [volume("v", "/conf")], "depends_on": waits("fill", "completed_successfully") });
@@ -199,7 +199,7 @@ fn a_job_that_fills_a_volume_prepares_each_node_unless_its_result_is_random() {
     assert_eq!(role["process"][0]["file"], json!([{ "path": "/conf", "source": "{here}/files/volumes/v" }]));
 }
 
-#[test]
+#[apply(trial!)]
 fn without_a_test_only_checks_that_can_fail_are_written() {
     let last = |service: Value| translated(&json!({ "app": service }))["test"][2]["command"].to_string();
     let checked =
@@ -211,7 +211,7 @@ fn without_a_test_only_checks_that_can_fail_are_written() {
     assert!(last(json!({ "image": "x" })).contains("exit 1"));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_test_that_is_no_service_is_a_command_unless_it_is_a_misspelt_one() {
     let temblor = Temblor::new();
     temblor.write("compose.json", json!({ "services": { "db": { "image": "db" } } }).to_string());
@@ -222,7 +222,7 @@ fn a_test_that_is_no_service_is_a_command_unless_it_is_a_misspelt_one() {
     assert_eq!(tests[2]["command"], json!(["./check.sh"]));
 }
 
-#[test]
+#[apply(trial!)]
 fn texts_stay_text() {
     let temblor = Temblor::new();
     let texts = ["\"\"\"\n[role.x]\n\\ ''' \u{1b}[2J\r\n\"", "a\n", "it's \"\u{202e}", "{\"a\": {1...4}}"];
@@ -240,7 +240,7 @@ fn texts_stay_text() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_folder_of_the_host_is_data_or_a_copy_and_an_archive_stays_where_it_is() {
     let temblor = Temblor::new();
     for folder in ["empty", "seeded", "conf"] {
@@ -258,7 +258,7 @@ fn a_folder_of_the_host_is_data_or_a_copy_and_an_archive_stays_where_it_is() {
     assert!(flat(&out).contains("./lost.conf was not found"), "{out}");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_host_and_bad_input_are_refused_by_name_and_nothing_is_written() {
     let (temblor, outside) = (Temblor::new(), tempfile::tempdir().unwrap());
     fs::write(outside.path().join("x"), "x").unwrap();
@@ -294,7 +294,7 @@ fn the_host_and_bad_input_are_refused_by_name_and_nothing_is_written() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn compose_sees_only_the_variables_that_are_passed() {
     let temblor = Temblor::new();
     let new = |flags: &str| {

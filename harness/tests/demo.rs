@@ -7,7 +7,7 @@ use expect_test::expect;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::Value;
 
-#[test]
+#[apply(trial!)]
 fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms fifo --executor sim").expect(0);
@@ -33,12 +33,10 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
     assert!(explained.out.starts_with("fifo-order: "), "latest is the bug that was found: {}", explained.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn on_real_processes_every_cell_is_a_run_that_can_be_checked() {
     let temblor = Temblor::new();
-    let ended = temblor.run("demo --algorithms best-effort --time-limit 300ms --json");
-    // On a machine that is too busy a promise may be undecided; broken it is not.
-    assert!(matches!(ended.code, Some(0 | 3)), "{}\n{}", ended.out, ended.err);
+    let ended = temblor.run_in_time("demo --algorithms best-effort --time-limit 300ms --json", 0);
     let summary: Value = serde_json::from_str(&ended.out).expect("it is JSON");
     assert_eq!(summary["matrix"].as_array().map(Vec::len), Some(7), "no fault, five classes of faults, one bug");
     assert_eq!(summary["runs"]["found"], 1, "{}", ended.err);
@@ -51,7 +49,7 @@ fn on_real_processes_every_cell_is_a_run_that_can_be_checked() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn a_cell_in_which_nothing_happens_is_not_green() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms eager-uniform --executor sim --time-limit 1us").expect(3);
@@ -59,14 +57,14 @@ fn a_cell_in_which_nothing_happens_is_not_green() {
     assert!(ended.out.contains("INCONCLUSIVE: "), "{}", ended.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn in_full_every_bug_is_there() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms gossip --full --executor sim").expect(0);
     assert!(ended.out.contains(" 2/2\n") && ended.out.contains(": 2 found, "), "{}", ended.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_ends_it_and_is_said() {
     let temblor = Temblor::new();
     let running = temblor.start("demo --algorithms eager,fifo,causal --time-limit 300ms");

@@ -5,7 +5,7 @@ use crate::command::Temblor;
 /// A short run; how many nodes stands behind it.
 const RUN: &str = "run eager --nemesis none --seed 7 --time-limit 100ms --nodes";
 
-#[test]
+#[apply(trial!)]
 fn too_many_nodes_are_refused_with_both_numbers_before_anything_starts() {
     let temblor = Temblor::new();
     let ended = temblor.run_below("ulimit -n 256", &format!("{RUN} 100")).expect(5);
@@ -16,27 +16,27 @@ fn too_many_nodes_are_refused_with_both_numbers_before_anything_starts() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_needs_no_more_descriptors_than_it_says() {
     let temblor = Temblor::new();
-    temblor.run_below("ulimit -n 144", &format!("{RUN} 5")).expect_no_violation();
+    temblor.run_below("ulimit -n 144", &format!("{RUN} 5")).expect(0);
     let said = temblor.run_below("ulimit -n 143", &format!("{RUN} 5")).expect(5).said();
     assert!(said.contains("5 nodes need 144 open files, but the limit is 143, enough for 4 nodes"), "{said}");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_soft_limit_is_raised_as_far_as_the_run_needs_it() {
     let temblor = Temblor::new();
-    temblor.run_below("ulimit -n 256 && ulimit -S -n 32", &format!("{RUN} 5")).expect_no_violation();
+    temblor.run_below("ulimit -n 256 && ulimit -S -n 32", &format!("{RUN} 5")).expect(0);
 }
 
-#[test]
+#[apply(trial!)]
 fn virtual_time_needs_no_network_and_so_no_descriptors() {
     let temblor = Temblor::new();
     temblor.run_below("ulimit -n 64", &format!("{RUN} 50 --executor sim")).expect(0);
 }
 
-#[test]
+#[apply(trial!)]
 fn with_hardly_any_descriptors_it_says_so_and_does_not_panic() {
     let temblor = Temblor::new();
     temblor.run("run fifo -x sim --require total-order --seed 1 --time-limit 1s").expect(1);

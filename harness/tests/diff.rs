@@ -2,7 +2,7 @@
 
 use crate::command::Temblor;
 
-#[test]
+#[apply(trial!)]
 fn runs_of_one_plan_in_virtual_time_are_the_same_and_those_of_two_plans_are_not() {
     let temblor = Temblor::new();
     for (folder, seed) in [("a", 7), ("b", 7), ("c", 8)] {
@@ -18,14 +18,14 @@ fn runs_of_one_plan_in_virtual_time_are_the_same_and_those_of_two_plans_are_not(
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn what_is_no_run_is_named() {
     let temblor = Temblor::new();
     let said = temblor.run("diff nowhere nowhere").expect(2);
     assert!(said.err.contains("failed to read nowhere"), "{}", said.err);
 }
 
-#[test]
+#[apply(trial!)]
 fn every_shell_has_its_script_and_every_subcommand_its_page() {
     let temblor = Temblor::new();
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {

@@ -12,7 +12,7 @@ fn checks(found: &Value) -> &Vec<Value> {
     found["checks"].as_array().expect("there are checks")
 }
 
-#[test]
+#[apply(trial!)]
 fn it_says_in_lines_that_fit_that_runs_are_possible() {
     let temblor = Temblor::new();
     let ended = temblor.run("doctor").expect(0);
@@ -24,7 +24,7 @@ fn it_says_in_lines_that_fit_that_runs_are_possible() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn as_json_it_says_the_same() {
     let temblor = Temblor::new();
     let found: Value = serde_json::from_str(&temblor.run("doctor --json").expect(0).out).expect("it is JSON");
@@ -39,7 +39,7 @@ fn as_json_it_says_the_same() {
     assert!(sizes.iter().all(|size| size["open_files"].as_u64() > size["nodes"].as_u64()));
 }
 
-#[test]
+#[apply(trial!)]
 fn with_too_few_open_files_no_run_is_possible_and_the_remedy_is_named() {
     let temblor = Temblor::new();
     let program = temblor.file("temblor");
@@ -53,7 +53,7 @@ fn with_too_few_open_files_no_run_is_possible_and_the_remedy_is_named() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn results_that_cannot_be_written_prevent_runs() {
     let temblor = Temblor::new();
     temblor.write("file", "");

@@ -79,7 +79,7 @@ pub fn fits(text: &str) {
     assert_eq!(long, None, "longer than 80 columns");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_that_is_clean_is_0() {
     let temblor = Temblor::new();
     let words = "run fifo --nodes 2 --nemesis none --seed 1 --rate 20 --time-limit 300ms";
@@ -96,7 +96,7 @@ fn a_run_that_is_clean_is_0() {
     check(&temblor, "explain", 0, expect![[""]]);
 }
 
-#[test]
+#[apply(trial!)]
 fn what_only_prints_is_0() {
     let temblor = Temblor::new();
     for words in
@@ -116,7 +116,7 @@ fn what_only_prints_is_0() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_without_a_seed_says_which_it_drew() {
     let temblor = Temblor::new();
     let ended = temblor.run("plan fifo").expect(0);
@@ -124,7 +124,7 @@ fn a_plan_without_a_seed_says_which_it_drew() {
     assert_eq!(temblor.run(&format!("plan fifo --seed {seed}")).expect(0).out, ended.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_with_a_violation_is_1() {
     let temblor = Temblor::new();
     let words = "run best-effort --bug wrong-number --nodes 2 --nemesis none --seed 1 --rate 20 --time-limit 300ms";
@@ -144,7 +144,7 @@ fn a_run_with_a_violation_is_1() {
     assert!(explained.out.starts_with("no-creation: "), "{}", explained.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn histories_are_judged_by_what_they_show() {
     let temblor = histories();
     for (name, code) in [("clean", 0), ("violation", 1), ("inconclusive", 3), ("torn", 3), ("nothing", 4), ("empty", 4)]
@@ -167,7 +167,7 @@ fn histories_are_judged_by_what_they_show() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn the_worst_of_several_histories_wins() {
     let temblor = histories();
     let names = ["clean", "inconclusive", "nothing", "garbage", "violation"];
@@ -182,7 +182,7 @@ fn the_worst_of_several_histories_wins() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn nothing_that_a_stranger_wrote_commands_the_terminal() {
     let temblor = histories();
     let hostile = "\u{1b}[2J\u{9b}2J\u{202e}\u{7}";
@@ -222,7 +222,7 @@ fn nothing_that_a_stranger_wrote_commands_the_terminal() {
     assert!(verdict.to_string().contains('\u{202e}'), "JSON means the same");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_demo_that_shows_everything_is_0() {
     let temblor = Temblor::new();
     let ended = temblor.run("demo --algorithms retransmit --executor sim").expect(0);
@@ -230,7 +230,7 @@ fn a_demo_that_shows_everything_is_0() {
     fits(&temblor.plain(&ended.err));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_machine_on_which_nothing_runs_is_5() {
     let temblor = Temblor::new();
     temblor.write("file", "");
@@ -239,7 +239,7 @@ fn a_machine_on_which_nothing_runs_is_5() {
     assert_eq!(ended.err, "");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_requested_fault_that_never_bit_is_3() {
     let temblor = Temblor::new();
     temblor.write("plan.json", PLAN);
@@ -258,7 +258,7 @@ fn a_requested_fault_that_never_bit_is_3() {
     temblor.run_in_time("run best-effort --plan biting.json", 0);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_in_which_nothing_is_asked_is_4() {
     let temblor = Temblor::new();
     let words = "run fifo --nodes 2 --nemesis none --seed 1 --rate 0 --time-limit 200ms";
@@ -274,7 +274,7 @@ fn a_run_in_which_nothing_is_asked_is_4() {
     assert!(ended.out.contains("NOTHING TO JUDGE"), "{}", ended.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn results_that_cannot_be_written_are_5() {
     let temblor = Temblor::new();
     temblor.write("file", "");
@@ -298,7 +298,7 @@ fn results_that_cannot_be_written_are_5() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_node_that_cannot_be_started_is_5() {
     let temblor = Temblor::new();
     temblor.write("prose", "#!/no/such/interpreter\n");
@@ -314,7 +314,7 @@ fn a_node_that_cannot_be_started_is_5() {
     assert!(said.ends_with(error), "{said}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_series_is_inconclusive_only_if_many_of_its_runs_tested_little() {
     let temblor = Temblor::new();
     let run = "run zab --nemesis all --time-limit 5s --nodes 3 -w burst --burst-size 40 -x sim";

@@ -118,7 +118,7 @@ fn frame(line: &str) -> String {
     )
 }
 
-#[test]
+#[apply(trial!)]
 fn a_stale_read_shows_actions_shutdowns_events_and_the_node_that_served() {
     let history = r#"
         1000000 n2 event {"name":"long-ago"}
@@ -143,7 +143,7 @@ fn a_stale_read_shows_actions_shutdowns_events_and_the_node_that_served() {
     Story { nodes: 3, property: "linearizable", history: history.to_owned(), trace: "" }.is_explained("maintenance");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_steps_of_a_cycle_are_never_named_backwards() {
     let history = r#"
         1000 c3 invoke txn {"node":"n1","txn":[["w",0,1],["w",3,4]]}
@@ -160,7 +160,7 @@ fn the_steps_of_a_cycle_are_never_named_backwards() {
     assert!(text.contains("During steps 2 to 4,"), "{text}");
 }
 
-#[test]
+#[apply(trial!)]
 fn agreement_shows_who_has_it_and_who_has_not_up_to_the_end() {
     let rest = (4..=50).filter(|n| *n != 9).map(|n| format!("{} n{n} deliver 1\n", 40_000 + n));
     let (begin, end) = (
@@ -190,7 +190,7 @@ fn agreement_shows_who_has_it_and_who_has_not_up_to_the_end() {
     story.is_explained("agreement");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_message_that_is_held_hangs_in_front_of_the_node() {
     let story = Story {
         nodes: 3,
@@ -218,7 +218,7 @@ fn a_message_that_is_held_hangs_in_front_of_the_node() {
     story.is_explained("held");
 }
 
-#[test]
+#[apply(trial!)]
 fn without_a_trace_arrows_run_from_broadcast_to_delivery() {
     let story = Story {
         nodes: 2,
@@ -236,7 +236,7 @@ fn without_a_trace_arrows_run_from_broadcast_to_delivery() {
     story.is_explained("without-trace");
 }
 
-#[test]
+#[apply(trial!)]
 fn one_order_shows_the_cycle() {
     let story = Story {
         nodes: 3,
@@ -274,7 +274,7 @@ fn stale_read(trace: &'static str) -> Story {
     Story { nodes: 3, property: "linearizable", history: history.to_owned(), trace }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_fault_that_dropped_a_value_is_blamed_and_not_the_one_that_was_merely_in_force() {
     let trace = r#"
         20100 20200 n1 n2 {"type":"forward","value":36} passed
@@ -285,7 +285,7 @@ fn the_fault_that_dropped_a_value_is_blamed_and_not_the_one_that_was_merely_in_f
     stale_read(trace).is_explained("bodies");
 }
 
-#[test]
+#[apply(trial!)]
 fn of_a_real_system_the_flows_are_shown() {
     let trace = "
         5000 5100 n2 n3 tcp:41000>2380 passed

@@ -24,7 +24,7 @@ fn exported(temblor: &Temblor, format: &str) -> String {
     temblor.run(&format!("export --format {format}")).expect(0).out
 }
 
-#[test]
+#[apply(trial!)]
 fn a_zip_is_checked_explained_and_replayed_like_its_folder() {
     let temblor = violated();
     temblor.run("export --format zip --out run.zip").expect(0);
@@ -50,7 +50,7 @@ fn commands_of(page: &str) -> Vec<String> {
     codes.map(|words| format!("temblor {}", words.replace("&quot;", "\""))).collect()
 }
 
-#[test]
+#[apply(trial!)]
 fn every_command_on_a_page_works_and_comes_to_its_verdict() {
     let temblor = violated();
     temblor.run("export --format zip --out run.zip").expect(0);
@@ -76,7 +76,7 @@ fn every_command_on_a_page_works_and_comes_to_its_verdict() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn an_archive_of_something_else_is_a_mistake_and_nothing_leaves_its_folder() {
     let temblor = violated();
     let file = std::fs::File::create(temblor.file("evil.zip")).unwrap();
@@ -90,7 +90,7 @@ fn an_archive_of_something_else_is_a_mistake_and_nothing_leaves_its_folder() {
     assert!(temblor.run("shrink torn.zip").expect(2).said().contains("is not an archive of a run"));
 }
 
-#[test]
+#[apply(trial!)]
 fn an_export_takes_the_place_of_a_file_only_and_only_when_it_is_whole() {
     let temblor = Temblor::new();
     temblor.run("run fifo -x sim --seed 3 --time-limit 1s --nemesis none").expect(0);
@@ -102,7 +102,7 @@ fn an_export_takes_the_place_of_a_file_only_and_only_when_it_is_whole() {
     for place in ["pipe", "results", "/dev/null"] {
         for verb in ["export --format zip", "export --format jepsen-edn", "report"] {
             let refused = temblor.run(&format!("{verb} --out {place}"));
-            assert!(matches!(refused.code, Some(2 | 5)), "{verb} {place}: {:?}", refused.code);
+            assert_eq!(refused.code, Some(if verb == "report" { 5 } else { 2 }), "{verb} {place}");
             assert!(refused.said().contains("exists but is not a regular file"), "{}", refused.err);
         }
     }
@@ -111,7 +111,7 @@ fn an_export_takes_the_place_of_a_file_only_and_only_when_it_is_whole() {
     assert!(temblor.read("old").starts_with("{:index 0"));
 }
 
-#[test]
+#[apply(trial!)]
 fn an_archive_holds_nothing_from_outside_of_the_run() {
     let temblor = Temblor::new();
     temblor.run("run fifo -x sim --seed 3 --time-limit 1s --nemesis none --out a").expect(0);
@@ -125,7 +125,7 @@ fn an_archive_holds_nothing_from_outside_of_the_run() {
     temblor.run("export a/latest --format zip --out run.zip").expect(5);
 }
 
-#[test]
+#[apply(trial!)]
 fn edn_is_read_by_an_edn_reader_and_judged_like_the_history() {
     let temblor = violated();
     let edn = exported(&temblor, "jepsen-edn");
@@ -146,7 +146,7 @@ fn edn_is_read_by_an_edn_reader_and_judged_like_the_history() {
     assert!(ended.code != Some(0) && ended.said().contains("line 1: not an op in EDN"), "{}", ended.err);
 }
 
-#[test]
+#[apply(trial!)]
 fn mermaid_draws_the_first_violation() {
     let temblor = violated();
     let text = exported(&temblor, "mermaid");
@@ -169,7 +169,7 @@ fn mermaid_draws_the_first_violation() {
 }
 
 /// Reads ShiViz's log as ShiViz does: clocks start at 1, count by 1, and know of nobody more than there is.
-#[test]
+#[apply(trial!)]
 fn shiviz_clocks_are_vector_clocks() {
     let temblor = violated();
     let log = exported(&temblor, "shiviz");
@@ -198,7 +198,7 @@ fn shiviz_clocks_are_vector_clocks() {
     assert_eq!((received, events), (arrived, of_nodes + frames.len() - 1 + arrived));
 }
 
-#[test]
+#[apply(trial!)]
 fn perfetto_has_a_track_for_each_node_and_an_arrow_for_each_frame_that_arrived() {
     let temblor = violated();
     let trace: Value = serde_json::from_str(&exported(&temblor, "perfetto")).expect("the trace is JSON");
@@ -218,7 +218,7 @@ fn perfetto_has_a_track_for_each_node_and_an_arrow_for_each_frame_that_arrived()
     assert!(fault["dur"].as_f64().is_some_and(|us| us > 1_000.0), "{fault}");
 }
 
-#[test]
+#[apply(trial!)]
 fn csv_has_a_row_for_each_line() {
     let temblor = violated();
     let text = exported(&temblor, "csv");
@@ -237,7 +237,7 @@ fn csv_has_a_row_for_each_line() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn what_was_not_built_in_says_so() {
     let temblor = violated();
     if cfg!(feature = "parquet") {
@@ -248,7 +248,7 @@ fn what_was_not_built_in_says_so() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn perfetto_has_every_op_of_the_clients_of_each_object() {
     let temblor = Temblor::new();
     for system in ["kv", "kafka", "lock", "pn-counter"] {
@@ -259,7 +259,7 @@ fn perfetto_has_every_op_of_the_clients_of_each_object() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_bug_report_has_the_promise_the_steps_and_a_command_that_fails_again() {
     let temblor = violated();
     let report = exported(&temblor, "markdown");

@@ -4,6 +4,7 @@
 use std::thread;
 
 use crate::command::Temblor;
+use crate::command::records_lateness;
 use serde_json::{Value, json};
 
 /// The interval between broadcasts, us, from the first on.
@@ -18,10 +19,13 @@ const PACES: &[u64] = &[1, 4, 12];
 /// The exit code and the history of a run.
 type Ran = (Option<i32>, Vec<Value>);
 
-/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name. A fruitless run
-/// is repeated at a slower pace.
+/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name. A late run without
+/// a verdict is repeated at a slower pace.
 fn run(algorithm: &str, faults: &[Value]) -> Ran {
-    let mut tries = PACES.iter().map(|pace| run_at(*pace, algorithm, faults)).skip_while(|ran| ran.0 == Some(3));
+    let mut tries = PACES
+        .iter()
+        .map(|pace| run_at(*pace, algorithm, faults))
+        .skip_while(|ran| ran.0 == Some(3) && records_lateness(&json!(ran.1).to_string()));
     tries.next().unwrap_or_else(|| panic!("undecided at every pace: {faults:?}"))
 }
 
@@ -94,7 +98,7 @@ fn each(judge: impl Fn(&'static str, Value) + Sync) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_fault_of_links_bites_on_each_of_its_links_and_proves_it() {
     each(|name, fault| {
         let (code, history) = run("eager", std::slice::from_ref(&fault));
@@ -111,7 +115,7 @@ fn every_fault_of_links_bites_on_each_of_its_links_and_proves_it() {
     });
 }
 
-#[test]
+#[apply(trial!)]
 fn every_fault_of_links_bites_beside_another_on_the_same_links() {
     let late = json!({ "delay": { "delay_us": 2_000, "links": links() } });
     each(|_, fault| {
@@ -121,7 +125,7 @@ fn every_fault_of_links_bites_beside_another_on_the_same_links() {
     });
 }
 
-#[test]
+#[apply(trial!)]
 fn a_fault_on_a_link_that_carries_nothing_is_info_and_the_run_is_inconclusive() {
     // In best-effort broadcast n3 sends nothing as long as it broadcasts nothing.
     let idle = json!([["n3", "n2"]]);
@@ -139,7 +143,7 @@ fn a_fault_on_a_link_that_carries_nothing_is_info_and_the_run_is_inconclusive() 
     });
 }
 
-#[test]
+#[apply(trial!)]
 fn a_flap_stamps_each_transition() {
     let flap = json!({ "flap": { "up_us": 20_000, "down_us": 30_000, "links": links() } });
     let (_, history) = run("eager", &[flap]);
@@ -153,7 +157,7 @@ fn a_flap_stamps_each_transition() {
     assert!(turns.is_sorted(), "{value}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_stutter_counts_its_stops_and_measures_how_long_the_process_stood_still() {
     let stutter = json!({ "stutter": { "node": "n2", "stopped_us": 20_000, "running_us": 10_000 } });
     let late = json!({ "delay": { "delay_us": 5_000, "links": links() } });
@@ -165,7 +169,7 @@ fn a_stutter_counts_its_stops_and_measures_how_long_the_process_stood_still() {
     assert!(stops.is_some_and(|stops| stops >= 2 && stopped_us >= Some((stops - 1) * 20_000)), "{told}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_process_is_stopped_by_one_fault_at_a_time() {
     let stutter = json!({ "stutter": { "node": "n2", "stopped_us": 20_000, "running_us": 10_000 } });
     let (_, history) = run("eager", &[stutter, json!({ "pause": { "node": "n2" } })]);
@@ -175,7 +179,7 @@ fn a_process_is_stopped_by_one_fault_at_a_time() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_process_that_is_killed_while_it_stutters_ends_the_stutter() {
     let stutter = json!({ "stutter": { "node": "n2", "stopped_us": 1_000, "running_us": 1_000 } });
     let (code, history) = run("eager", &[json!({ "kill": { "node": "n2" } }), stutter.clone()]);
@@ -187,10 +191,10 @@ fn a_process_that_is_killed_while_it_stutters_ends_the_stutter() {
     let (code, history) = run_at(1, "eager", &[stutter, json!({ "kill": { "node": "n2" } })]);
     assert_eq!(last_op(&history, 2)["type"], "ok");
     assert_eq!(last_op(&history, 1)["f"], "stutter");
-    assert!(matches!(code, Some(0 | 3)));
+    assert_eq!(code, Some(if last_op(&history, 1)["type"] == "ok" { 0 } else { 3 }));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_pause_that_only_stops_docker_had_no_effect() {
     let temblor = Temblor::new();
     crate::command::link("/bin/sh".as_ref(), &temblor.file("docker"));
@@ -203,7 +207,7 @@ fn a_pause_that_only_stops_docker_had_no_effect() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_requested_fault_takes_effect_at_one_request_a_second() {
     let sparse = "--nodes 12 --time-limit 5700ms --rate 1 --concurrency 1n --beyond-model --http";
     Temblor::new().run(&format!("run rpc --over retry -x sim --seed 192156 --nemesis reorder {sparse}")).expect(0);

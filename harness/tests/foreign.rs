@@ -55,7 +55,7 @@ fn lines_of(explanation: &str) -> Vec<u64> {
     rows.filter(is_step).map(|row| row.rsplit(' ').next().unwrap().parse().unwrap()).collect()
 }
 
-#[test]
+#[apply(trial!)]
 fn the_example_for_your_own_broadcast_does_what_it_says() {
     let temblor = Temblor::new();
     temblor.write("chat.jsonl", example());
@@ -70,7 +70,7 @@ fn the_example_for_your_own_broadcast_does_what_it_says() {
     assert!(said.contains(&last.replace("7000000", "6000000")), "{said}");
 }
 
-#[test]
+#[apply(trial!)]
 fn files_as_people_save_them_give_the_same_verdict() {
     let (temblor, text) = (Temblor::new(), swapped());
     let ops: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -99,7 +99,7 @@ fn files_as_people_save_them_give_the_same_verdict() {
     assert!(temblor.run("check torn").expect(5).said().contains("the packed file is damaged"));
 }
 
-#[test]
+#[apply(trial!)]
 fn explanations_have_the_lines_of_the_file_its_faults_and_what_was_assumed() {
     let temblor = Temblor::new();
     temblor.write("stale.edn", STALE);
@@ -117,7 +117,7 @@ fn explanations_have_the_lines_of_the_file_its_faults_and_what_was_assumed() {
     temblor.run("check own.jsonl --model set").expect(2);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_store_leads_to_its_last_run_whose_log_names_the_level() {
     let temblor = Temblor::new();
     let [old, new] = ["20260105T100000.000Z", "20260106T100000.000Z"].map(|time| format!("store/test/{time}"));
@@ -139,7 +139,7 @@ fn a_store_leads_to_its_last_run_whose_log_names_the_level() {
     temblor.run("check store/latest --consistency-models happy").expect(2);
 }
 
-#[test]
+#[apply(trial!)]
 fn the_export_for_jepsen_is_edn_and_keeps_the_verdict() {
     let temblor = Temblor::new();
     let histories = [
@@ -162,7 +162,7 @@ fn the_export_for_jepsen_is_edn_and_keeps_the_verdict() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn another_verdict_in_the_results_comes_with_the_flags_that_give_it() {
     let request = |f: &str, asked: &str, answered: &str| format!("0 :invoke :{f} {asked}\n0 :ok :{f} {answered}\n");
     let write = request("write", "1", "1");

@@ -13,10 +13,13 @@ use serde_json::{Value, json};
 /// A run with every kind of line: kills, pauses, partitions, lossy links.
 const RUN: &str = "run fifo --nemesis all,kill,pause,partition --seed 7 --time-limit 1s --json";
 
-/// Runs `words`, which must end in one of the ways that a judged run ends in, and gives its verdict.
+/// Runs `words`, which must be clean unless it has a planted bug or a program that is no node, and gives its verdict.
 fn judged(temblor: &Temblor, words: &str) -> (Ended, Value) {
-    let ended = temblor.run(words);
-    assert!(matches!(ended.code, Some(0 | 1 | 3)), "{:?}\n{}", ended.code, ended.err);
+    let ended = if words.contains("--bug") || words.contains("--bin") {
+        temblor.violate_in_time(words)
+    } else {
+        temblor.run_in_time(words, 0)
+    };
     let verdict = one(&ended);
     (ended, verdict)
 }
@@ -50,7 +53,7 @@ fn have_keys(lines: &[&str], keys: &[&str]) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_line_of_a_history_conforms_to_its_schema() {
     let temblor = Temblor::new();
     judged(&temblor, RUN);
@@ -63,7 +66,7 @@ fn every_line_of_a_history_conforms_to_its_schema() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_history_of_a_node_that_misbehaves_conforms_too() {
     let temblor = Temblor::new();
     // `cat` answers every request with the request: envelopes for peers, which is nonsense.
@@ -76,7 +79,7 @@ fn the_history_of_a_node_that_misbehaves_conforms_too() {
     conform(&temblor, "history", &lines);
 }
 
-#[test]
+#[apply(trial!)]
 fn the_lines_of_a_history_have_their_keys_in_order() {
     let temblor = Temblor::new();
     judged(&temblor, RUN);
@@ -90,7 +93,7 @@ fn the_lines_of_a_history_have_their_keys_in_order() {
     assert!(text.ends_with('\n'));
 }
 
-#[test]
+#[apply(trial!)]
 fn plans_conform_to_their_schema() {
     let temblor = Temblor::new();
     judged(&temblor, RUN);
@@ -103,7 +106,7 @@ fn plans_conform_to_their_schema() {
     conform(&temblor, "plan", &plans);
 }
 
-#[test]
+#[apply(trial!)]
 fn every_frame_has_a_line_in_the_trace() {
     let temblor = Temblor::new();
     judged(&temblor, RUN);
@@ -126,7 +129,7 @@ fn every_frame_has_a_line_in_the_trace() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn every_file_of_a_run_carries_a_format_version() {
     let temblor = Temblor::new();
     let (_, verdict) = judged(&temblor, RUN);
@@ -139,7 +142,7 @@ fn every_file_of_a_run_carries_a_format_version() {
     assert_eq!(temblor.json_lines("results/latest/history.jsonl")[0]["value"]["format"], 1);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_newer_format_is_refused_by_name() {
     let temblor = Temblor::new();
     judged(&temblor, RUN);
@@ -152,7 +155,7 @@ fn a_newer_format_is_refused_by_name() {
     assert!(temblor.run("run fifo --plan newer.json").expect(2).said().contains("format 2 is too new"));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_history_means_the_same_wherever_and_however_it_is_read() {
     let temblor = Temblor::new();
     let (ended, verdict) = judged(&temblor, RUN);
@@ -175,7 +178,7 @@ fn a_history_means_the_same_wherever_and_however_it_is_read() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_folder_may_hold_its_history_packed() {
     let temblor = Temblor::new();
     let (ended, verdict) = judged(&temblor, RUN);
@@ -201,7 +204,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_that_was_printed_is_the_plan_that_is_run() {
     let temblor = Temblor::new();
     let wishes = "--nemesis kill,partition --seed 11 --nodes 3 --time-limit 500ms --rate 30";
@@ -215,7 +218,7 @@ fn a_plan_that_was_printed_is_the_plan_that_is_run() {
     assert_eq!(header("planned"), header("drawn"), "both are judged by the same");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_may_come_by_a_pipe() {
     let temblor = Temblor::new();
     let printed = temblor.run("plan fifo --nemesis none --seed 11 --nodes 2 --time-limit 300ms").expect(0).out;
@@ -224,7 +227,7 @@ fn a_plan_may_come_by_a_pipe() {
     assert_eq!(temblor.read("results/latest/plan.json"), printed);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_does_not_know_of_the_bug() {
     let temblor = Temblor::new();
     let wishes = "--nodes 3 --time-limit 300ms --seed 5";
@@ -235,14 +238,14 @@ fn a_plan_does_not_know_of_the_bug() {
             (bug["name"].as_str().expect("a name"), bug["algorithm"].as_str().expect("an algorithm"));
         let print = || temblor.run(&format!("plan {algorithm} {wishes} -x sim")).expect(0).out;
         let printed = plans.entry(algorithm.to_owned()).or_insert_with(print);
-        judged(&temblor, &format!("run {algorithm} --bug {name} {wishes} -x sim --out {name} --json"));
+        temblor.run(&format!("run {algorithm} --bug {name} {wishes} -x sim --out {name} --json"));
         assert_eq!(temblor.read(&format!("{name}/latest/plan.json")), *printed, "{name}");
         let header = &temblor.json_lines(&format!("{name}/latest/history.jsonl"))[0];
         assert!(!header.to_string().contains(name), "the judge does not know of the bug either");
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_table_is_one_array_of_objects_with_a_name() {
     let temblor = Temblor::new();
     for (table, keys) in [

@@ -2,7 +2,7 @@
 
 use crate::command::Temblor;
 
-#[test]
+#[apply(trial!)]
 fn help_and_lists_lead_with_real_systems() {
     let temblor = Temblor::new();
     let help = temblor.run("run --help").expect(0).out;
@@ -13,7 +13,7 @@ fn help_and_lists_lead_with_real_systems() {
     assert_eq!(temblor.run("list properties").expect(0).out, temblor.run("list checkers").expect(0).out);
 }
 
-#[test]
+#[apply(trial!)]
 fn what_was_meant_comes_before_any_list() {
     let temblor = Temblor::new();
     for (command, beginning) in [
@@ -26,7 +26,7 @@ fn what_was_meant_comes_before_any_list() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_clean_run_shows_what_was_promised_and_check_shows_the_rest() {
     let temblor = Temblor::new();
     let run = temblor.run("run kafka -x sim --seed 1").expect(0).out;
@@ -34,7 +34,7 @@ fn a_clean_run_shows_what_was_promised_and_check_shows_the_rest() {
     assert!(temblor.run("check results/latest").expect(0).out.contains("not promised, held"));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_campaign_names_its_systems_in_either_way() {
     let temblor = Temblor::new();
     let campaign = |keys: &str| {
@@ -46,7 +46,7 @@ fn a_campaign_names_its_systems_in_either_way() {
     assert!(campaign("systems = ['fifo']\nalgorithms = ['fifo']").expect(2).said().contains("duplicate"));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
     let temblor = Temblor::new();
     for (system, description) in temblor::systems::daemons::bundled() {

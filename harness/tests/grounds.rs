@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use temblor_workloads::faults::{FAULTS, class_of, name_of};
 use temblor_workloads::plan::Kind;
 
-use crate::command::{Temblor, by_chance};
+use crate::command::Temblor;
 
 /// A fault of this name. Those of nodes hit n2, those of links what goes from n1 to n2.
 fn fault(name: &str) -> Value {
@@ -99,11 +99,10 @@ impl Course {
     }
 }
 
-fn run(name: &str, executor: &str) -> Course {
-    let temblor = Temblor::new();
+fn run(temblor: &Temblor, name: &str, executor: &str) -> Course {
     temblor.write("plan.json", plan(name).to_string());
     let ended = temblor.run(&format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model"));
-    assert!(matches!(ended.code, Some(0 | 1 | 3)), "{name} in {executor}: {}", ended.err);
+    assert_eq!(ended.code, temblor.run("check results/latest").code, "{name} in {executor}: {}", ended.err);
     let kind: Kind = serde_json::from_value(fault(name)).expect("a fault of the table can be read");
     // Whether a frame was disturbed, or a byte not synced, is a matter of luck on a real machine.
     let is_certain = ["kill", "pause"].contains(&class_of(&kind)) && name_of(&kind) != "stutter";
@@ -116,8 +115,8 @@ fn run(name: &str, executor: &str) -> Course {
     course
 }
 
-#[test]
-fn every_fault_takes_the_same_course_on_every_ground_and_on_processes_by_chance() {
+#[apply(trial!)]
+fn every_fault_takes_the_same_course_on_every_ground() {
     // Only real systems have operators and members. They have one ground, and so have machines and upgrades.
     let faults = FAULTS.iter().filter(|fault| !["admin", "membership", "version"].contains(&fault.class));
     let faults: Vec<_> = faults.filter(|fault| !fault.needs_machines()).collect();
@@ -125,10 +124,12 @@ fn every_fault_takes_the_same_course_on_every_ground_and_on_processes_by_chance(
         thread::scope(|scope| {
             for fault in some {
                 scope.spawn(|| {
-                    let [simulated, lockstep] = ["sim", "lockstep"].map(|executor| run(fault.name, executor));
+                    let temblor = Temblor::new();
+                    let [simulated, lockstep] = ["sim", "lockstep"].map(|executor| run(&temblor, fault.name, executor));
                     assert_eq!(simulated, lockstep, "{} in sim and lockstep", fault.name);
                     // On a busy machine an entry may come too late for the one behind it.
-                    let real = by_chance(|| run(fault.name, "processes"), |real| *real == simulated);
+                    let real =
+                        temblor.repeat_if_late(|| run(&temblor, fault.name, "processes"), |real| *real == simulated);
                     assert_eq!(simulated, real, "{} in sim and on processes", fault.name);
                 });
             }

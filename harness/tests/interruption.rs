@@ -42,7 +42,7 @@ fn in_history(temblor: &Temblor, word: &str) -> bool {
     count_in_history(&temblor.file("results"), word) > 0
 }
 
-#[test]
+#[apply(trial!)]
 fn sigkill_at_any_moment_leaves_a_readable_history_and_no_process() {
     let moments =
         [("{", 0), ("{", 1), (START, 1), (START, 3), (DELIVER, 1), (DELIVER, 4), (DELIVER, 60), (DELIVER, 150)];
@@ -84,7 +84,7 @@ fn is_cut_short(temblor: &Temblor) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_first_interrupt_heals_drains_and_judges() {
     for signal in [SIGINT, SIGTERM, Signal::SIGHUP] {
         let temblor = Temblor::new();
@@ -97,7 +97,7 @@ fn the_first_interrupt_heals_drains_and_judges() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_in_virtual_time_is_written_as_it_happens_and_interrupted_like_any_other() {
     // It takes minutes, whatever the machine.
     let endless = "run raft --nodes 9 --nemesis none --seed 4 --rate 1 --time-limit 36000s";
@@ -110,7 +110,7 @@ fn a_run_in_virtual_time_is_written_as_it_happens_and_interrupted_like_any_other
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_while_nodes_start_ends_the_run() {
     let temblor = Temblor::new();
     // `tail` reads its input to the end and answers nothing.
@@ -123,7 +123,7 @@ fn an_interrupt_while_nodes_start_ends_the_run() {
     temblor.run("check results/latest").expect(4);
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_during_the_drain_ends_it() {
     for signal in [SIGINT, SIGTERM] {
         let temblor = Temblor::new();
@@ -134,7 +134,7 @@ fn an_interrupt_during_the_drain_ends_it() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_second_interrupt_ends_the_run_at_once() {
     let temblor = Temblor::new();
     let running = started(&temblor, SLOW_DRAIN, (DELIVER, 4));
@@ -148,7 +148,7 @@ fn the_second_interrupt_ends_the_run_at_once() {
     temblor.run("check results/latest").expect(3);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_harness_that_is_stopped_goes_on_and_proves_nothing() {
     let temblor = Temblor::new();
     let words = "run fifo --nodes 3 --nemesis none --seed 4 --time-limit 500ms";
@@ -168,7 +168,7 @@ fn controller(temblor: &Temblor) -> Pid {
     Pid::from_raw(found.expect("there is a controller"))
 }
 
-#[test]
+#[apply(trial!)]
 fn a_violation_before_the_interrupt_is_a_violation() {
     let temblor = Temblor::new();
     let words = "run best-effort --bug wrong-number --nodes 3 --nemesis none --seed 4 --time-limit 60s";
@@ -177,7 +177,7 @@ fn a_violation_before_the_interrupt_is_a_violation() {
     temblor.run("check results/latest").expect(1);
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_ends_the_runs_that_were_to_follow() {
     let temblor = Temblor::new();
     let ended = interrupted(&temblor, &format!("{LONG} --runs 1000"), (DELIVER, 20), SIGINT).expect(3);
@@ -185,11 +185,11 @@ fn an_interrupt_ends_the_runs_that_were_to_follow() {
     assert_eq!(temblor.run_folders("results").len(), 1);
 }
 
-#[test]
-fn an_interrupt_keeps_the_smallest_plan_of_a_bug_that_shows_by_chance() {
+#[apply(trial!)]
+fn an_interrupt_keeps_the_smallest_plan() {
     let temblor = Temblor::new();
     let plan = format!("{}/../workloads/demonstrations/skips-gap.json", env!("CARGO_MANIFEST_DIR"));
-    temblor.violate_by_chance(&format!("run fifo --bug skips-gap --plan {plan}"));
+    temblor.violate_in_time(&format!("run fifo --bug skips-gap --plan {plan}"));
     let running = temblor.start("shrink results/latest --executor processes --budget 10m");
     until("the search has begun", || temblor.file("results/latest/shrunk.json").exists());
     running.signal(SIGINT);
@@ -197,18 +197,17 @@ fn an_interrupt_keeps_the_smallest_plan_of_a_bug_that_shows_by_chance() {
     assert!(ended.out.contains("shrunk: ") && ended.out.contains("SIGINT"), "{}", ended.out);
     assert!(ended.err.contains("plan:  results/") && ended.err.contains("shrunk.json"), "{}", ended.err);
     let next = ended.err.split_once("next:  temblor ").expect("the command that runs the plan").1;
-    temblor.violate_by_chance(next.trim_end());
+    temblor.violate_in_time(next.trim_end());
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn runs_side_by_side_do_not_disturb_each_other() {
     for count in [2, 10] {
         let temblor = Temblor::new();
         let words = "run fifo --nodes 2 --nemesis none --seed 4 --time-limit 300ms --rate 20";
         let running: Vec<Running> = (0..count).map(|_| temblor.start(words)).collect();
-        let said: BTreeSet<String> =
-            running.into_iter().map(|one| folder_of(&one.end().expect_no_violation())).collect();
+        let said: BTreeSet<String> = running.into_iter().map(|one| folder_of(&one.end().expect(0))).collect();
         let folders: BTreeSet<PathBuf> = temblor.run_folders("results").into_iter().collect();
         let named: BTreeSet<PathBuf> = said.iter().map(|name| temblor.file(name)).collect();
         assert_eq!(named, folders);
@@ -216,7 +215,7 @@ fn runs_side_by_side_do_not_disturb_each_other() {
         let latest = std::fs::canonicalize(temblor.file("results/latest")).expect("the link leads somewhere");
         assert!(folders.iter().any(|folder| folder.canonicalize().is_ok_and(|folder| folder == latest)));
         let all: Vec<String> = said.into_iter().collect();
-        temblor.run(&format!("check {}", all.join(" "))).expect_no_violation();
+        temblor.run(&format!("check {}", all.join(" "))).expect(0);
         assert!(temblor.processes().is_empty(), "left: {:#?}", temblor.processes());
     }
 }

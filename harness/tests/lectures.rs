@@ -1,7 +1,7 @@
 //! The points that the lectures make about what their algorithms can't do, each as a plan that shows it, simulated and on real
 //! processes. `harness/docs/lectures.md` has all scenes with their pictures.
 
-use crate::command::{Temblor, by_chance};
+use crate::command::Temblor;
 use serde_json::Value;
 use temblor_workloads::lectures::{SCENES, Scene};
 
@@ -33,12 +33,12 @@ fn shows(executor: &str) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_lectures_points_show_on_real_processes() {
     shows("processes");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_lectures_points_show_in_simulation() {
     shows("sim");
 }
@@ -51,7 +51,7 @@ const CHARGES: &[(&str, &str, usize, &str)] = &[
     ("rpc", "charge-once", 1, "ok"),
 ];
 
-#[test]
+#[apply(trial!)]
 fn a_repeated_call_takes_effect_twice_unless_its_key_outlives_a_crash() {
     for executor in ["processes", "processes --http", "lockstep", "sim"] {
         let temblor = Temblor::new();
@@ -89,13 +89,13 @@ fn split_brain(ops: &[Value]) -> Option<(Leader, Leader)> {
     Some(((old.0, old.1, by_old), (new.0, new.1, by_new)))
 }
 
-#[test]
-fn two_leaders_of_different_terms_meet_by_chance_and_the_old_one_cannot_commit() {
+#[apply(trial!)]
+fn two_leaders_of_different_terms_meet_and_the_old_one_cannot_commit() {
     let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../workloads/lectures/split-brain.json");
     for executor in ["processes", "lockstep", "sim"] {
         let temblor = Temblor::new();
         let run = || {
-            temblor.run(&format!("run raft --plan {plan} --executor {executor}")).expect_no_violation();
+            temblor.run_in_time(&format!("run raft --plan {plan} --executor {executor}"), 0);
             split_brain(&temblor.json_lines("results/latest/history.jsonl"))
         };
         // The others deliver meanwhile; the old leader does not.
@@ -103,7 +103,7 @@ fn two_leaders_of_different_terms_meet_by_chance_and_the_old_one_cannot_commit()
             leaders.as_ref().is_some_and(|(old, new)| new.0 > old.0 && new.1 != old.1 && old.2 == 0 && new.2 > 0)
         };
         // On a busy machine an election may take longer than the split, or a leader fall without one.
-        let leaders = by_chance(run, is_told);
+        let leaders = temblor.repeat_if_late(run, is_told);
         assert!(is_told(&leaders), "{executor}: {leaders:?}");
         // The three round trips, by the keys of their frames.
         let frames = temblor.read("results/latest/messages.jsonl");
@@ -166,7 +166,7 @@ const SHOWN: &[(&str, &[&str])] = &[
     ("counted-apart", &["an update is lost", "a client reads 2"]),
 ];
 
-#[test]
+#[apply(trial!)]
 fn every_scene_shows_what_it_claims() {
     let temblor = Temblor::new();
     let listed = temblor.run("lectures").expect(0).out;
@@ -203,7 +203,7 @@ const BETTER: &[(&str, &[&str])] = &[
     ("lost-write", &["the write of 2 is done", "the read returns 2"]),
 ];
 
-#[test]
+#[apply(trial!)]
 fn what_does_better_is_better_in_the_same_situation() {
     let temblor = Temblor::new();
     for Scene { name, better, loses, .. } in SCENES.iter().filter(|scene| !scene.better.is_empty()) {
@@ -225,7 +225,7 @@ fn has_all(name: &str, shown: &str, claims: &[(&str, &[&str])]) {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn after_a_violation_a_scene_ends_with_its_explanation() {
     let temblor = Temblor::new();
     let ran = temblor.run("run eager --bug forgets-relay --plan half-way -x sim").expect(1).out;
@@ -234,12 +234,12 @@ fn after_a_violation_a_scene_ends_with_its_explanation() {
     assert!(explained.contains("n3 never did"), "{explained}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_scene_whose_fault_misses_another_algorithm_is_not_green() {
     Temblor::new().run("run total-lamport --plan sequencer-killed -x sim --beyond-model").expect(3);
 }
 
-#[test]
+#[apply(trial!)]
 fn scenes_are_found_by_topic() {
     let temblor = Temblor::new();
     let found = temblor.run("lectures total order").expect(0).out;
@@ -252,7 +252,7 @@ fn scenes_are_found_by_topic() {
     assert!(missed.contains("did you mean overtaken?"), "{missed}");
 }
 
-#[test]
+#[apply(trial!)]
 fn every_plan_of_the_folders_is_a_scene() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let folders = ["lectures", "separations"].map(|name| root.join("workloads").join(name));
@@ -265,7 +265,7 @@ fn every_plan_of_the_folders_is_a_scene() {
     assert_eq!(names, scenes);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_right_run_is_drawn_too() {
     let temblor = Temblor::new();
     temblor.run("run causal --nemesis partition --seed 3 --time-limit 1s -x sim").expect(0);

@@ -4,10 +4,8 @@ mod transactions;
 
 use std::time::{Duration, Instant};
 
-use libtest_mimic::Trial;
-
 use crate::command::{Ended, Temblor};
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 /// The nodes, each named by its workload; the last argument says how it differs from a good one.
 const NODES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/maelstrom_nodes");
@@ -43,7 +41,7 @@ pub fn trials() -> Vec<Trial> {
         ("each option of transactions shapes the plan", transactions::options_shape_the_plan),
         ("consistency models replace the promised levels", transactions::models_replace_the_levels),
     ];
-    cases.into_iter().map(|(name, case)| unless(|| obstacle("python3", &["--version"]), name, case)).collect()
+    cases.into_iter().map(|(name, case)| Trial::needing(&[Need::PYTHON], name, case)).collect()
 }
 
 fn test(how: &str, options: &str, code: i32) -> Ended {

@@ -3,7 +3,7 @@
 use crate::command::Temblor;
 use serde_json::Value;
 
-#[test]
+#[apply(trial!)]
 fn what_was_once_wrong_holds() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/once_wrong");
     let plans: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -3,16 +3,15 @@
 //!
 //! A language that is not installed is ignored, unless everything is required.
 
+use serde_json::json;
+
 use std::fs::File;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Mutex;
 use std::time::SystemTime;
 
-use libtest_mimic::Trial;
-
 use crate::command::Temblor;
-use crate::{is_there, unless};
+use crate::runner::{Need, Trial};
 
 /// A test: the sentence that it proves, the program that it takes, and what it does.
 type Case = (&'static str, &'static str, fn());
@@ -29,7 +28,7 @@ const CASES: &[Case] = &[
     ("nothing is overwritten", "true", nothing_is_overwritten),
     ("each class of faults reaches a plain node", "python3", every_class_bites),
     ("a node that reports nothing is judged by its reads alone", "python3", reads_alone),
-    ("a message that is not sent again is missed in a read, by chance in 5 runs", "python3", lost_in_a_partition),
+    ("a message that is not sent again is missed in a read", "python3", lost_in_a_partition),
     ("a message that is kept twice is read twice", "python3", kept_twice),
     ("a value that nobody sent is found in a read", "python3", invented),
     ("echoes and ids of a plain node are judged", "python3", replies),
@@ -45,10 +44,7 @@ const CASES: &[Case] = &[
 
 /// A trial for each.
 pub fn trials() -> Vec<Trial> {
-    let trial = |(name, program, case): &'static Case| {
-        let absent = move || (!is_there(program)).then(|| format!("there is no {program}"));
-        unless(absent, *name, case)
-    };
+    let trial = |(name, program, case): &'static Case| Trial::needing(&[Need::Program(program)], *name, case);
     CASES.iter().map(trial).collect()
 }
 
@@ -82,11 +78,10 @@ fn written_for(language: &str, workload: &str) -> Temblor {
 }
 
 pub fn build(folder: &Path, words: &[&str]) {
-    static CARGO: Mutex<()> = Mutex::new(());
     let mut command = Command::new(words[0]);
     // Programs in Rust share their built dependencies. Some have the same name, so each must be newer than the last build.
     let _turn = (words[0] == "cargo").then(|| {
-        let turn = CARGO.lock();
+        let turn = crate::command::lock("cargo");
         File::open(folder.join("src/main.rs")).unwrap().set_modified(SystemTime::now()).unwrap();
         command.env("CARGO_BUILD_BUILD_DIR", concat!(env!("CARGO_TARGET_TMPDIR"), "/rust"));
         command.env("CARGO_PROFILE_DEV_DEBUG", "false");
@@ -101,7 +96,7 @@ pub fn build(folder: &Path, words: &[&str]) {
 fn is_clean(language: &str, program: &str) {
     let temblor = written(language);
     for system in ["eager", "broadcast"] {
-        let words = format!("run {system} --bin own/{program} --seed 7 --time-limit 2s");
+        let words = format!("run {system} --bin own/{program} --nodes 3 --seed 7 --time-limit 2s");
         temblor.run_in_time(&words, 0);
     }
     assert!(temblor.processes().is_empty());
@@ -124,7 +119,7 @@ fn nothing_is_overwritten() {
 fn every_class_bites() {
     let temblor = written("python");
     for class in ["kill", "pause", "partition", "link", "connection"] {
-        let words = format!("run eager --bin own/node.py --nemesis {class} --time-limit 2s --runs 2 --seed 11 --json");
+        let words = format!("run eager --bin own/node.py --nemesis {class} --nodes 3 --time-limit 2s --seed 11 --json");
         let out = temblor.run_in_time(&words, 0).out;
         assert!(out.contains(&format!("\"{class}\":")), "{class} did not bite: {out}");
     }
@@ -151,7 +146,7 @@ const SILENT: (&str, &str) = ("& {\"broadcast\", \"deliver\"}", "& set()");
 
 fn reads_alone() {
     let temblor = changed(SILENT.0, SILENT.1);
-    temblor.run_in_time("run broadcast --bin own/node.py --seed 3 --time-limit 2s --runs 2", 0);
+    temblor.run_in_time("run broadcast --bin own/node.py --nodes 3 --seed 3 --time-limit 2s", 0);
     let history = temblor.read("results/latest/history.jsonl");
     assert!(!history.contains("\"f\":\"deliver\""), "nothing is reported");
     assert!(history.contains("\"f\":\"read\""), "and everybody is read");
@@ -161,7 +156,10 @@ fn lost_in_a_partition() {
     let temblor = changed("AGAIN = 0.05", "AGAIN = 1e9");
     let text = temblor.read("own/node.py").replace("timeout=AGAIN / 2", "timeout=1");
     temblor.write("own/node.py", text.replace(SILENT.0, SILENT.1));
-    let words = "run broadcast --bin own/node.py --nemesis partition --seed 1 --time-limit 2s --runs 5";
+    let cut =
+        json!({ "id": 1, "when": { "at_us": 0 }, "fault": { "partition": { "cut": [["n1", "n2"], ["n2", "n1"]] } } });
+    temblor.write_plan("broadcast --nodes 2 --time-limit 1s", &json!({ "faults": [cut] }));
+    let words = "run broadcast --bin own/node.py --plan plan.json --settle 2s";
     violated(&temblor, words, "reads-complete");
 }
 

@@ -35,7 +35,7 @@ fn history(plan: &Path, executor: &str, environment: &[(&str, &str)]) -> Vec<u8>
     command.arg("--plan").arg(plan).args(["--executor", executor]);
     command.envs(environment.iter().copied()).stdout(Stdio::null()).stderr(Stdio::null());
     let code = command.status().unwrap().code();
-    assert!(matches!(code, Some(0 | 3)), "{}: exit code {code:?}", plan.display());
+    assert_eq!(code, Some(0), "{}", plan.display());
     fs::read(temblor.file("results/latest/history.jsonl")).unwrap()
 }
 
@@ -48,7 +48,7 @@ fn pinned() -> String {
     fs::read_to_string(folder().join("histories.sha256")).unwrap_or_default()
 }
 
-#[test]
+#[apply(trial!)]
 fn the_same_plans_give_the_histories_that_are_pinned() {
     let lines: String =
         plans().iter().map(|(name, plan)| format!("{}  {name}\n", digest(&history(plan, "sim", &[])))).collect();
@@ -59,7 +59,7 @@ fn the_same_plans_give_the_histories_that_are_pinned() {
     assert_eq!(lines, pinned(), "the same plan gives another history; see the head of this file");
 }
 
-#[test]
+#[apply(trial!)]
 fn neither_locale_nor_time_zone_nor_home_nor_executor_changes_a_history() {
     let elsewhere = [
         ("LC_ALL", "tr_TR.UTF-8"),
@@ -74,7 +74,7 @@ fn neither_locale_nor_time_zone_nor_home_nor_executor_changes_a_history() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_crash_within_a_step_lets_some_of_it_leave() {
     let history = String::from_utf8(history(&folder().join("crash-within-a-step.json"), "sim", &[])).unwrap();
     let ops: Vec<&str> = history.lines().filter(|line| line.contains("\"n1\"")).collect();

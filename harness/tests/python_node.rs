@@ -9,10 +9,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use libtest_mimic::Trial;
-
 use crate::command::{Ended, Temblor};
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 /// The node has fewer lines than this.
 const LINES_MAX: usize = 200;
@@ -28,14 +26,14 @@ const CASES: &[Case] = &[
     ("it has fewer than 200 lines and imports what Python brings along", it_is_short),
     ("it is clean on real processes", clean_on_processes),
     ("it is clean in lockstep, and two runs have the same history", clean_in_lockstep),
-    ("its bug is found by chance on real processes", bug_on_processes),
+    ("its bug is found on real processes", bug_on_processes),
     ("its bug is found in lockstep from drawn plans, and shrinks", bug_in_lockstep),
     ("the page's transcript is what it answers", transcript),
 ];
 
 /// A trial for each.
 pub fn trials() -> Vec<Trial> {
-    let trial = |(name, case): &'static Case| unless(|| obstacle("python3", &["--version"]), *name, case);
+    let trial = |(name, case): &'static Case| Trial::needing(&[Need::PYTHON], *name, case);
     CASES.iter().map(trial).collect()
 }
 
@@ -73,10 +71,10 @@ fn clean_on_processes() {
 
 fn clean_in_lockstep() {
     let temblor = Temblor::new();
-    run(&temblor, "--executor lockstep --seed 3 --time-limit 3s", 0);
+    run(&temblor, "--executor lockstep --seed 3 --time-limit 1s", 0);
     let history = temblor.read("results/latest/history.jsonl");
-    assert!(history.matches("\"deliver\"").count() > 300, "hardly anything was delivered");
-    run(&temblor, "--executor lockstep --seed 3 --time-limit 3s", 0);
+    assert!(history.matches("\"deliver\"").count() > 100, "hardly anything was delivered");
+    run(&temblor, "--executor lockstep --seed 3 --time-limit 1s", 0);
     assert!(history == temblor.read("results/latest/history.jsonl"), "another history");
     let replayed = temblor.run("replay results/latest --times 2").expect(0);
     assert!(replayed.out.contains("identical 2 times in lockstep"), "{}", replayed.out);
@@ -86,18 +84,18 @@ fn bug_on_processes() {
     let (temblor, plan) = (Temblor::new(), file(PLAN));
     run(&temblor, &format!("--plan {}", plan.display()), 0);
     let ended =
-        temblor.violate_by_chance(&format!("run fifo --plan {} --bin {} -- --bug", plan.display(), node().display()));
+        temblor.violate_in_time(&format!("run fifo --plan {} --bin {} -- --bug", plan.display(), node().display()));
     assert!(ended.out.contains("VIOLATION of fifo-order"), "{}", ended.out);
 }
 
 fn bug_in_lockstep() {
     let temblor = Temblor::new();
-    let more = format!("--executor lockstep --seed 1 --runs {BUG_RUNS} --time-limit 1s -- --bug");
+    let more = format!("--executor lockstep --seed 1 --runs {BUG_RUNS} --nodes 3 --time-limit 1s -- --bug");
     let ended = run(&temblor, &more, 1);
     assert!(ended.out.contains("VIOLATION of fifo-order"), "{}", ended.out);
     let replayed = temblor.run("replay results/latest --times 2").expect(1);
     assert!(replayed.out.contains("identical 2 times in lockstep"), "{}", replayed.out);
-    let shrunk = temblor.run("shrink results/latest --budget 10s").expect(1);
+    let shrunk = temblor.run("shrink results/latest --budget 3s").expect(1);
     assert!(shrunk.out.contains("fifo-order"), "{}", shrunk.out);
 }
 

@@ -16,7 +16,7 @@ use temblor_workloads::lectures::topics::{TOPICS, Topic};
 use temblor_workloads::lectures::{SCENES, Scene};
 use temblor_workloads::workloads::WORKLOADS;
 
-use crate::command::{by_chance, in_time};
+use crate::command::Temblor;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package stands in the workspace").to_owned()
@@ -50,7 +50,7 @@ fn temblor(arguments: &[&str]) -> Output {
     command.args(arguments).current_dir(root()).env("LC_ALL", "C.UTF-8").output().expect("temblor starts")
 }
 
-#[test]
+#[apply(trial!)]
 fn tables_and_listings_are_what_the_code_says() {
     let mut tables = 0;
     for page in pages() {
@@ -111,10 +111,10 @@ fn listings(text: &str) -> String {
     result + rest
 }
 
-#[test]
-fn commands_do_what_the_pages_say_and_show_their_bugs_by_chance() {
-    let results = tempfile::tempdir().expect("a temporary directory");
-    let out = results.path().to_str().expect("a path in UTF-8");
+#[apply(trial!)]
+fn commands_do_what_the_pages_say() {
+    let results = Temblor::new();
+    let out = results.folder().to_str().expect("a path in UTF-8");
     let text: String = pages().iter().map(|page| read(page)).collect();
     let blocks = text.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap_or_default());
     let lines = blocks.flat_map(str::lines).filter_map(|line| line.strip_prefix("cargo run -- "));
@@ -128,10 +128,9 @@ fn commands_do_what_the_pages_say_and_show_their_bugs_by_chance() {
             arguments.extend(["--out", out]);
         }
         let expected: i32 = comment.trim_start_matches("exit ").parse().expect("a comment is an exit code");
-        let output = match expected {
-            1 => by_chance(|| temblor(&arguments), |output| !matches!(output.status.code(), Some(0 | 3))),
-            _ => in_time(|| temblor(&arguments), |output| output.status.code()),
-        };
+        let stands =
+            |output: &Output| output.status.code() == Some(expected) || !matches!(output.status.code(), Some(0 | 3));
+        let output = results.repeat_if_late(|| temblor(&arguments), stands);
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(expected), "{command}\n{said}");
         count += 1;
@@ -140,13 +139,13 @@ fn commands_do_what_the_pages_say_and_show_their_bugs_by_chance() {
 }
 
 /// README is one page, which a stranger reads to the end.
-#[test]
+#[apply(trial!)]
 fn readme_stays_short() {
     let bytes = read(&root().join("README.md")).len();
     assert!(bytes <= 9_000, "README has {bytes} bytes");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_index_has_every_page() {
     let (folder, index) = (root().join("harness/docs"), read(&root().join("harness/docs/README.md")));
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -156,7 +155,7 @@ fn the_index_has_every_page() {
 }
 
 /// The targets of links within the repository exist.
-#[test]
+#[apply(trial!)]
 fn links_lead_somewhere() {
     for page in pages() {
         let (text, folder) = (read(&page), page.parent().expect("a page is in a folder").to_owned());

@@ -3,45 +3,82 @@
 
 use std::time::Duration;
 
-use libtest_mimic::Trial;
-use serde_json::Value;
+use serde_json::{Value, json};
 use temblor::testing::Check;
 
-use crate::command::Temblor;
-use crate::in_machines::refusal;
-use crate::{is_there, own_node, unless};
+use crate::command::{Ended, Temblor};
+use crate::described::assert_says;
+use crate::own_node;
+use crate::runner::{Need, Trial};
 
-/// What is run, what has to be installed for it, and the exit codes that are right. A real system may be undecided on a busy machine, and what
-/// a fault may break need not break each time.
-const RUNS: [(&str, &str, &[i32]); 9] = [
-    ("run toy --nemesis none --time-limit 3s --seed 1", "python3", &[0, 3]),
-    ("run etcd --nemesis partition,kill --time-limit 15s --seed 2", "etcd", &[0, 3]),
-    ("run etcd -w lock --nemesis partition --time-limit 10s --seed 3", "etcd", &[0, 3]),
-    ("run etcd --variant serializable --nemesis partition --time-limit 15s --seed 13", "etcd", &[0, 1, 3]),
-    ("run etcd --variant watch-from-now --time-limit 5s --seed 2", "etcd", &[1, 3]),
-    ("run etcd -w watch --nemesis none --time-limit 3s --seed 1", "etcd", &[0, 3]),
-    ("run redis --nemesis none --time-limit 5s --seed 1", "redis-server", &[0]),
-    ("run etcd -w txn-list-append --nemesis none --time-limit 2s --seed 1", "etcd", &[0, 3]),
+/// A bundled system, and the flags of a run without faults.
+const RUNS: &[(&str, &str)] = &[
+    ("etcd", "-w watch"),
+    ("etcd", "-w txn-list-append"),
     // The second node gets its database by a state transfer.
-    ("run mariadb -w bank --nodes 2 --nemesis none --time-limit 3s --seed 1", "mariadbd", &[0, 3]),
+    ("mariadb", "-w bank --nodes 2"),
+    ("mongodb", "--nodes 1"),
+    // The adapter has to learn its workload to make a work queue.
+    ("nats", "-w queue"),
+    ("patroni", "--nodes 2"),
+    ("postgresql", ""),
+    ("rabbitmq", "--nodes 1"),
+    ("redis", ""),
+    ("sqlite", ""),
+    ("toy", ""),
+    ("zookeeper", ""),
 ];
 
-const PYMYSQL: &str = "/usr/lib/python3/dist-packages/pymysql/__init__.py";
+/// What has to be installed for a bundled system.
+pub fn needs(system: &str) -> Vec<Need> {
+    use Need::{Driver, Program};
+    let own: &[Need] = match system {
+        "etcd" => &[Program("etcd")],
+        "mariadb" => &[Program("mariadbd"), Program("rsync"), Driver("pymysql")],
+        "mongodb" => &[Need::MongoDb],
+        "nats" => &[Program("nats-server")],
+        "patroni" => &[
+            Program("patroni"),
+            Program("initdb"),
+            Program("etcd"),
+            Program("etcdctl"),
+            Driver("psycopg"),
+            Driver("etcd"),
+        ],
+        "postgresql" => &[Program("initdb")],
+        "rabbitmq" => &[Program("/usr/lib/rabbitmq/bin/rabbitmq-server"), Driver("pika")],
+        "redis" => &[Program("redis-server"), Program("redis-sentinel")],
+        "zookeeper" => &[Program("/usr/share/java/zookeeper.jar"), Program("java")],
+        _ => &[],
+    };
+    [own, &[Need::PYTHON, Need::Machines]].concat()
+}
 
 pub fn trials() -> Vec<Trial> {
-    let run = |(words, program, codes): (&'static str, &'static str, &'static [i32])| {
-        let mut needed = [program].into_iter().chain((program == "mariadbd").then_some(PYMYSQL));
-        let absent = needed.find(|program| !is_there(program));
-        let absent = move || absent.map(|program| format!("there is no {program}")).or_else(refusal);
-        unless(absent, words, move || runs(words, codes))
+    let run = |&(system, flags)| {
+        let words = format!("run {system} {flags}");
+        Trial::needing(&needs(system), words.trim().to_owned(), move || {
+            ends(&Temblor::new(), &format!("{words} --nemesis none --time-limit 2s --rate 60 --seed 1"), 0);
+        })
     };
+    let of_etcd: [(&str, fn()); 4] = [
+        ("etcd is linearizable under a partition and a kill", || under_faults("", 0, "linearizable")),
+        ("etcd keeps its locks under a partition and a kill", || under_faults("-w lock", 0, "mutual-exclusion")),
+        ("etcd shows the stale read of README", || {
+            under_faults("--variant serializable", 1, "VIOLATION of linearizable")
+        }),
+        ("etcd loses events for a watcher that restarts from now", || {
+            under_faults("--variant watch-from-now", 1, "VIOLATION of")
+        }),
+    ];
+    let of_etcd = of_etcd.map(|(name, case)| Trial::needing(&needs("etcd"), name, case));
     let more: [(&str, fn()); 6] = [
         ("no plan leaves a node behind if the system needs them all", needs_all_nodes),
         ("a description and an adapter are written to begin with", written),
         ("what exactly was tested is in run.json", identified),
-        ("a violation that 20 runs find by chance is repeated, and its plan made smaller", made_smaller),
+        ("a violation is repeated, and its plan made smaller", made_smaller),
         ("virtual time is refused in one sentence", refused_in_virtual_time),
-        ("an ordinary test has a service on machines, and fails with the picture, by chance in 20 runs", in_a_test),
+        ("an ordinary test has a service on machines, and fails with the picture of what its seeds find", in_a_test),
     ];
     let adapters: [(&str, &str, &[&str]); 3] = [
         ("python", "python3", &[]),
@@ -50,17 +87,40 @@ pub fn trials() -> Vec<Trial> {
         ("rust", "cargo", &["cargo", "build", "--offline", "--target-dir", "target"]),
     ];
     let adapters = adapters.map(|(language, program, build)| {
-        let absent = move || (!is_there(program)).then(|| format!("there is no {program}")).or_else(refusal);
-        unless(absent, format!("an adapter in {language} works at once"), move || works_at_once(language, build))
+        let name = format!("an adapter in {language} works at once");
+        Trial::needing(&needs("toy"), name, move || works_at_once(language, build)).and([Need::Program(program)])
     });
-    let absent = || (!is_there("nats-server")).then(|| "there is no nats-server".to_owned()).or_else(refusal);
-    let queue = unless(absent, "an adapter learns its workload, so NATS has a work queue", has_a_work_queue);
-    let more = more.map(|(name, case)| unless(refusal, name, case));
-    RUNS.into_iter().map(run).chain(more).chain(adapters).chain([queue]).collect()
+    let more = more.map(|(name, case)| Trial::needing(&needs("toy"), name, case));
+    RUNS.iter().map(run).chain(of_etcd).chain(more).chain(adapters).collect()
 }
 
-fn has_a_work_queue() {
-    Temblor::new().run_in_time("run nats -w queue --nemesis none --time-limit 2s --seed 1", 0);
+#[apply(trial!)]
+fn every_bundled_system_is_started() {
+    for (name, _) in temblor::systems::daemons::bundled() {
+        assert!(RUNS.iter().any(|(system, _)| *system == name), "no test starts {name}");
+    }
+}
+
+/// A fault that cuts the first node off from the other two.
+fn isolate([node, one, other]: [&str; 3], for_us: u64) -> Value {
+    let cut = json!({ "partition": { "cut": [[node, one], [one, node], [node, other], [other, node]] } });
+    json!({ "id": 1, "when": { "at_us": 500_000 }, "for_us": for_us, "fault": cut })
+}
+
+/// Runs etcd while n1 leads: one follower is cut off, and then the other is killed.
+fn under_faults(flags: &str, code: i32, words: &str) {
+    let kill =
+        json!({ "id": 2, "when": { "at_us": 3_000_000 }, "for_us": 1_000_000, "fault": { "kill": { "node": "n2" } } });
+    let scenes = [0, 2_800_000].map(|at_us| json!({ "at_us": at_us, "wait_us": 15_000_000, "leader": "n1" }));
+    let temblor = Temblor::new();
+    temblor.write_plan(
+        &format!("etcd {flags} --time-limit 5s --rate 100"),
+        &json!({ "faults": [isolate(["n3", "n1", "n2"], 2_000_000), kill], "scenes": scenes }),
+    );
+    assert_says(
+        &ends(&temblor, &format!("run etcd {} --plan plan.json", flags.trim_start_matches("-w lock")), code),
+        words,
+    );
 }
 
 fn needs_all_nodes() {
@@ -72,12 +132,11 @@ fn needs_all_nodes() {
     assert!(leaves_one("etcd") && !leaves_one("mariadb"));
 }
 
-fn runs(words: &str, codes: &[i32]) {
-    let temblor = Temblor::new();
-    let ended = temblor.run(words);
-    assert!(ended.code.is_some_and(|code| codes.contains(&code)), "{:?}: {}\n{}", ended.code, ended.out, ended.err);
-    assert!(ended.out.contains("chances to fail"), "nothing was tested: {}\n{}", ended.out, ended.err);
+fn ends(temblor: &Temblor, words: &str, code: i32) -> Ended {
+    let ended = temblor.run_in_time(words, code);
+    assert_says(&ended, "chances to fail");
     temblor.nothing_is_left();
+    ended
 }
 
 fn written() {
@@ -151,8 +210,8 @@ fn identified() {
 fn made_smaller() {
     let temblor = Temblor::new();
     // Both sides of a partition take elements, and only one side's survive. The workload is not the first one of the system.
-    let found = temblor.run("run toy -w g-set --nemesis partition --time-limit 4s --runs 20 --seed 2");
-    assert_eq!(found.code, Some(1), "{}\n{}", found.out, found.err);
+    temblor.write_plan("toy -w g-set --time-limit 4s", &json!({ "faults": [isolate(["n1", "n2", "n3"], 3_400_000)] }));
+    temblor.violate_in_time("run toy --plan plan.json");
     let shrunk = temblor.run("shrink results/latest --budget 8s").out;
     // On a busy machine the budget may end before a smaller plan has failed.
     assert!(shrunk.contains("shrunk: "), "{shrunk}");

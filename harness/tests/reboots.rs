@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::command::{Temblor, by_chance, in_time};
+use crate::command::Temblor;
 
 const EXECUTORS: &[&str] = &["sim", "lockstep", "processes"];
 
@@ -12,10 +12,16 @@ type Ran = (Option<i32>, Vec<Value>, Temblor);
 
 /// Runs three nodes, all of which broadcast all the time, under this fault.
 fn run(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
-    in_time(|| once(executor, fault, for_us), |(code, ..)| *code)
+    run_until(executor, fault, for_us, |code, _| code != Some(3))
 }
 
-fn once(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
+/// The same; a late run is repeated unless its exit code and its history are such.
+fn run_until(
+    executor: &str,
+    fault: &Value,
+    for_us: Option<u64>,
+    stands: impl Fn(Option<i32>, &[Value]) -> bool,
+) -> Ran {
     let operation =
         |at: u64| json!({ "when": { "at_us": at * 10_000 }, "node": format!("n{}", at % 3 + 1), "broadcast": at + 1 });
     let operations: Vec<Value> = (0..40).map(operation).collect();
@@ -27,9 +33,10 @@ fn once(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
                        "length_us": 450_000, "requested": [name], "operations": operations, "faults": [entry] });
     let temblor = Temblor::new();
     temblor.write("plan.json", plan.to_string());
-    let ended = temblor.run(&format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model"));
-    let history = temblor.json_lines("results/latest/history.jsonl");
-    (ended.code, history, temblor)
+    let words = format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model");
+    let once = || (temblor.run(&words).code, temblor.json_lines("results/latest/history.jsonl"));
+    let (code, history) = temblor.repeat_if_late(once, |(code, history)| stands(*code, history));
+    (code, history, temblor)
 }
 
 /// The nemesis' ops of this name, by type.
@@ -44,7 +51,7 @@ fn lives(history: &[Value]) -> Vec<usize> {
     ["n1", "n2", "n3"].map(of).to_vec()
 }
 
-#[test]
+#[apply(trial!)]
 fn whoever_was_killed_comes_back_and_nothing_is_lost() {
     let (down_us, up_us) = (20_000, 30_000);
     let cases = [
@@ -72,7 +79,7 @@ fn whoever_was_killed_comes_back_and_nothing_is_lost() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_node_that_crashes_while_it_recovers_recovers_all_the_same() {
     let fault = json!({ "crash-during-recovery": { "node": "n2", "down_us": 10_000, "up_us": 200 } });
     for executor in EXECUTORS {
@@ -83,7 +90,7 @@ fn a_node_that_crashes_while_it_recovers_recovers_all_the_same() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn what_was_written_and_not_synced_is_lost_and_nothing_that_anybody_knew_of() {
     // In the middle of a step: its writes are there, and nobody knows of them.
     let mut bitten = 0;
@@ -109,27 +116,28 @@ fn loss(history: &[Value]) -> &Value {
     [ops_of(history, "lose-unsynced", "ok"), ops_of(history, "lose-unsynced", "info")].concat()[0]
 }
 
-#[test]
-fn who_syncs_whatever_it_writes_loses_by_chance_what_it_is_just_writing() {
+#[apply(trial!)]
+fn who_syncs_whatever_it_writes_loses_what_it_is_just_writing() {
     let wait_us = 90_000;
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 0, "wait_us": wait_us } });
     let mut histories = Vec::new();
     let waited_us = |history: &[Value]| loss(history)["waited_us"].as_u64().unwrap();
     // A node that gets no processor for this long writes nothing.
-    let has_written = |(_, history, _): &Ran| waited_us(history) < wait_us;
+    let has_written = |_, history: &[Value]| waited_us(history) < wait_us;
     for executor in EXECUTORS {
-        let (code, history, temblor) = by_chance(|| once(executor, &fault, Some(150_000)), has_written);
+        let (code, history, temblor) = run_until(executor, &fault, Some(150_000), has_written);
         assert_eq!((lives(&history), &loss(&history)["kills"]), (vec![1, 2, 1], &json!(1)), "{executor}");
         let waited_us = waited_us(&history);
         assert!(waited_us < wait_us, "{executor}: it wrote, and was killed after {waited_us} us");
         // On a real machine the sync may be faster than the signal; then nothing was lost, and that is said.
-        assert!(code == Some(0) || (*executor == "processes" && code == Some(3)), "{executor}: {code:?}");
+        let was_faster = *executor == "processes" && ops_of(&history, "lose-unsynced", "ok").is_empty();
+        assert_eq!(code, Some(if was_faster { 3 } else { 0 }), "{executor}");
         histories.push(temblor.read("results/latest/history.jsonl"));
     }
     assert!(histories[0] == histories[1]);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_fault_that_waits_for_a_write_waits_no_longer_than_it_says() {
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 0, "wait_us": 20_000 } });
     let plan = json!({ "format": 1, "algorithm": "fifo", "over": "durable-eager", "seed": 7, "nodes": ["n1", "n2", "n3"],
@@ -157,7 +165,7 @@ fn anchored(when: &Value, fault: &Value) -> Value {
             "length_us": 250_000, "operations": operations, "faults": [entry] })
 }
 
-#[test]
+#[apply(trial!)]
 fn what_was_synced_and_is_damaged_is_found_by_the_node_and_said() {
     let cases = [
         (json!({ "bitflip": { "node": "n2", "at_ppm": 100_000 } }), true),
@@ -168,7 +176,7 @@ fn what_was_synced_and_is_damaged_is_found_by_the_node_and_said() {
     for (fault, refused) in cases {
         let name = fault.as_object().unwrap().keys().next().unwrap().clone();
         for executor in EXECUTORS {
-            let (_, history, temblor) = once(executor, &fault, Some(50_000));
+            let (_, history, temblor) = run_until(executor, &fault, Some(50_000), |_, _| true);
             let told = ops_of(&history, &name, "ok");
             assert_eq!(told.len(), 1, "{name} in {executor}");
             assert!(told[0]["files"][0]["file"] == "stable.log", "{name} in {executor}: {}", told[0]);
@@ -182,7 +190,7 @@ fn what_was_synced_and_is_damaged_is_found_by_the_node_and_said() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn whoever_the_heal_does_not_reach_is_owed_nothing_and_the_others_go_on() {
     let nodes = ["n1", "n2", "n3", "n4", "n5"];
     let operation = |at: usize| json!({ "when": { "at_us": at * 30_000 }, "node": nodes[at % 5], "broadcast": at + 1 });
@@ -209,7 +217,7 @@ fn whoever_the_heal_does_not_reach_is_owed_nothing_and_the_others_go_on() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_crash_in_the_middle_of_a_compaction_loses_nothing_that_anybody_knew_of() {
     let fault = json!({ "lose-unsynced": { "node": "n2", "keep_ppm": 400_000, "wait_us": 800_000, "new_file": true } });
     let operation = |at: u64| json!({ "when": { "at_us": 400_000 + at * 5_000 }, "node": "n1", "broadcast": at + 1 });

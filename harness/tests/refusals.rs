@@ -8,7 +8,7 @@ use expect_test::expect;
 use crate::command::{Temblor, link};
 use crate::exit_codes::{PLAN, check, check_all, histories};
 
-#[test]
+#[apply(trial!)]
 fn an_absent_path_is_2_before_anything_is_judged() {
     let temblor = histories();
     std::fs::create_dir(temblor.file("hollow")).expect("the folder can be made");
@@ -49,7 +49,7 @@ fn an_absent_path_is_2_before_anything_is_judged() {
     assert_eq!(ended.out, "", "a violation that is not shown is not masked");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_demo_of_what_does_not_exist_is_2() {
     let temblor = Temblor::new();
     check_all(
@@ -64,7 +64,7 @@ fn a_demo_of_what_does_not_exist_is_2() {
     assert!(!temblor.file("results").exists(), "nothing was begun");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_wrong_command_line_is_2() {
     let temblor = Temblor::new();
     check_all(
@@ -161,7 +161,7 @@ fn a_wrong_command_line_is_2() {
     assert!(!temblor.file("results").exists(), "decided before anything runs");
 }
 
-#[test]
+#[apply(trial!)]
 fn an_unknown_name_is_2_and_the_known_ones_are_said() {
     let temblor = histories();
     check_all(
@@ -243,7 +243,7 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
     assert!(!temblor.file("results").exists(), "decided before anything runs");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_fault_outside_the_model_is_2_with_a_hint() {
     let temblor = Temblor::new();
     check_all(
@@ -289,7 +289,7 @@ fn a_fault_outside_the_model_is_2_with_a_hint() {
     assert!(!temblor.file("results").exists(), "decided before anything runs");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_bad_plan_is_2_with_file_and_line() {
     let temblor = Temblor::new();
     for (name, from, to) in [

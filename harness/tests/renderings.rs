@@ -159,7 +159,7 @@ fn score(all: &[Shown]) -> String {
     text
 }
 
-#[test]
+#[apply(trial!)]
 fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
     let (all, mut troubles) = (all(), Vec::new());
     compare("score.txt", &score(&all), &mut troubles);
@@ -192,7 +192,7 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
 }
 
 /// README's picture, from the beginning of a run of `temblor run etcd --variant serializable --seed 1`.
-#[test]
+#[apply(trial!)]
 fn the_picture_of_readme_is_what_a_page_draws() {
     let history = History::open(&folder().join("../histories/etcd-stale-read")).unwrap();
     let verdict = history.judge(&Options::default()).unwrap();

@@ -2,6 +2,7 @@
 //! that fails becomes as small as can be.
 
 use crate::command::Temblor;
+use crate::runner::Need;
 use serde_json::Value;
 use temblor_workloads::plan::Plan;
 
@@ -13,7 +14,7 @@ fn demonstration(bug: &str) -> String {
     format!("{}/../workloads/demonstrations/{bug}.json", env!("CARGO_MANIFEST_DIR"))
 }
 
-#[test]
+#[apply(trial!)]
 fn a_scene_waits_for_a_leader_and_lends_it_a_name() {
     let temblor = Temblor::new();
     let plan = |wait_us: u64| {
@@ -36,7 +37,7 @@ fn a_scene_waits_for_a_leader_and_lends_it_a_name() {
     assert!(hurried.contains("2 of 2 scenes began before") && hurried.contains("1 kill (n1 is down)"), "{hurried}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_in_virtual_time_comes_out_the_same_in_both_of_its_executors() {
     let temblor = Temblor::new();
     let ran = temblor.run(&format!("{SKIPS_GAP} --executor sim"));
@@ -49,7 +50,7 @@ fn a_run_in_virtual_time_comes_out_the_same_in_both_of_its_executors() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn of_several_runs_each_takes_a_line_and_the_first_violation_is_shown_whole() {
     let temblor = Temblor::new();
     let out = temblor.run("run fifo --bug skips-gap -x sim --seed 1 --runs 6 --keep-going").expect(1).out;
@@ -59,7 +60,7 @@ fn of_several_runs_each_takes_a_line_and_the_first_violation_is_shown_whole() {
     assert!(out.starts_with("seed 1: OK, ") && out.lines().count() == 4, "{out}");
 }
 
-#[test]
+#[apply(trial!)]
 fn what_a_run_was_asked_to_be_judged_by_every_later_verb_judges_it_by() {
     let temblor = Temblor::new();
     let plan = format!("{}/../workloads/separations/answer-first.json", env!("CARGO_MANIFEST_DIR"));
@@ -74,7 +75,7 @@ fn what_a_run_was_asked_to_be_judged_by_every_later_verb_judges_it_by() {
     assert_eq!(temblor.run("check results/latest --require fifo-order").code, Some(0));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_history_that_comes_out_otherwise_is_named_with_its_line_and_so_is_another_program() {
     let temblor = Temblor::new();
     temblor.run("run fifo --seed 3 --nodes 3 --nemesis none --time-limit 1s --executor sim");
@@ -99,8 +100,8 @@ fn a_history_that_comes_out_otherwise_is_named_with_its_line_and_so_is_another_p
     assert!(!replayed.said().contains("a node breaks the rules of virtual time"), "{}", replayed.err);
 }
 
-#[test]
-fn violations_found_by_chance_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
+#[apply(trial!)]
+fn violations_found_on_real_processes_are_reproduced_in_lockstep_frame_by_frame() {
     for (system, bug) in [
         ("fifo", "skips-gap"),
         ("eager", "forgets-relay"),
@@ -108,7 +109,7 @@ fn violations_found_by_chance_on_real_processes_are_reproduced_in_lockstep_frame
         ("total-lamport", "ties-by-arrival"),
     ] {
         let temblor = Temblor::new();
-        temblor.violate_by_chance(&format!("run {system} --bug {bug} --plan {}", demonstration(bug)));
+        temblor.violate_in_time(&format!("run {system} --bug {bug} --plan {}", demonstration(bug)));
         let replayed = temblor.run("replay --executor lockstep");
         assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{bug}: {}", replayed.out);
         assert_eq!(replayed.code, Some(1));
@@ -117,20 +118,19 @@ fn violations_found_by_chance_on_real_processes_are_reproduced_in_lockstep_frame
     }
 }
 
-#[test]
-fn on_real_processes_it_is_counted_how_often_a_violation_comes_back_by_chance() {
+#[apply(trial!)]
+fn on_real_processes_it_is_counted_how_often_a_violation_comes_back() {
     let temblor = Temblor::new();
     let plan = demonstration("no-deduplication");
-    temblor.violate_by_chance(&format!("run retransmit --bug no-deduplication --plan {plan}"));
-    let replayed = temblor.run("replay --times 2");
-    // On a busy machine the race may go the other way once.
-    let counted = |times| format!("the violation of no-duplication returned in {times} of 2 runs on real processes\n");
-    assert!([1, 2].iter().any(|times| replayed.out.starts_with(&counted(times))), "{}", replayed.out);
+    temblor.violate_in_time(&format!("run retransmit --bug no-deduplication --plan {plan}"));
+    let counted = "the violation of no-duplication returned in 2 of 2 runs on real processes\n";
+    let replayed = temblor.repeat_if_late(|| temblor.run("replay --times 2"), |ended| ended.out.starts_with(counted));
+    assert!(replayed.out.starts_with(counted), "{}", replayed.out);
     assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{}", replayed.out);
     assert_eq!(replayed.code, Some(1));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_that_fails_is_shrunk_run_again_and_explained() {
     let temblor = Temblor::new();
     temblor.run(&format!("{SKIPS_GAP} --executor sim"));
@@ -145,10 +145,10 @@ fn a_plan_that_fails_is_shrunk_run_again_and_explained() {
     assert_eq!(again.code, Some(1), "{}", again.out);
 }
 
-#[test]
+#[apply(trial!)]
 fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
     let temblor = Temblor::new();
-    temblor.run(&format!("{SKIPS_GAP} --executor sim"));
+    temblor.run("run fifo --bug skips-gap --plan skips-gap --executor sim").expect(1);
     temblor.shell("cp -rL results/latest failed").expect(0);
     let goes_on = || temblor.run("shrink failed").expect(1).err.contains("going on from shrunk.json");
     assert_eq!([goes_on(), goes_on()], [false, true]);
@@ -158,16 +158,16 @@ fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
     assert!(!goes_on());
 }
 
-#[test]
-fn a_violation_found_by_chance_on_real_processes_is_shrunk_in_virtual_time() {
+#[apply(trial!)]
+fn a_violation_found_on_real_processes_is_shrunk_in_virtual_time() {
     let temblor = Temblor::new();
-    temblor.violate_by_chance(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")));
+    temblor.violate_in_time(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")));
     let shrunk = temblor.run("shrink --budget 30s");
     assert!(shrunk.out.starts_with("shrunk: "), "{}{}", shrunk.out, shrunk.err);
     assert_eq!(shrunk.code, Some(1));
 }
 
-#[test]
+#[apply(trial!)]
 fn what_can_not_be_replayed_or_shrunk_says_why() {
     let temblor = Temblor::new();
     for verb in ["replay", "shrink"] {
@@ -181,7 +181,7 @@ fn what_can_not_be_replayed_or_shrunk_says_why() {
     assert!(ended.err.contains("the run has no violation to shrink"), "{}", ended.err);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_plan_whose_frames_have_times_of_arrival_is_refused_where_time_is_real() {
     let temblor = Temblor::new();
     let bite = r#"{"link":["n1","n2"],"key":"relay/1","nth":1,"fate":{"at_us":5000}}"#;
@@ -208,7 +208,7 @@ fn foreign() -> Temblor {
     temblor
 }
 
-#[test]
+#[apply(trial!)]
 fn a_program_that_was_never_started_here_needs_trust_wherever_its_name_stands() {
     let temblor = foreign();
     assert!(temblor.run("replay").expect(0).out.starts_with("identical"));
@@ -245,7 +245,8 @@ fn a_program_that_was_never_started_here_needs_trust_wherever_its_name_stands() 
     assert!(trusted.err.contains("trusted: A='\\u{1b}[2J' ") && temblor.file("harm").exists(), "{}", trusted.err);
 }
 
-#[test]
+#[apply(trial!)]
+#[needs(Need::PYTHON)]
 fn a_node_that_only_the_sender_has_is_replaced_by_one_with_its_name() {
     let sender = Temblor::new();
     let node = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/python/fifo.py");
@@ -262,7 +263,7 @@ fn a_node_that_only_the_sender_has_is_replaced_by_one_with_its_name() {
     assert!(reader.run("replay run.zip --trust --times 1").expect(0).out.starts_with("identical"));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_is_replayed_without_a_word_even_where_there_is_no_home() {
     let temblor = Temblor::new();
     let system = "run fifo --bin ./temblor -x lockstep --seed 3 --nodes 2 --nemesis none --time-limit 500ms";
@@ -273,7 +274,7 @@ fn a_run_is_replayed_without_a_word_even_where_there_is_no_home() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_is_verified_by_a_second_one_and_only_in_virtual_time() {
     let temblor = Temblor::new();
     let plan = "--seed 3 --nodes 3 --time-limit 1s --verify";

@@ -47,7 +47,7 @@ fn get(serving: &Serving, path: &str) -> Answer {
     asked(serving, &format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n"))
 }
 
-#[test]
+#[apply(trial!)]
 fn runs_are_listed_filtered_shown_and_compared() {
     let (temblor, names) = two_runs();
     let serving = temblor.serve("results");
@@ -77,7 +77,7 @@ fn runs_are_listed_filtered_shown_and_compared() {
     assert!(both.contains("Where the histories part") && both.contains("(differs)"), "{both}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_is_downloaded_and_judged_the_same() {
     let (temblor, names) = two_runs();
     let serving = temblor.serve("results");
@@ -90,7 +90,7 @@ fn a_run_is_downloaded_and_judged_the_same() {
     assert!(temblor.run("replay downloaded.zip").expect(1).out.contains("identical"));
 }
 
-#[test]
+#[apply(trial!)]
 fn no_path_leads_out_and_what_nodes_write_is_not_shown() {
     let (temblor, names) = two_runs();
     temblor.write("secret.json", "secret");
@@ -120,7 +120,7 @@ fn no_path_leads_out_and_what_nodes_write_is_not_shown() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_run_that_leads_elsewhere_is_not_shown_and_holds_nobody_up() {
     let (temblor, names) = two_runs();
     temblor.write("secret", "secret");
@@ -139,7 +139,7 @@ fn a_run_that_leads_elsewhere_is_not_shown_and_holds_nobody_up() {
     assert_eq!(get(&serving, "/").0, 200);
 }
 
-#[test]
+#[apply(trial!)]
 fn who_does_not_read_keeps_nobody_waiting() {
     let temblor = Temblor::new();
     std::fs::create_dir(temblor.file("results")).unwrap();
@@ -159,7 +159,7 @@ fn who_does_not_read_keeps_nobody_waiting() {
     drop(idle);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_file_of_any_length_arrives_whole() {
     let temblor = Temblor::new();
     std::fs::create_dir(temblor.file("results")).unwrap();
@@ -172,7 +172,7 @@ fn a_file_of_any_length_arrives_whole() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn who_calls_it_by_another_name_or_wants_to_write_is_refused() {
     let (temblor, _) = two_runs();
     let serving = temblor.serve("results");
@@ -201,7 +201,7 @@ fn who_calls_it_by_another_name_or_wants_to_write_is_refused() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn what_can_not_be_served_says_why() {
     let temblor = Temblor::new();
     assert!(temblor.run("serve nowhere").expect(2).said().contains("the folder nowhere does not exist"));

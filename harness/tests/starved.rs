@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
-use crate::command::Temblor;
+use crate::command::{Temblor, records_lateness};
 use serde_json::Value;
 
 /// Two busy loops a core, until it is dropped.
@@ -54,6 +54,7 @@ rate = 200
 
 const WRONG: &str = r#"
 runs = 3
+shrink = 0
 seed = 3
 canary = false
 
@@ -71,21 +72,25 @@ fn summary(temblor: &Temblor, out: &str) -> Value {
     serde_json::from_str(&text).expect("campaign.json is JSON")
 }
 
-#[test]
+#[apply(trial!)]
+#[alone]
 fn a_correct_system_on_a_starved_machine_is_never_said_to_be_wrong() {
     let temblor = Temblor::new();
     temblor.write("correct.toml", CORRECT);
     let starving = Starving::begin();
     let ended = temblor.run("campaign correct.toml --jobs 4 --out correct");
     drop(starving);
-    // Clean, or inconclusive because the harness was late: both are true. A violation would not be.
-    assert!(matches!(ended.code, Some(0 | 3)), "{}\n{}", ended.out, ended.err);
+    // A campaign keeps the runs that it could not decide. Each has to show that the machine was late.
+    let undecided = temblor.run_folders("correct/latest/runs");
+    assert!(undecided.iter().all(|run| records_lateness(&std::fs::read_to_string(run.join("history.jsonl")).unwrap())));
+    let ended = ended.expect(if undecided.is_empty() { 0 } else { 3 });
     assert!(!ended.out.contains("VIOLATION"), "{}", ended.out);
     assert!(summary(&temblor, "correct")["failures"].as_array().is_none_or(Vec::is_empty));
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
+#[alone]
 fn an_injected_violation_is_seen_on_a_starved_machine_too() {
     let temblor = Temblor::new();
     temblor.write("wrong.toml", WRONG);

@@ -1,29 +1,52 @@
-//! The command as a user has it, what it leaves, and that all of it fits together. `cargo test -p temblor --test suite replay` runs the
-//! tests of one module.
+//! The command as a user has it, what it leaves, and that all of it fits together. `cargo test --test suite replay::` runs one module.
 //!
-//! They are one program since linking it takes longer than most of them. Tests whose tools may be absent are in `trials.rs`.
+//! This is one program, so that all tests share one pool. It also starts itself again as the nodes that misbehave.
 
-mod command;
+#[macro_use(apply)]
+extern crate macro_rules_attribute;
 
+#[macro_use]
+mod runner;
+
+mod adapters;
+mod browser;
 mod campaigns;
+mod clocks;
+mod command;
 mod compose;
+mod containment;
+mod contract;
 mod demo;
+mod demonstrations;
+mod described;
 mod descriptors;
 mod diff;
+mod disks;
 mod doctor;
 mod exit_codes;
 mod explain;
 mod exports;
 mod faults;
+mod flags;
 mod foreign;
 mod formats;
 mod front_door;
 mod grounds;
+mod images;
+mod in_machines;
 mod interruption;
 mod lectures;
+mod machines;
+mod maelstrom_nodes;
+mod manual;
+mod matrix;
+mod misbehaving;
 mod once_wrong;
+mod own_node;
 mod pinned;
+mod python_node;
 mod readme;
+mod real_systems;
 mod reboots;
 mod refusals;
 mod released;
@@ -31,5 +54,61 @@ mod renderings;
 mod replay;
 mod serve;
 mod starved;
+mod syncs;
 mod tidy;
+mod tutorial;
 mod virtual_time;
+
+use std::process::ExitCode;
+
+/// The tests that sleep for longest. They start first, and the computing ones fill the time that they leave.
+const FIRST: &[&str] = &[
+    "tutorial",
+    "described::a drawn",
+    "readme",
+    "virtual_time",
+    "real_systems",
+    "manual",
+    "misbehaving",
+    "described",
+    "images",
+    "disks",
+    "clocks",
+    "own_node",
+];
+
+fn main() -> ExitCode {
+    if let Some(code) = containment::play()
+        .or_else(contract::play)
+        .or_else(misbehaving::play)
+        .or_else(in_machines::play)
+        .or_else(described::own_tests::play)
+    {
+        return code;
+    }
+    command::heed_interrupts();
+    let modules = [
+        ("tutorial", tutorial::trials()),
+        ("real_systems", real_systems::trials()),
+        ("flags", flags::trials()),
+        ("adapters", adapters::trials()),
+        ("described", described::trials()),
+        ("images", images::trials()),
+        ("clocks", clocks::trials()),
+        ("disks", disks::trials()),
+        ("own_node", own_node::trials()),
+        ("in_machines", in_machines::trials()),
+        ("machines", machines::trials()),
+        ("python_node", python_node::trials()),
+        ("maelstrom_nodes", maelstrom_nodes::trials()),
+        ("demonstrations", demonstrations::trials()),
+        ("matrix", matrix::trials()),
+        ("browser", browser::trials()),
+        ("syncs", syncs::trials()),
+        ("misbehaving", misbehaving::trials()),
+        ("contract", contract::trials()),
+        ("containment", containment::trials()),
+    ];
+    let trials = modules.into_iter().flat_map(|(module, trials)| trials.into_iter().map(move |of| of.within(module)));
+    runner::run(trials.collect(), FIRST)
+}

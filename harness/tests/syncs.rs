@@ -9,11 +9,10 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use libtest_mimic::Trial;
 use serde_json::Value;
 
 use crate::command::Temblor;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 /// Every call by which bytes leave a node or become durable, with the files behind the descriptors.
 const STRACE: &str = "strace -f -y -s 1000000 -e trace=write,writev,sendto,fsync,fdatasync";
@@ -36,7 +35,7 @@ pub fn trials() -> Vec<Trial> {
     let trials = all.map(|(system, executor)| {
         let (name, lazily) = *system;
         let case = move || reports_are_what_was_done(name, lazily, executor);
-        unless(|| obstacle("strace", &["-o", "/dev/null", "true"]), format!("{name} in {executor}"), case)
+        Trial::needing(&[Need::Strace], format!("{name} in {executor}"), case)
     });
     trials.collect()
 }

@@ -47,7 +47,7 @@ fn dependencies(package: &str) -> Vec<String> {
     lines.filter_map(|line| line.split(['.', ' ', '=']).next()).filter(|n| !n.is_empty()).map(str::to_owned).collect()
 }
 
-#[test]
+#[apply(trial!)]
 fn judge_and_judged_share_no_code() {
     for (package, foreign) in [
         ("checkers", ["temblor-node", "temblor-workloads", "temblor"]),
@@ -61,7 +61,7 @@ fn judge_and_judged_share_no_code() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn what_conducts_a_run_does_no_io() {
     for path in files(&root().join("harness/src/run"), ".rs") {
         let text = fs::read_to_string(&path).expect("a source file is UTF-8");
@@ -72,7 +72,7 @@ fn what_conducts_a_run_does_no_io() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn no_modules_of_a_package_need_each_other() {
     for package in ["checkers", "node", "workloads", "harness"] {
         let mut needs = needs(&root().join(package).join("src"));
@@ -85,7 +85,7 @@ fn no_modules_of_a_package_need_each_other() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_harness_has_twelve_modules_and_each_imports_only_from_those_before_it() {
     let order = [
         "host", "config", "store", "testbed", "systems", "run", "executor", "report", "runner", "campaign", "cli",
@@ -126,7 +126,7 @@ fn needs(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
     needs
 }
 
-#[test]
+#[apply(trial!)]
 fn the_map_names_every_folder_and_nothing_that_is_gone() {
     let map = read("ARCHITECTURE.md");
     assert!(map.len() <= 12_000, "ARCHITECTURE.md has {} bytes", map.len());
@@ -142,7 +142,7 @@ fn the_map_names_every_folder_and_nothing_that_is_gone() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_dependency_has_its_reason_beside_it() {
     let manifest = read("Cargo.toml");
     let section = manifest.split("[workspace.dependencies]").nth(1).expect("the workspace names its dependencies");
@@ -158,7 +158,7 @@ fn every_dependency_has_its_reason_beside_it() {
 }
 
 /// Otherwise the tests build everything again after README's first command.
-#[test]
+#[apply(trial!)]
 fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
     let tree = |arguments: &str| {
         let mut cargo = std::process::Command::new(env!("CARGO"));
@@ -171,7 +171,7 @@ fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
     assert_eq!(Vec::from_iter(program.difference(&tests)), [""; 0]);
 }
 
-#[test]
+#[apply(trial!)]
 fn tables_have_unique_names_and_know_each_other() {
     let names: Vec<&str> = CHECKERS.iter().map(|checker| checker.name).collect();
     for algorithm in ALGORITHMS {
@@ -197,13 +197,13 @@ fn tables_have_unique_names_and_know_each_other() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn less_than_half_of_the_bugs_show_by_themselves() {
     let by_themselves = BUGS.iter().filter(|bug| bug.needs.is_none()).count();
     assert!(BUGS.len() >= 8 && by_themselves * 2 < BUGS.len(), "{by_themselves} of {}", BUGS.len());
 }
 
-#[test]
+#[apply(trial!)]
 fn every_bug_has_a_small_demonstration_within_the_model() {
     for bug in BUGS {
         let path = format!("workloads/demonstrations/{}.json", bug.name);
@@ -221,7 +221,7 @@ fn every_bug_has_a_small_demonstration_within_the_model() {
     assert_eq!(built_in, named, "workloads/src/demonstrations.rs names the bugs in alphabetical order");
 }
 
-#[test]
+#[apply(trial!)]
 fn every_file_says_what_it_is_and_is_of_a_readable_size() {
     for path in files(&root(), ".rs").into_iter().filter(|path| !path.to_string_lossy().contains("/tests/")) {
         let text = fs::read_to_string(&path).expect("a source file is UTF-8");
@@ -235,9 +235,9 @@ fn every_file_says_what_it_is_and_is_of_a_readable_size() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_file_of_tests_belongs_to_a_program() {
-    for (package, programs) in [("harness", &["suite", "trials"][..]), ("node", &["suite"]), ("checkers", &["main"])] {
+    for (package, programs) in [("harness", &["suite"][..]), ("node", &["suite"]), ("checkers", &["main"])] {
         let text: String = programs.iter().map(|name| read(&format!("{package}/tests/{name}.rs"))).collect();
         for entry in fs::read_dir(root().join(package).join("tests")).expect("there are tests").flatten() {
             let path = entry.path();
@@ -249,7 +249,7 @@ fn every_file_of_tests_belongs_to_a_program() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn whatever_is_printed_goes_through_the_gate() {
     let ways = ["io::stdout()", "io::stderr()", "/dev/tty", "/dev/stdout", "/dev/stderr"];
     for path in
@@ -262,7 +262,7 @@ fn whatever_is_printed_goes_through_the_gate() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn nothing_is_left_over() {
     // Put together here, so that this file does not hold what it looks for.
     let leftovers = ["to", "do!("].concat();
@@ -281,5 +281,14 @@ fn nothing_is_left_over() {
         let allows = text.lines().filter(|line| line.contains("#[allow(") && !line.contains("reason"));
         let bare: Vec<&str> = allows.collect();
         assert!(bare.is_empty(), "{}: an exception without a reason: {bare:?}", path.display());
+    }
+}
+
+/// The runner of this program would not see such a test.
+#[apply(trial!)]
+fn no_test_of_the_suite_has_the_usual_attribute() {
+    for path in files(&root().join("harness/tests"), ".rs") {
+        let text = fs::read_to_string(&path).expect("a source file is UTF-8");
+        assert!(text.lines().all(|line| line.trim() != "#[test]"), "{}: write #[apply(trial!)]", path.display());
     }
 }

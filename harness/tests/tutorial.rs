@@ -1,16 +1,16 @@
 //! The tutorial works word for word.
 
-use libtest_mimic::Trial;
-
 use crate::command::Temblor;
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 const PAGE: &str = include_str!("../docs/tutorial.md");
 
 pub fn trials() -> Vec<Trial> {
-    let missing = || obstacle("redis-server", &["--version"]).or_else(|| obstacle("python3", &["-V"])).or_else(refusal);
-    vec![unless(missing, "each command of the tutorial does what it says", follow)]
+    vec![Trial::needing(
+        &[Need::Program("redis-server"), Need::PYTHON, Need::Machines],
+        "each command of the tutorial does what it says",
+        follow,
+    )]
 }
 
 /// The commands of the page. One with a here-document has all its lines.

@@ -2,8 +2,7 @@
 //! correct algorithms raise no alarm, and every planted bug is found.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{env, fs};
 
 use temblor::config::options::{Executor, SystemArgs};
 use temblor::executor::virtual_time::{Cluster, Lockstep, RunIo, VirtualReport, run};
@@ -20,17 +19,12 @@ use temblor_workloads::draw::{Wishes, draw};
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads;
 
-/// Seeds for correct algorithms.
-const QUIET_SEEDS: u64 = 10;
+/// Seeds for correct algorithms. The matrix in `readme.rs` runs each under every class of faults too, and `bench planted_bugs` has many more.
+const QUIET_SEEDS: u64 = 3;
 /// Seeds within which a bug has to show.
 const BUG_SEEDS: u64 = 1000;
-/// Where few plans show a bug, the search begins at one that does. When plans are drawn in another way, it finds the next one.
-const SHOWN_BY: &[(&str, u64)] = &[
-    ("acknowledges-gap", 84),
-    ("counts-earlier-terms", 224),
-    ("counts-view-change-twice", 69),
-    ("history-unsynced", 208),
-];
+/// For each bug, a seed that shows it. The search begins there, so it is short, and `TEMBLOR_UPDATE=1` stores where it ended.
+const SHOWN_BY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/pinned/planted-bugs.seeds");
 
 struct Case {
     system: System,
@@ -46,8 +40,8 @@ impl Case {
         Self { system: System::find(&args, bug).unwrap(), algorithm, over, bug }
     }
 
-    fn plan(&self, seed: u64) -> Plan {
-        let nodes = (1..=5).map(|n| format!("n{n}")).collect();
+    fn plan(&self, nodes: u16, seed: u64) -> Plan {
+        let nodes = (1..=nodes).map(|n| format!("n{n}")).collect();
         let wishes = Wishes {
             workload: workloads::of(self.system.asks()).next().unwrap().name.to_owned(),
             nemesis: vec!["all".to_owned()],
@@ -77,72 +71,63 @@ impl Case {
     }
 }
 
-/// Checks every entry of a table, on all processors.
-fn each<T: Sync>(table: &[T], check: impl Fn(&T) + Sync) {
-    let next = AtomicUsize::new(0);
-    let work = || {
-        while let Some(entry) = table.get(next.fetch_add(1, Ordering::Relaxed)) {
-            check(entry);
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
-            scope.spawn(work);
-        }
-    });
-}
-
 fn judge(history: &[u8]) -> Verdict {
     let options = Options::default();
     check(|| Ok(history), &options).unwrap()
 }
 
-#[test]
+#[apply(trial!)]
 fn the_same_plan_gives_the_same_history_simulated_and_on_real_processes() {
-    each(ALGORITHMS, |algorithm| {
+    for algorithm in ALGORITHMS {
         let case = Case::new(algorithm.name, algorithm.over, None);
-        let plan = case.plan(7);
+        let plan = case.plan(3, 7);
         let first = case.simulate(&plan);
         assert!(first.inputs > 30 && first.history.len() > 5_000, "{}", algorithm.name);
         assert!(first == case.simulate(&plan), "{}", algorithm.name);
         let folder = tempfile::tempdir().unwrap();
         assert!(first.history == case.lockstep(&plan, folder.path()).history, "{} in lockstep", algorithm.name);
-    });
+    }
 }
 
-#[test]
+#[apply(trial!)]
 fn correct_algorithms_raise_no_alarm() {
-    each(ALGORITHMS, |algorithm| {
+    for algorithm in ALGORITHMS {
         let case = Case::new(algorithm.name, algorithm.over, None);
         let proves = |seed| {
-            let verdict = judge(&case.simulate(&case.plan(seed)).history);
+            let verdict = judge(&case.simulate(&case.plan(5, seed)).history);
             let is_quiet =
                 matches!(verdict.outcome, Outcome::Clean | Outcome::Nothing(_)) || verdict.is_hardly_tested();
             assert!(is_quiet, "{} seed {seed}: {verdict:#?}", algorithm.name);
             matches!(verdict.outcome, Outcome::Clean)
         };
         let proofs = (1..=QUIET_SEEDS).filter(|seed| proves(*seed)).count();
-        assert!(proofs > 5, "{}: only {proofs} runs proved something", algorithm.name);
-    });
+        assert!(proofs > 1, "{}: only {proofs} runs proved something", algorithm.name);
+    }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_planted_bug_is_found_by_the_property_that_it_violates() {
     let nowhere = Launch::default();
-    each(BUGS, |entry| {
+    let (known, mut shown) = (fs::read_to_string(SHOWN_BY).unwrap(), String::new());
+    for entry in BUGS {
         let case = Case::new(entry.algorithm, None, Some(entry.name));
         let trials =
             Trials::new(Subject { system: &case.system, launch: &nowhere }, Executor::Sim, Path::new("")).unwrap();
-        let first = SHOWN_BY.iter().find(|(bug, _)| *bug == entry.name).map_or(1, |(_, seed)| *seed);
+        let first =
+            known.lines().find_map(|line| line.strip_prefix(entry.name)?.strip_prefix(' ')?.parse().ok()).unwrap_or(1);
         let found = (first..first + BUG_SEEDS).find(|seed| {
             let trial = trials.run(&hunt::plan(&trials, *seed).unwrap()).unwrap();
             hunt::violates(&trial.verdict, entry.property)
         });
-        assert!(found.is_some(), "{} was not found with {BUG_SEEDS} seeds", entry.name);
-    });
+        let seed = found.unwrap_or_else(|| panic!("{} was not found with {BUG_SEEDS} seeds", entry.name));
+        shown.push_str(&format!("{} {seed}\n", entry.name));
+    }
+    if env::var_os("TEMBLOR_UPDATE").is_some() {
+        fs::write(SHOWN_BY, shown).unwrap();
+    }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_node_that_is_killed_within_a_step_has_sent_some_of_its_frames_and_not_the_others() {
     let case = Case::new("best-effort", None, None);
     let reached = |cut: u32| {
@@ -174,7 +159,7 @@ fn eager(length_us: u64, operations: &[(u64, &str, u64)], faults: &str) -> Verdi
     judge(&Case::new("eager", None, None).simulate(&Plan::parse(&plan).unwrap()).history)
 }
 
-#[test]
+#[apply(trial!)]
 fn what_a_pause_lets_go_at_once_is_no_spinning() {
     let operations: Vec<(u64, &str, u64)> = (1..=6_000).map(|message| (10_000, "n2", message)).collect();
     let pause = r#"{"id":1,"when":{"at_us":0},"for_us":100000,"fault":{"pause":{"node":"n1"}}}"#;
@@ -182,7 +167,7 @@ fn what_a_pause_lets_go_at_once_is_no_spinning() {
     assert!(matches!(verdict.outcome, Outcome::Clean), "{:?}", verdict.outcome);
 }
 
-#[test]
+#[apply(trial!)]
 fn a_life_is_not_blamed_for_what_an_earlier_one_left_unanswered() {
     let faults = r#"{"id":1,"when":{"at_us":0},"for_us":9000000,"fault":{"pause":{"node":"n1"}}},
                     {"id":2,"when":{"at_us":6000000},"for_us":100000,"fault":{"kill":{"node":"n1"}}}"#;

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use libtest_mimic::Trial;
-
 use crate::command::Temblor;
-use crate::{own_node, unless};
+use crate::own_node;
+use crate::runner::{Need, Trial};
 
 /// The sentence that a Python module or class proves, its name, and the program that it needs.
 const PROTOCOLS: [(&str, &str, &str); 8] = [
@@ -30,13 +29,16 @@ const TEMPLATES: [(&str, &[&str], &str); 3] = [
 ];
 
 pub fn trials() -> Vec<Trial> {
-    let protocols = PROTOCOLS
-        .map(|(name, class, program)| unless(move || absent(program), name, move || passes(&mut unittest(class))));
+    let protocols = PROTOCOLS.map(|(name, class, program)| {
+        Trial::needing(&[Need::PYTHON, Need::Program(program)], name, move || passes(&mut unittest(class)))
+    });
     let templates = TEMPLATES.map(|(language, build, adapter)| {
         let name = format!("a new adapter in {language} acknowledges only what the store did");
-        unless(move || absent(build.first().unwrap_or(&"python3")), name, move || template(language, build, adapter))
+        Trial::needing(&[Need::PYTHON, Need::Program(build.first().unwrap_or(&"python3"))], name, move || {
+            template(language, build, adapter)
+        })
     });
-    let text = unless(|| None, "the words given to new system stay text", words_stay_text);
+    let text = Trial::needing(&[], "the words given to new system stay text", words_stay_text);
     protocols.into_iter().chain(templates).chain([text]).collect()
 }
 
@@ -78,11 +80,6 @@ fn unittest(name: &str) -> Command {
 fn passes(command: &mut Command) {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-fn absent(program: &str) -> Option<String> {
-    let is_absent = |program: &&str| !folders().iter().any(|folder| folder.join(program).is_file());
-    ["python3", program].into_iter().find(is_absent).map(|program| format!("there is no {program}"))
 }
 
 /// `PATH`, and the folders in which Debian keeps its servers.

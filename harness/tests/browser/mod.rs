@@ -8,10 +8,10 @@ mod hostile;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 
 use crate::command::Temblor;
-use crate::{is_there, unless};
+use crate::runner::{Need, Trial};
 
 /// Each page, with its cases of `page.mjs`. They share one browser.
 const PAGES: &[(&str, &[&str])] = &[
@@ -30,24 +30,13 @@ const PAGES: &[(&str, &[&str])] = &[
 /// A trial for each page.
 pub fn trials() -> Vec<Trial> {
     let trial = |(name, cases): &'static (&str, &[&str])| {
-        unless(absent, format!("{name}: {}", cases.join(", ")), move || {
+        Trial::needing(&[Need::Browser], format!("{name}: {}", cases.join(", ")), move || {
             let (temblor, file) = made(name);
             look(name, &temblor, &file, cases)
                 .unwrap_or_else(|failed| panic!("{}", failed.message().unwrap_or_default()));
         })
     };
     PAGES.iter().map(trial).collect()
-}
-
-/// The missing prerequisite, if any.
-fn absent() -> Option<String> {
-    let browser = if is_there("chromium-headless-shell") { "chromium-headless-shell" } else { "chromium" };
-    if let Some(name) = ["node", browser].into_iter().find(|name| !is_there(name)) {
-        return Some(format!("there is no {name}"));
-    }
-    let package = |name: &&str| here().join("node_modules").join(name).is_dir();
-    let packages = ["playwright-core", "axe-core", "mermaid"].iter().all(package);
-    (!packages).then(|| "npm install --no-package-lock --prefix harness/tests/browser was not run".to_owned())
 }
 
 fn here() -> PathBuf {
@@ -103,7 +92,7 @@ fn shown(temblor: &Temblor, system: &str, bug: &str) -> PathBuf {
 
 /// Two campaigns, the second of which knows of the first.
 fn campaign(temblor: &Temblor) -> PathBuf {
-    let text = "name = \"two\"\ncanary = false\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
+    let text = "name = \"two\"\ncanary = false\nshrink = 20\n[[scenario]]\nalgorithms = [\"fifo\"]\nbug = \"skips-gap\"\n\
                 faults = [\"none\", \"pause\"]\nnodes = [4]\nexecutors = [\"sim\"]\ntime-limit = \"1s\"\n";
     temblor.write("two.toml", text);
     for seed in [1, 2] {
@@ -126,7 +115,7 @@ fn served(temblor: &Temblor, page: &str, cases: &[&str]) -> Result<(), Failed> {
 
 /// The page of a run with nothing wrong.
 fn clean(temblor: &Temblor) -> PathBuf {
-    temblor.run("run fifo -x sim --seed 3 --time-limit 2s").expect(0);
+    temblor.run("run fifo -x sim --seed 3 --time-limit 1s").expect(0);
     temblor.run("report").expect(0);
     temblor.file("results/latest/report.html")
 }

@@ -46,12 +46,12 @@ async function opened(browser, options = {}, init = null, fragment = "") {
   return page;
 }
 
-async function axed(browser, options) {
-  // The page's own policy would not let axe in.
-  const page = await opened(browser, { ...options, bypassCSP: true });
-  await page.evaluate(axe);
-  await page.evaluate(() => { for (const folded of document.querySelectorAll("details")) folded.open = true; });
-  const { violations } = await page.evaluate(() => window.axe.run(document, { resultTypes: ["violations"] }));
+async function axed(page, options) {
+  await page.setViewportSize({ width: options.width, height: 900 });
+  await page.emulateMedia({ colorScheme: options.colorScheme });
+  // The dark scheme changes nothing but colours.
+  const rules = options.colorScheme === "dark" ? { runOnly: ["color-contrast", "link-in-text-block"] } : {};
+  const { violations } = await page.evaluate((rules) => window.axe.run(document, { resultTypes: ["violations"], ...rules }), rules);
   for (const violation of violations) {
     troubles.push(`axe, ${JSON.stringify(options)}: ${violation.id}: ${violation.help}: ${violation.nodes.slice(0, 3).map((node) => node.html.slice(0, 160)).join(" | ")}`);
   }
@@ -70,8 +70,12 @@ const CASES = {
   },
 
   async accessible(browser) {
+    // The page's own policy would not let axe in.
+    const page = await opened(browser, { bypassCSP: true });
+    await page.evaluate(axe);
+    await page.evaluate(() => { for (const folded of document.querySelectorAll("details")) folded.open = true; });
     for (const colorScheme of ["light", "dark"]) {
-      for (const width of [360, 1400]) await axed(browser, { colorScheme, viewport: { width, height: 900 } });
+      for (const width of [360, 1400]) await axed(page, { colorScheme, width });
     }
   },
 

@@ -22,7 +22,7 @@ fn duplicate(system: &str, bug: Option<&str>) -> String {
     regression.to_string()
 }
 
-#[test]
+#[apply(trial!)]
 fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
     let temblor = Temblor::new();
     let text = "runs = 2\ncanary = false\nshrink = 60\n[[scenario]]\nalgorithms = ['total-sequencer']\nfaults = ['none']\n\
@@ -57,7 +57,7 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
     assert!(temblor.run("regressions list").expect(0).err.starts_with("2 failures in "), "both are listed");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_bug_that_only_new_plans_show_is_not_closed() {
     let temblor = Temblor::new();
     let mut kept = parsed(&duplicate("retransmit", Some("no-deduplication")));
@@ -85,7 +85,7 @@ fn real(length_us: u64) -> String {
 const QUICK: &str = "canary = false\n[[scenario]]\nalgorithms = ['fifo']\nfaults = ['none', 'partition', 'kill']\n\
                      executors = ['sim']\n";
 
-#[test]
+#[apply(trial!)]
 fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() {
     let temblor = Temblor::new();
     temblor.write("short.toml", format!("time = '4s'\n{QUICK}"));
@@ -100,7 +100,7 @@ fn earlier_failures_leave_time_for_the_runs_and_those_without_a_try_are_named() 
     assert!(out.contains("1 earlier failure was not tried again") && !out.contains("never ran"), "{out}");
 }
 
-#[test]
+#[apply(trial!)]
 fn a_new_failure_without_time_for_another_try_is_tried_by_the_next_campaign() {
     let temblor = Temblor::new();
     temblor.write("node.sh", super::EXITS);
@@ -118,7 +118,7 @@ fn a_new_failure_without_time_for_another_try_is_tried_by_the_next_campaign() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn an_interrupt_ends_the_trial_of_earlier_failures_at_once() {
     let temblor = Temblor::new();
     temblor.write("quick.toml", QUICK);
@@ -136,7 +136,7 @@ fn an_interrupt_ends_the_trial_of_earlier_failures_at_once() {
     temblor.nothing_is_left();
 }
 
-#[test]
+#[apply(trial!)]
 fn a_regression_is_judged_by_what_its_run_required() {
     let temblor = Temblor::new();
     temblor.write("plan.json", include_str!("../../../workloads/separations/answer-first.json"));

@@ -3,17 +3,14 @@
 //! No case depends on time. A node is ready once its daemon has read the true clock, and a run goes on until an action has found
 //! the expected lines in the daemon's output.
 
-use std::fs;
-use std::sync::{Mutex, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::command::Temblor;
 use crate::described::{describe, store};
 use crate::own_node::build;
-use crate::{is_there, obstacle, unless};
+use crate::runner::{Need, Trial};
 
 const HOUR_US: i64 = 3_600_000_000;
 const LONG_US: u64 = 60_000_000;
@@ -35,25 +32,10 @@ const CASES: [Case; 9] = [
 
 pub fn trials() -> Vec<Trial> {
     let trial = |(name, program, case): Case| {
-        let absent = move || (!is_there(program)).then(|| format!("there is no {program}"));
-        let lacks_32_bits = move || name.contains("32 bits").then(|| compile_32_bits(&Temblor::new())).flatten();
-        unless(move || absent().or_else(refusal).or_else(lacks_32_bits), name, case)
+        Trial::needing(&[Need::PYTHON, Need::Machines, Need::Clocks, Need::Program(program)], name, case)
+            .and(name.contains("32 bits").then_some(Need::Programs32))
     };
     CASES.map(trial).into()
-}
-
-/// Why clocks can't be tested here.
-fn refusal() -> Option<String> {
-    static REFUSAL: OnceLock<Option<String>> = OnceLock::new();
-    let ask_doctor = || {
-        let found: Value = serde_json::from_str(&Temblor::new().run("doctor --json").out).unwrap();
-        let clocks = found["checks"].as_array().unwrap().iter().find(|check| check["name"] == "clocks").unwrap();
-        // Only the machine may be the reason: a clock that is silently true is a failure.
-        assert!(!clocks["found"].to_string().contains("did not see a jump"), "{clocks}");
-        (clocks["state"] != "ok").then(|| clocks["found"].to_string())
-    };
-    let examine = || obstacle("python3", &["-V"]).or_else(crate::in_machines::refusal).or_else(ask_doctor);
-    REFUSAL.get_or_init(examine).clone()
 }
 
 /// Runs a daemon, which is this script, under these faults, until a shell's test holds for its output in the file `out`.
@@ -81,7 +63,7 @@ fn observe(temblor: &Temblor, script: &str, faults: &[Value], until: &str) -> Ve
     let observe = json!({ "id": 99, "when": { "at_us": 300_000 }, "for_us": LONG_US, "fault": observe });
     plan["faults"] = faults.iter().cloned().chain([observe]).collect();
     temblor.write("plan.json", plan.to_string());
-    temblor.run("run store.toml --plan plan.json").expect_no_violation();
+    temblor.run_in_time("run store.toml --plan plan.json", 0);
     temblor.nothing_is_left();
     let out = temblor.read("out");
     assert_eq!(completion(temblor, 99)["type"], "ok", "the daemon wrote:\n{out}");
@@ -118,10 +100,9 @@ fn hours_ahead(seconds: &str) -> i64 {
 
 fn with_go_program() -> Temblor {
     // The first build fills the cache for the others.
-    static TURN: Mutex<()> = Mutex::new(());
     let temblor = registers();
     temblor.write("offsets.go", include_str!("offsets.go"));
-    let _turn = TURN.lock();
+    let _turn = crate::command::lock("go");
     build(temblor.folder(), &["go", "build", "-o", "offsets", "offsets.go"]);
     temblor
 }
@@ -183,16 +164,10 @@ fn unread() {
     assert_eq!((&evidence["type"], &evidence["value"]["reads"]), (&json!("info"), &json!(0)));
 }
 
-/// Builds a program that only exits. Returns why it can't be built or run, if so.
-fn compile_32_bits(temblor: &Temblor) -> Option<String> {
-    let [source, program] = ["exit.s", "exit"].map(|name| temblor.file(name).display().to_string());
-    fs::write(&source, ".globl _start\n_start: mov $1, %eax; mov $0, %ebx; int $0x80\n").unwrap();
-    obstacle("cc", &["-m32", "-nostdlib", "-static", "-o", &program, &source]).or_else(|| obstacle(&program, &[]))
-}
-
 fn unreached() {
     let temblor = registers();
-    assert_eq!(compile_32_bits(&temblor), None);
+    temblor.write("exit.s", ".globl _start\n_start: mov $1, %eax; mov $0, %ebx; int $0x80\n");
+    temblor.shell("cc -m32 -nostdlib -static -o exit exit.s").expect(0);
     let seen = observe(&temblor, "$0/exit; echo $?; exec sleep 600", &[jump(1, HOUR_US, None)], "true");
     assert_eq!(seen, ["0"]);
     assert_eq!(completion(&temblor, 1)["value"]["programs_on_true_clock"], 1);

@@ -3,7 +3,7 @@
 //! Each [`Temblor`] runs the binary under a path that nobody else has. Nodes are started from the same path, so what is left of
 //! a run can be found by a word on its command line.
 
-#![allow(dead_code, reason = "each test program that includes this module uses a part of it")]
+mod lateness;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -15,19 +15,18 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, kill, sigaction};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub use lateness::{TRIES, records_lateness};
+
 /// Nothing here takes a tenth of this even on a busy machine; anything slower hangs.
 const DEADLINE: Duration = Duration::from_secs(300);
 /// Between two looks at a condition. Looking all the time would take the processor from whatever is to make it true.
 const LOOK: Duration = Duration::from_millis(5);
-/// The most runs of a test that was late, or that relies on chance.
-const TRIES: usize = 10;
-/// How temblor says that it or a node was late.
-const LATE: [&str; 3] = ["for a processor", "the machine was so busy", "still serving old requests"];
 
 /// The binary in a folder of its own, which is also where it runs.
 #[derive(Debug)]
@@ -103,6 +102,14 @@ impl Temblor {
         self.read(name).lines().map(parse).collect()
     }
 
+    /// Writes `plan.json`: the requests that `temblor plan` draws for these words, without faults, and with these keys in place of its own.
+    pub fn write_plan(&self, words: &str, keys: &Value) {
+        let drawn = self.run(&format!("plan {words} --nemesis none --seed 1")).expect(0);
+        let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
+        keys.as_object().unwrap().iter().for_each(|(key, value)| plan[key] = value.clone());
+        self.write("plan.json", plan.to_string());
+    }
+
     /// The folders of runs in `results`, without the link `latest`.
     pub fn run_folders(&self, results: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.file(results)).expect("there are results").flatten();
@@ -117,24 +124,10 @@ impl Temblor {
         self.start(words).end()
     }
 
-    /// Runs a command that has to end with this exit code. It is repeated only if it was late, and so inconclusive.
+    /// Runs a command that has to end with this exit code. See [`Temblor::in_time`].
     #[track_caller]
     pub fn run_in_time(&self, words: &str, code: i32) -> Ended {
-        let attempt = || {
-            let (ended, was_crowded) = watched(|| self.run(words));
-            let text = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
-            let was_late = was_crowded || LATE.iter().any(|words| text.contains(words));
-            // That reason also hides the one that a test of an inconclusive run asks for.
-            let is_hidden = text.contains("but the machine was busy");
-            (ended.code == Some(3) && ((was_late && code != 3) || is_hidden), ended)
-        };
-        repeated(attempt).expect(code)
-    }
-
-    /// Runs a command whose violation needs a race on real processes. See [`by_chance`].
-    #[track_caller]
-    pub fn violate_by_chance(&self, words: &str) -> Ended {
-        by_chance(|| self.run(words), |ended| !matches!(ended.code, Some(0 | 3))).expect(1)
+        self.in_time(|| self.run(words), code)
     }
 
     /// Runs a command, given as words, below a shell that did something first, such as lowering a limit.
@@ -214,6 +207,16 @@ impl Temblor {
     }
 }
 
+impl Drop for Temblor {
+    /// A test that fails keeps its histories and logs.
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.folder.disable_cleanup(true);
+            let _ = writeln!(std::io::stderr(), "its files: {}", self.folder().display());
+        }
+    }
+}
+
 /// A server that goes on until it is dropped.
 #[derive(Debug)]
 pub struct Serving {
@@ -270,13 +273,6 @@ impl Ended {
         self
     }
 
-    /// A run that was too short of time to be clean is undecided; that is as good where only a violation would be wrong.
-    #[track_caller]
-    pub fn expect_no_violation(self) -> Self {
-        let code = if self.code == Some(3) { 3 } else { 0 };
-        self.expect(code)
-    }
-
     /// Its stderr in one line, with one blank between words: line breaks depend on the length of paths.
     pub fn said(&self) -> String {
         self.err.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -309,47 +305,16 @@ pub fn heed_interrupts() {
     });
 }
 
+/// Takes a lock that all tests share, until it is dropped.
+pub fn lock(name: &str) -> Flock<fs::File> {
+    let file = fs::File::create(format!("{}/{name}.lock", env!("CARGO_TARGET_TMPDIR")))
+        .expect("the target folder can be written");
+    Flock::lock(file, FlockArg::LockExclusive).expect("a file can be locked")
+}
+
 /// Makes a symbolic link; for tests of paths.
 pub fn link(to: &Path, name: &Path) {
     symlink(to, name).expect("links can be made");
-}
-
-/// Makes a run, and repeats it while it is inconclusive on a crowded machine. Any other verdict stands.
-pub fn in_time<T>(run: impl Fn() -> T, code_of: impl Fn(&T) -> Option<i32>) -> T {
-    repeated(|| {
-        let (ended, was_crowded) = watched(&run);
-        (was_crowded && code_of(&ended) == Some(3), ended)
-    })
-}
-
-/// Makes up to ten runs, until one shows what only some do. The name of a test that calls this has to say "by chance".
-pub fn by_chance<T>(run: impl Fn() -> T, is_shown: impl Fn(&T) -> bool) -> T {
-    repeated(|| {
-        let ended = run();
-        (!is_shown(&ended), ended)
-    })
-}
-
-/// Repeats an attempt while it asks for that.
-fn repeated<T>(attempt: impl Fn() -> (bool, T)) -> T {
-    let mut last = attempt();
-    for _ in 1..TRIES {
-        if last.0 {
-            last = attempt();
-        }
-    }
-    last.1
-}
-
-/// The result of a run, and whether processes waited for a processor during a tenth of it.
-fn watched<T>(run: impl Fn() -> T) -> (T, bool) {
-    let waited_us = || {
-        let pressure = fs::read_to_string("/proc/pressure/cpu").ok()?;
-        pressure.lines().next()?.rsplit_once("total=")?.1.parse::<u128>().ok()
-    };
-    let (begin, before) = (Instant::now(), waited_us());
-    let ended = run();
-    (ended, waited_us().zip(before).is_some_and(|(after, before)| 10 * (after - before) > begin.elapsed().as_micros()))
 }
 
 /// Looks again and again until it is so.

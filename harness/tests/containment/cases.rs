@@ -3,14 +3,13 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use libtest_mimic::{Completion, Trial};
 use nix::fcntl::OFlag;
 use nix::pty::{PtyMaster, grantpt, posix_openpt, ptsname_r, unlockpt};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{getegid, geteuid, write};
 
 use super::stage::{End, Run, census, program, token, until};
-use crate::unless;
+use crate::runner::{Need, Trial};
 
 /// Where a controller is contained, and by what.
 #[derive(Clone, Copy, Debug)]
@@ -104,24 +103,12 @@ pub fn trials() -> Vec<Trial> {
 /// to require.
 fn trial(setting: Setting, name: &str, case: impl FnOnce() + Send + 'static) -> Trial {
     let name = format!("{}: {name}", setting.name);
-    if setting.name == ROOTS_NAMESPACE.name && !geteuid().is_root() {
-        return Trial::ignorable_test(name, || Ok(Completion::ignored_with("it is root's")));
-    }
-    unless(move || obstacle(setting), name, case)
-}
-
-/// Why a setting cannot be had on this machine.
-fn obstacle(setting: Setting) -> Option<String> {
-    let End { lines, errors, .. } = probe(setting);
-    let [_, namespace, guardian] = lines.as_slice() else {
-        // After the place of a panic comes its message.
-        return Some(errors.lines().find(|line| line.starts_with("failed to")).unwrap_or(&errors).to_owned());
+    let need = match setting {
+        Setting { mode: "guardian", world: [], .. } => None,
+        Setting { world: [], .. } => Some(Need::Root),
+        _ => Some(Need::OrdinaryNamespaces),
     };
-    let (said, works) = match setting.mode {
-        "namespace" => (namespace, "a namespace works"),
-        _ => (guardian, "a guardian works"),
-    };
-    (said != works).then(|| said.clone())
+    Trial::needing(need.as_slice(), name, case)
 }
 
 fn probe(setting: Setting) -> End {

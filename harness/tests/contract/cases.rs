@@ -1,10 +1,11 @@
 //! The table of tests: what n1 does, and what the run must make of it.
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 use serde_json::Value;
 
 use super::roles::{LAST_WORDS, ROLES};
 use crate::command::{Ended, Temblor};
+use crate::runner::Trial;
 
 /// What is expected of a run in lockstep whose first node plays a role.
 struct Case {

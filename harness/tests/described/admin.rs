@@ -1,10 +1,10 @@
 //! What an operator does: actions and shutdowns, the events that they lead to, and the faults that wait for those.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, describe, registers, trial};
 use crate::command::{Ended, Temblor};
+use crate::runner::Trial;
 
 /// A daemon that compacts when it is asked to, and takes leave after SIGTERM. Its child does not.
 const DESCRIPTION: &str = r#"

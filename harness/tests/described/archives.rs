@@ -2,11 +2,10 @@
 
 use std::fs::{self, File};
 
-use libtest_mimic::Trial;
-
 use super::own::{RUN, change, example};
 use super::{assert_says, describe, registers, trial};
 use crate::command::{Temblor, link};
+use crate::runner::Trial;
 
 pub fn trials() -> Vec<Trial> {
     vec![

@@ -1,8 +1,7 @@
 //! Crashes that don't end a node, or that come when it may exit: in its logs, behind a wrapper, while it leaves.
 
-use libtest_mimic::Trial;
-
 use super::{IDLE, assert_says, daemon, describe, plan_with, registers, trial};
+use crate::runner::Trial;
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 const CRASHES: &str = "forbidden = ['<crashes>'],";

@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use libtest_mimic::Trial;
 use temblor::config::options::{Executor, SystemArgs, WishArgs};
 use temblor::runner::generator::drawn;
 use temblor::systems::System;
@@ -11,6 +10,7 @@ use temblor::systems::daemons::{Description, Membership};
 use toml::{Table, Value};
 
 use super::{assert_says, describe, registers, trial};
+use crate::runner::Trial;
 
 const BASE: &str = "format = 1\nabout = 'a'\nprograms = ['sh']\neach.all = '{name}'\nvariant.v.about = 'b'\n\
     file = [{ path = '{data}/f', text = '{all}' }]\nprepare = [{ all = ['sh'] }]\nprocess = [{ name = 'd', command = ['true'], leader = ['l'] }]\n\

@@ -1,10 +1,10 @@
 //! Members that leave, join and are replaced, by commands whose outcome may be unknown.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 const DESCRIPTION: &str = "format = 1
 about = 'a set with a copy on every member'

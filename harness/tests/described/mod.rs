@@ -19,12 +19,10 @@ mod setup;
 mod stupid;
 pub mod upgrades;
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::command::{Ended, Temblor, link};
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 pub fn trials() -> Vec<Trial> {
     [stupid::trials(), requests::trials(), setup::trials(), keys::trials(), admin::trials(), own::trials()]
@@ -37,7 +35,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {
-    unless(|| obstacle("python3", &["-V"]).or_else(refusal), name, case)
+    Trial::needing(&[Need::PYTHON, Need::Machines], name, case)
 }
 
 /// A folder with `store.py`, and with `store.toml` for one node of it.
@@ -82,7 +80,7 @@ fn plan_with(temblor: &Temblor, fault: &str) {
 }
 
 /// The end of a script that runs until a signal ends it.
-const IDLE: &str = "while :; do sleep 0.05; done";
+const IDLE: &str = "while :; do sleep 0.2; done";
 
 /// The line of a description for a daemon `d` with this script, and with these further keys.
 fn daemon(script: &str, keys: &str) -> String {

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{assert_says, trial};
 use crate::command::{Temblor, link, until};
+use crate::runner::Trial;
 
 pub const RUN: &str = "run seats.toml --nemesis none --time-limit 300ms --rate 100 --settle 300ms --seed 1";
 

@@ -2,31 +2,33 @@
 
 use std::path::Path;
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{IDLE, assert_says, daemon, describe, registers, trial};
 use crate::command::{Temblor, link};
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
 pub fn trials() -> Vec<Trial> {
-    let sdk = || obstacle("python3", &["-c", "import antithesis"]).or_else(refusal);
+    let sdk = &[Need::Module("antithesis"), Need::Machines, Need::Fuse];
     vec![
         trial("own tests: a new system with a test passes, and its flaw is caught, explained and replayed", new_system),
         trial("own tests: a failure before any fault is a mistake, unless the test has passed", mistakes),
         trial("own tests: OK needs a judge that ends, and a fault that overlaps a test", unearned),
         trial("own tests: one that never ends, prints without end or leaves a child is ended", limits),
         trial("own tests: they run beside an adapter, in copies and on servers", beside),
+        trial(
+            "own tests: the inputs of a run with tests, a script and assertions give the same history again",
+            replayed,
+        ),
         trial("own tests: wrong keys are refused with their place", refusals),
         trial("own tests: drawn plans are valid, have no requests and leave no node down", plans),
         trial("own tests: test commands take turns by their prefixes, and may pause the faults", turns),
         trial("own tests: the assertions of the SDK for Rust are judged in each life", rust_sdk),
-        unless(
+        Trial::needing(
             sdk,
-            "own tests: a search finds the bug of the example with the SDK for Python, and its twin passes",
+            "own tests: a crash shows the bug of the example with the SDK for Python, and its twin passes",
             python_sdk,
         ),
     ]
@@ -57,10 +59,7 @@ fn executions(temblor: &Temblor) -> Vec<(String, Value)> {
 
 /// Writes `plan.json` with these faults.
 fn plan(temblor: &Temblor, system: &str, length: &str, faults: Value) {
-    let drawn = temblor.run(&format!("plan {system} --nemesis none --time-limit {length} --seed 1")).expect(0);
-    let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
-    plan["faults"] = faults;
-    temblor.write("plan.json", plan.to_string());
+    temblor.write_plan(&format!("{system} --time-limit {length}"), &json!({ "faults": faults }));
 }
 
 fn kill(at_us: u64) -> Value {
@@ -274,12 +273,30 @@ fn rust_sdk() {
 fn python_sdk() {
     let (temblor, example) = (Temblor::new(), Path::new(env!("CARGO_MANIFEST_DIR")).join("example/antithesis"));
     temblor.shell(&format!("cp -r {}/* .", example.display())).expect(0);
-    let found = temblor.run(
-        "run ledger.toml --variant no-journal --for 4m --fail-fast --jobs 1 --seed 1 --nemesis kill --time-limit 6s",
+    let crash = json!({ "crash-at-io": { "node": "n1", "at": { "call": "rename", "file": "account-1", "nth": 2 } } });
+    plan(&temblor, "ledger.toml", "3s", json!([{ "id": 1, "when": { "at_us": 0 }, "fault": crash }]));
+    assert_says(
+        &temblor.run_in_time("run ledger.toml --variant no-journal --plan plan.json", 1),
+        "no money appears or vanishes",
     );
-    assert_says(&found.expect(1), "no money appears or vanishes");
-    temblor.run("run ledger.toml --for 15s --jobs 1 --seed 1 --nemesis kill --time-limit 4s").expect_no_violation();
+    temblor.run_in_time("run ledger.toml --plan plan.json", 0);
     // The SDK for Python tells of an assertion only once it has evaluated it.
-    let quiet = temblor.run("run ledger.toml --for 3s --jobs 1 --seed 1 --nemesis none --time-limit 3s");
-    assert_says(&quiet.expect_no_violation(), "assertion \"an account is huge\"");
+    let quiet = temblor.run_in_time("run ledger.toml --for 1ms --jobs 1 --seed 1 --nemesis none --time-limit 2s", 0);
+    assert_says(&quiet, "assertion \"an account is huge\"");
+}
+
+fn replayed() {
+    let script =
+        "cat {here}/sdk >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; temblor ctl restart n1; temblor ctl exec n1 -- true";
+    let failing = "echo '<testsuite><testcase name=\"c\"><failure/></testcase></testsuite>' >{junit}; false";
+    let temblor = idle(&format!("antithesis = true\n{}", tests(&[("during", script, ""), ("after", failing, "")])));
+    describe(&temblor, &daemon(&format!("echo oops; {IDLE}"), "forbidden = ['oops'],"));
+    let assertion = json!({ "assert_type": "always", "hit": true, "condition": true, "message": "m" });
+    temblor.write("sdk", format!("{}\n", json!({ "antithesis_assert": assertion })));
+    temblor.shell(&format!("TEMBLOR_CHECK_INPUTS=1 temblor {}", QUIET.replace("1s", "3s"))).expect(1);
+    let history = temblor.read("results/latest/history.jsonl");
+    for op in ["assertion", "restart", "exec", "forbidden-line", "cases"] {
+        assert!(history.contains(&format!("{op:?}")), "no {op} in {history}");
+    }
+    assert!(temblor.read("results/latest/run.json").contains("replayed_inputs"));
 }

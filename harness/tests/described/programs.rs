@@ -1,10 +1,10 @@
 //! What a description needs no shell for: words in the texts of logs, lists as arguments, versions, and Python's modules.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{IDLE, assert_says, daemon, describe, registers, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 const QUIET: &str = "run store.toml --nemesis none --time-limit 1s --seed 1";
 
@@ -52,7 +52,7 @@ fn modules() {
     assert_says(&temblor.run(QUIET).expect(2), "needs a python3 with json and own_driver, which is not installed");
     let elsewhere = tempfile::tempdir().unwrap();
     std::fs::write(elsewhere.path().join("own_driver.py"), "").unwrap();
-    temblor.run_below(&format!("export PYTHONPATH={}", elsewhere.path().display()), QUIET).expect_no_violation();
+    temblor.run_below(&format!("export PYTHONPATH={}", elsewhere.path().display()), QUIET).expect(0);
     assert!(!ops(&temblor, "ok", "write").is_empty());
 }
 

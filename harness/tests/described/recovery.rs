@@ -1,10 +1,10 @@
 //! Service during faults and after them: healthy majorities, outages, and what counts as tested.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, describe, plan_with_kill, registers, store, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 const RUN: &str = "run store.toml --plan plan.json";
 /// Echoes, as long as it reaches so many of the three nodes.

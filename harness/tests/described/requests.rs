@@ -1,10 +1,10 @@
 //! Watches, and the requests that an adapter may support. Each planted bug is found, and the store without it gets OK.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, describe, plan_with_kill, registers, store, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 const RUN: &str = "run store.toml --plan plan.json";
 const SUPPORTS: &str = "adapter.supports = ['delete', 'large-values', 'renew', 'update']";

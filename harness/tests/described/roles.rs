@@ -1,10 +1,10 @@
 //! Clusters with roles: the order of the start, set-up steps, and faults that aim at a daemon or at the links between two roles.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, trial};
 use crate::command::{Temblor, link};
+use crate::runner::Trial;
 
 const RUN: &str = "run tiers.toml --plan plan.json --out out";
 

@@ -5,12 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use boon::{Compiler, Schemas};
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use temblor::systems::daemons::Description;
 
 use crate::command::Temblor;
-use crate::{is_there, unless};
+use crate::runner::{Need, Trial};
 
 const PLAIN: &str =
     "format = 1\nabout = 'a'\nadapter = { command = ['a'], asks = ['echo'] }\npromises.echo = ['echoes-exact']\n";
@@ -21,9 +20,12 @@ pub fn trials() -> Vec<Trial> {
         ("the schema has the keys and values of the parser, and explains each key", agrees_with_the_parser),
         ("the schema refuses what the parser refuses", refuses_mistakes),
     ];
-    let absent = || (!is_there("check-jsonschema")).then(|| "there is no check-jsonschema".to_owned());
-    let theirs = unless(absent, "a new system comes with a schema that another validator accepts", another_validator);
-    cases.map(|(name, case)| unless(|| None, name, case)).into_iter().chain([theirs]).collect()
+    let theirs = Trial::needing(
+        &[Need::Program("check-jsonschema")],
+        "a new system comes with a schema that another validator accepts",
+        another_validator,
+    );
+    cases.map(|(name, case)| Trial::needing(&[], name, case)).into_iter().chain([theirs]).collect()
 }
 
 fn schema() -> Value {

@@ -1,22 +1,17 @@
 //! `temblor up` and `temblor ctl`: faults from a script, operations that it records, and the Python package.
 
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::own_tests::idle;
 use super::{IDLE, assert_says, daemon, describe, trial};
 use crate::command::{Ended, Temblor, until};
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 const PYTHON: &str = concat!("PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=", env!("CARGO_MANIFEST_DIR"), "/python");
 
 pub fn trials() -> Vec<Trial> {
-    let redis = || {
-        let programs = obstacle("redis-sentinel", &["--version"]).or_else(refusal);
-        programs.or_else(|| obstacle("python3", &["-c", "import pytest, redis"]))
-    };
+    let redis = &[Need::Program("redis-sentinel"), Need::Machines, Need::Module("pytest"), Need::Module("redis")];
     vec![
         trial("scripts: faults are in force at the reply, wrong ones change nothing, and the plan is kept", faults),
         trial("scripts: a failure is a violation, and replay starts the command again if it is trusted", replay),
@@ -25,7 +20,7 @@ pub fn trials() -> Vec<Trial> {
         trial("scripts: the socket has limits, and only its user can open it", limits),
         trial("scripts: a shell has a terminal with job control", shell),
         trial("scripts: nothing is left after SIGKILL to up or to its command", killed),
-        unless(redis, "scripts: the example with pytest shows the write that Sentinel loses", sentinel),
+        Trial::needing(redis, "scripts: the example with pytest shows the write that Sentinel loses", sentinel),
     ]
 }
 
@@ -72,7 +67,7 @@ fn faults() {
         json!([["n2", "n1"], ["n1", "n2"], ["n2", "n3"], ["n3", "n2"]])
     );
     assert!(plan["faults"][1]["for_us"].is_u64());
-    temblor.run("run store.toml --plan results/latest/plan.json").expect_no_violation();
+    temblor.run_in_time("run store.toml --plan results/latest/plan.json", 3);
     assert_says(&temblor.run("ctl heal").expect(2), "no cluster answers");
 }
 
@@ -157,7 +152,7 @@ print("status", os.waitpid(pid, 0)[1])
 "#;
     temblor.write("person.py", script);
     assert_says(&temblor.shell("python3 person.py").expect(0), "fault 1 is in force status 0");
-    assert_says(&temblor.run("replay --times 1").expect_no_violation(), "1 fault");
+    assert_says(&temblor.run_in_time("replay --times 1", 3), "1 fault");
 }
 
 fn killed() {

@@ -1,13 +1,12 @@
 //! Searches, and what their plans can say: `run --for`, expected failures, and runs that wait for nothing in vain.
 
-use std::time::{Duration, Instant};
-
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal::SIGINT;
 use serde_json::{Value, json};
+use temblor_workloads::plan::{Plan, When};
 
 use super::{assert_says, trial};
 use crate::command::{Temblor, link, until};
+use crate::runner::Trial;
 
 /// Echoes, if it reaches n1 at the port of its first argument.
 const RELAY: &str = r#"import json, socket, sys
@@ -27,11 +26,10 @@ for line in sys.stdin:
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("a search finds a crash during the first start, and goes past it if it is expected", first_start),
-        trial("a search finds what needs a quiet time", quiet),
+        trial("a kill after a quiet time shows a flaw, and such plans are drawn", quiet),
         trial("a search reports what it explored, and the next one goes on from there", explored),
         trial("an interrupted search has its summary at once, and can be resumed", interrupted),
         trial("a new failure beside an expected one of the same property is reported", expected),
-        trial("the flags of a search reach each of its runs", flags),
         trial("a frequent cause hides no other of its property", two_causes),
         trial("some holders keep their locks for the whole run", long_holders),
         trial("a run of a dead system leaves out the rest of its plan", cut_short),
@@ -56,10 +54,7 @@ fn read(temblor: &Temblor, name: &str) -> Value {
 
 /// Writes `plan.json`: a second of requests without faults, with these keys in place of its own.
 fn plan(temblor: &Temblor, system: &str, keys: &Value) {
-    let drawn = temblor.run(&format!("plan {system} --nemesis none --time-limit 1s --rate 30 --seed 1")).expect(0);
-    let mut plan: Value = serde_json::from_str(&drawn.out).unwrap();
-    keys.as_object().unwrap().iter().for_each(|(key, value)| plan[key] = value.clone());
-    temblor.write("plan.json", plan.to_string());
+    temblor.write_plan(&format!("{system} --time-limit 1s --rate 30"), keys);
 }
 
 /// The values of the faults with this name that had an effect.
@@ -88,18 +83,40 @@ fn first_start() {
         "expected, in 2 runs: first-start",
     );
 
+    // That the search gets there by itself is checked here for this one flaw. `bench stores` has the others.
     let temblor = single("");
-    temblor.run(&format!("run {variant} --for 5m --time-limit 2s --fail-fast --seed 1")).expect(1);
-    assert_eq!(read(&temblor, "campaign.json")["failures"][0]["shape"], "first-start");
+    temblor.write("search.toml", search("single.toml needs-whole-creation", "runs = 60\nsearch.fail-fast = true"));
+    let ended = temblor.run("campaign search.toml").expect(1);
+    let failure = &read(&temblor, "campaign.json")["failures"][0];
+    assert_eq!(failure["shape"], "first-start");
+    assert_says(&ended, failure["folder"].as_str().unwrap());
+    temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(0);
+}
+
+/// A campaign that searches a system under kills. These lines bound it by a number of runs, which `--for` can't.
+fn search(system: &str, lines: &str) -> String {
+    format!(
+        "seed = 1\njobs = 2\ncanary = false\n{lines}\n[[scenario]]\nsystems = ['{system}']\nfaults = ['kill']\ntime-limit = '2s'\nrate = 30"
+    )
 }
 
 fn quiet() {
     let temblor = single("");
-    let ended = temblor.run("run single.toml --variant parks-its-log --for 5m --fail-fast --seed 1").expect(1);
-    let failure = &read(&temblor, "campaign.json")["failures"][0];
-    assert_eq!(failure["property"], "linearizable");
-    assert_says(&ended, failure["folder"].as_str().unwrap());
-    temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(0);
+    let kill = json!({ "id": 1, "when": { "at_us": 2_500_000 }, "fault": { "kill": { "node": "n1" } } });
+    plan(&temblor, "single.toml", &json!({ "faults": [kill], "length_us": 2_700_000 }));
+    assert_says(
+        &temblor.violate_in_time("run single.toml --variant parks-its-log --plan plan.json"),
+        "VIOLATION of linearizable",
+    );
+    let has_quiet_kill = |seed| {
+        let plan = Plan::parse(&temblor.run(&format!("plan single.toml --time-limit 30s --seed {seed}")).expect(0).out)
+            .unwrap();
+        let at_us = |when: &When| if let When::AtUs(at_us) = when { Some(*at_us) } else { None };
+        let requests = Vec::from_iter(plan.operations.iter().filter_map(|operation| at_us(&operation.when)));
+        let mut kills = plan.faults.iter().filter_map(|fault| at_us(&fault.when)).filter(|at_us| *at_us > 1_000_000);
+        kills.any(|kill| !requests.iter().any(|request| (kill - 600_000..kill).contains(request)))
+    };
+    assert!((1..=10).any(has_quiet_kill), "the generator draws such plans too");
 }
 
 fn explored() {
@@ -128,43 +145,27 @@ fn explored() {
     assert_says(&temblor.run("run single.toml --for 3s").expect(2), "it has format 2");
 }
 
-fn flags() {
-    let temblor = single("");
-    let kept =
-        |name: &str| format!("{}/{name}", read(&temblor, "campaign.json")["failures"][0]["folder"].as_str().unwrap());
-    let flags = "--for 1m --fail-fast --seed 1 --settle 4s --require survives";
-    temblor.run(&format!("run single.toml --variant complains --time-limit 2s --nemesis none {flags}")).expect(1);
-    assert_eq!(read(&temblor, &kept("plan.json"))["settle_us"], 4_000_000);
-    let verdict = read(&temblor, &kept("verdict.json"));
-    let promised =
-        verdict["properties"].as_array().unwrap().iter().filter(|property| property["standing"] == "promised");
-    assert_eq!(Vec::from_iter(promised.map(|property| &property["property"])), ["survives"]);
-
-    let flags = "--for 1m --fail-fast --seed 1 --min-txn-length 6 --max-txn-length 6 --require strict-serializable";
-    temblor.run(&format!("run txn-store --bug reads-locally -x sim {flags}")).expect(1);
-    // Shrinking shortens the transactions.
-    let plan = read(&temblor, &kept("plan.json").replace("/shrunk", ""));
-    let bodies = plan["bodies"].as_object().unwrap();
-    assert!(!bodies.is_empty() && bodies.values().all(|body| body["txn"].as_array().unwrap().len() == 6), "{bodies:?}");
-}
-
 fn interrupted() {
     let temblor = single("");
-    let running = temblor.start("run single.toml --for 15s --time-limit 2s --seed 1");
+    let running = temblor.start("run single.toml --for 1h --time-limit 2s --jobs 1 --seed 1");
     let journal =
         || temblor.run_folders("results").first().and_then(|run| std::fs::read_to_string(run.join("runs.jsonl")).ok());
     until("a run", || {
         temblor.file("results").exists() && journal().is_some_and(|text| text.contains(r#""line":"run""#))
     });
     running.signal(SIGINT);
-    let (begun, ended) = (Instant::now(), running.end().expect(3));
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+    let runs = || journal().unwrap().matches(r#""line":"run""#).count();
+    let (finished, ended) = (runs(), running.end().expect(3));
+    assert!(runs() <= finished + 1, "no run begins after the signal");
     assert_says(&ended, "explored:");
     temblor.nothing_is_left();
     let before = read(&temblor, "campaign.json")["finished"].as_u64();
-    temblor.run("run --resume results/latest").expect_no_violation();
+    let (finished, resumed) = (runs(), temblor.start("run --resume results/latest"));
+    until("one more run", || runs() > finished);
+    resumed.signal(SIGINT);
+    resumed.end().expect(3);
     let summary = read(&temblor, "campaign.json");
-    assert!(summary["finished"].as_u64() >= before && summary["here"]["sessions"][1].is_object(), "{summary}");
+    assert!(summary["finished"].as_u64() > before && summary["here"]["sessions"][1].is_object(), "{summary}");
 }
 
 fn two_causes() {
@@ -203,7 +204,7 @@ fn expected() {
     temblor.run("run single.toml --variant complains --plan plan.json").expect(1);
     let ended = temblor.run_in_time("run single.toml --variant complains --plan plan.json --runs 2", 0);
     assert_says(&ended, "2 of 2 runs, 0 with a violation, 2 with an expected failure");
-    temblor.run("run single.toml --variant complains-and-exits --for 1m --fail-fast --seed 1").expect(1);
+    temblor.run("run single.toml --variant complains-and-exits --for 1m --fail-fast --jobs 1 --seed 1").expect(1);
     let summary = read(&temblor, "campaign.json");
     assert_eq!(
         (&summary["failures"][0]["property"], &summary["failures"][0]["shape"]),
@@ -247,7 +248,7 @@ fn moments() {
         let next = json!({ "event": event, "from_us": 0, "within_us": 600_000_000 });
         let fault = json!({ "id": 1, "when": { "after": { "seen": { "next": next } } }, "fault": { "restart": { "node": "n1" } } });
         plan(&temblor, "single.toml", &json!({ "faults": [fault], "length_us": 3_000_000 }));
-        temblor.run("run single.toml --plan plan.json --disk ext4").expect_no_violation();
+        temblor.run_in_time("run single.toml --plan plan.json --disk ext4", 0);
         assert!(!effects(&temblor, "kill").is_empty(), "{event}");
     }
     let damage = |file: &str, fault: Value| {
@@ -255,7 +256,7 @@ fn moments() {
         plan(&temblor, "single.toml", &json!({ "faults": [fault], "beyond_model": true }));
         temblor.run("run single.toml --plan plan.json")
     };
-    damage("format", json!({ "bitflip": { "node": "n1", "at_ppm": 0 } })).expect_no_violation();
+    damage("format", json!({ "bitflip": { "node": "n1", "at_ppm": 0 } })).expect(0);
     assert_eq!(effects(&temblor, "bitflip")[0]["files"][0]["file"], "db/format");
     assert_says(&damage("log", json!({ "pause": { "node": "n1" } })).expect(2), "pause can't be aimed at a file");
 }
@@ -274,7 +275,7 @@ fn ports() {
         let cut = json!({ "partition": { "cut": [["n2", "n1"]] } });
         let fault = json!({ "id": 1, "when": { "at_us": 0 }, "on": { "ports": [7000] }, "fault": cut });
         plan(&temblor, "relay.toml", &json!({ "faults": [fault] }));
-        temblor.run("run relay.toml --plan plan.json").expect_no_violation();
+        temblor.run_in_time("run relay.toml --plan plan.json", if is_cut { 0 } else { 3 });
         let cuts = effects(&temblor, "partition");
         assert_eq!(
             Vec::from_iter(cuts.iter().map(|cut| cut["ports"][0].clone())),

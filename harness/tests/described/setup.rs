@@ -1,11 +1,8 @@
 //! Mistakes in the set-up, odd folders, other versions, and the control of a finding.
 
-use libtest_mimic::Trial;
-
 use super::{assert_says, describe, plan_with_kill, registers, trial};
-use crate::command::{Temblor, in_time};
-use crate::in_machines::refusal;
-use crate::{is_there, unless};
+use crate::command::Temblor;
+use crate::runner::{Need, Trial};
 
 const QUIET: &str = "--nemesis none --time-limit 1s --seed 1";
 
@@ -32,8 +29,11 @@ pub fn trials() -> Vec<Trial> {
     let bundled =
         [("redis", "redis-server"), ("etcd", "etcd"), ("nats", "nats-server"), ("postgresql", "pg_ctlcluster")];
     let bundled = bundled.map(|(system, program)| {
-        let absent = move || (!is_there(program)).then(|| format!("there is no {program}")).or_else(refusal);
-        unless(absent, format!("{system} runs in any folder and environment"), move || anywhere(system))
+        Trial::needing(
+            &[Need::Program(program), Need::PYTHON, Need::Machines],
+            format!("{system} runs in any folder and environment"),
+            move || anywhere(system),
+        )
     });
     let more: [(&str, fn()); 5] = [
         ("a missing interpreter is known before the start", without_python),
@@ -49,7 +49,7 @@ fn anywhere(system: &str) {
     let temblor = Temblor::new();
     let line =
         format!(r#"ETCD_NAME=x PGPORT=1 temblor run {system} {QUIET} --settle 5s --out "it's \"my\" büro: \$1 #""#);
-    in_time(|| temblor.shell(&line), |ended| ended.code).expect(0);
+    temblor.in_time(|| temblor.shell(&line), 0);
 }
 
 fn without_python() {
@@ -91,7 +91,7 @@ fn controlled() {
         .expect(0);
     for (flags, code) in [("", 1), ("--variant default", 0), ("--bin ./store.py", 0)] {
         let replay = || temblor.shell(&format!("cd other && temblor replay '../my runs/latest' --times 1 {flags}"));
-        in_time(replay, |ended| ended.code).expect(code);
+        temblor.in_time(replay, code);
     }
     assert!(temblor.run_folders("other/results").len() >= 3);
 }

@@ -1,49 +1,33 @@
 //! Stupid systems under every workload. None gets OK, and the same system without its flaw does.
+//!
+//! Here each workload and each flaw has one real run. `src/testing/flaws` has all their pairs, in virtual time.
 
-use libtest_mimic::Trial;
+#[path = "../../src/testing/flaws/promises.rs"]
+mod promises;
+
+use self::promises::row;
 use serde_json::{Value, json};
 use temblor_workloads::workloads::WORKLOADS;
 
 use super::{IDLE, assert_says, daemon, describe, plan_with, plan_with_kill, registers, store, trial};
+use crate::runner::Trial;
 
 const RUN: &str = "run store.toml --plan plan.json";
 
-/// The promises of a workload, and the kinds of requests that a system can refuse while it serves the others.
-fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
-    match workload {
-        "broadcast" | "burst" | "chat" => ("reads-complete,reads-invent-nothing", &["read"]),
-        "payments" => ("acknowledged-is-charged,no-invented-charge", &["read"]),
-        "echo" => ("echoes-exact", &[]),
-        "unique-ids" => ("ids-unique", &[]),
-        "lin-kv" => ("linearizable", &["read", "write", "cas"]),
-        "g-set" => ("reads-complete,reads-invent-nothing", &["read", "add"]),
-        "g-counter" | "pn-counter" => ("counter-sums", &["read"]),
-        "kafka" => ("log-complete,polls-invent-nothing", &["poll", "send", "list_committed_offsets"]),
-        "lock" => ("mutual-exclusion,fencing", &["release"]),
-        "watch" => ("watch-order,watch-complete,watch-consistent", &["watch", "remove", "list"]),
-        "txn-list-append" | "txn-rw-register" => ("strict-serializable", &[]),
-        "bank" => ("total-constant,no-overdraft,transfers-survive", &["transfer", "balances"]),
-        "queue" => ("acknowledged-survives,nothing-invented,dequeued-once,dequeued-in-order", &["enqueue", "dequeue"]),
-        "batches" => ("batches-survive,batches-atomic,deletes-stay", &["batch", "scan"]),
-        other => panic!("the workload {other} needs a row"),
-    }
-}
-
 pub fn trials() -> Vec<Trial> {
     let mut trials = Vec::new();
-    for workload in WORKLOADS.iter().map(|workload| workload.name) {
-        let (promises, kinds) = row(workload);
-        let flaws = [("none", Some(0)), ("refuses", None), ("stays-away", Some(1)), ("invents", Some(1))].into_iter();
-        let flaws = flaws.chain((workload != "echo").then_some(("forgets", Some(1))));
-        let flaws = flaws.map(|(flaw, code)| (flaw.to_owned(), code));
-        let has_keys = ["lin-kv", "kafka", "lock", "watch", "txn-list-append", "txn-rw-register"].contains(&workload);
-        let flaws = flaws
-            .chain(["dead-key", "frozen-key"].map(|flaw| (flaw.to_owned(), Some(1))).into_iter().filter(|_| has_keys));
-        for (flaw, code) in flaws.chain(kinds.iter().map(|kind| (format!("refuses-{kind}"), None))) {
-            trials.push(trial(format!("{workload} with the flaw {flaw}"), move || {
-                judged(workload, promises, &flaw, code)
-            }));
-        }
+    let correct = WORKLOADS.iter().map(|workload| (workload.name, "none", 0));
+    let flawed = [
+        ("echo", "refuses", 4),
+        ("lin-kv", "refuses-cas", 3),
+        ("queue", "stays-away", 1),
+        ("watch", "invents", 1),
+        ("bank", "forgets", 1),
+        ("kafka", "dead-key", 1),
+        ("txn-list-append", "frozen-key", 1),
+    ];
+    for (workload, flaw, code) in correct.chain(flawed) {
+        trials.push(trial(format!("{workload} with the flaw {flaw}"), move || judged(workload, flaw, code)));
     }
     for (workload, promises, flaw, code, words) in [
         ("lin-kv", "linearizable", "never-ready", 1, "recovers: n1 was not ready"),
@@ -120,21 +104,14 @@ fn shutdowns_and_leases() -> Vec<Trial> {
     trials
 }
 
-/// Without an exit code, the run has to be inconclusive or empty.
-fn judged(workload: &str, promises: &str, flaw: &str, code: Option<i32>) {
-    let temblor = store(workload, promises, flaw);
+fn judged(workload: &str, flaw: &str, code: i32) {
+    let temblor = store(workload, row(workload).0, flaw);
     // Payments are drawn for a server and its client.
     plan_with_kill(&temblor, "store.toml --nodes 2");
     let mut plan: Value = serde_json::from_str(&temblor.read("plan.json")).unwrap();
     plan["nodes"] = json!(["n1"]);
     temblor.write("plan.json", plan.to_string());
-    let ended = temblor.run(RUN);
-    match (code, ended.code) {
-        (None, Some(3 | 4)) => {}
-        // The machine may have been busy.
-        (Some(code), Some(3)) => drop(temblor.run_in_time(RUN, code)),
-        (code, _) => drop(ended.expect(code.unwrap_or(3))),
-    }
+    temblor.run_in_time(RUN, code);
 }
 
 fn lost_with_node() {

@@ -3,13 +3,13 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use temblor::campaign::definition::Definition;
 use temblor::testing::Check;
 
 use super::{assert_says, describe, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 const SOURCE: &str = include_str!("upgrades/store.py");
 const QUICK: &str = "--nodes 2 --time-limit 1s --rate 100 --settle 2s --seed 1";

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use temblor::testing::Check;
@@ -11,6 +10,7 @@ use super::recovery::{failing, script};
 use super::{assert_says, store, trial};
 use crate::command::{Ended, Temblor, until};
 use crate::described::describe;
+use crate::runner::Trial;
 
 /// So few jobs leave room for other trials. The time is never reached.
 const FLAGS: &str = "--jobs 2 --for 4m --seed 1";
@@ -46,7 +46,8 @@ pub fn trials() -> Vec<Trial> {
     let programs = PROGRAMS.map(|(program, profile)| {
         trial(format!("exploring agrees with brute force on {profile}: {program}"), move || agrees(program, profile))
     });
-    let others: [(&str, fn()); 10] = [
+    let others: [(&str, fn()); 11] = [
+        ("exploring remembers that the SDK has reported the end of the set-up", after_setup_event),
         ("exploring leaves a data directory, JUnit, and a plan that fails again", evidence),
         ("exploring finds a store that never opens after a full disk", never_opens),
         ("exploring gives the first start its own shape, which can be expected", first_start),
@@ -199,4 +200,19 @@ fn refusals() {
     assert_says(&temblor.run("explore store.toml --nemesis partition").expect(2), "partition can't be explored");
     describe(&temblor, "model.crashes = 'stop'");
     assert_says(&temblor.run("explore store.toml").expect(2), "crash and come back");
+}
+
+fn after_setup_event() {
+    let temblor = Temblor::new();
+    temblor.write("sdk", "{\"antithesis_setup\":{\"status\":\"complete\"}}\n");
+    temblor
+        .write("d.sh", "cat ${0%/*}/sdk >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; while :; do echo a >>f; sleep 0.1; done");
+    let commands =
+        "mkdir -p v1/a; cd v1/a; printf '#!/bin/sh\\nsleep 0.1' | tee first_a serial_driver_a eventually_a; chmod +x *";
+    temblor.shell(commands).expect(0);
+    let text = "format = 1\nabout = 'a file'\nnodes = 1\nmodel.settle = '1s'\nantithesis.tests = '{here}/v1'\n\
+                process = [{ name = 'd', command = ['sh', '{here}/d.sh'] }]";
+    temblor.write("store.toml", text);
+    explore(&temblor, "store.toml --nemesis kill --states 5", 0);
+    assert!(counts(&temblor)["states"].as_u64() >= Some(5));
 }

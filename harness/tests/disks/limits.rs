@@ -52,7 +52,7 @@ fn without_device() {
     assert_says(&ended, "power-failure is impossible here: /dev/fuse can't be opened: Permission denied");
     assert_says(&ended, "sudo chmod 666 /dev/fuse");
     assert!(!temblor.file("results").exists());
-    let ended = without("run store.toml --time-limit 1s --seed 1").expect_no_violation();
+    let ended = without("run store.toml --time-limit 1s --seed 1").expect(0);
     assert_says(&ended, "`all` leaves out power-failure, lose-unsynced,");
     assert!(!temblor.read("results/latest/plan.json").contains("disk"));
     assert_says(&without("doctor"), "disks /dev/fuse can't be opened");

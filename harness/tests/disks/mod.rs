@@ -1,30 +1,31 @@
-//! Disks that temblor serves: small stores with one mistake each are caught by drawn plans, and their correct twins pass.
+//! Disks that temblor serves: small stores with one mistake each are caught by written plans, and their correct twins pass.
 
 mod explore;
 mod faults;
 mod limits;
 mod recovery;
 
-use std::fs::File;
-
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::command::{Ended, Temblor, link};
 use crate::described::assert_says;
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
-/// How `store.py` goes wrong, the flags that show it, and what `explain` says.
+/// How `store.py` goes wrong, the fault that shows it, and what `explain` says.
 const MISTAKES: [(&str, &str, &str); 7] = [
-    ("no-fsync", "--nemesis power-failure", "The power failed. n1 lost the "),
-    ("acknowledges-first", "--nemesis power-failure", "of log, which it had not synced"),
-    ("rename-unsynced", "--nemesis power-failure", "which it had not synced"),
-    ("forgets-directory", "--nemesis lose-unsynced --disk posix", "n1 lost the file log"),
-    ("retries-fsync", "--nemesis fsync-error", "of log on n1, whose data never got to the disk"),
-    ("cuts-first", "--nemesis crash-at-io", "crashed n1 just"),
-    ("trusts-files", "--nemesis bitflip", "damaged log on n1: changed at byte"),
+    ("no-fsync", POWER, "The power failed. n1 lost the "),
+    (
+        "acknowledges-first",
+        r#"{"crash-at-io":{"node":"n1","at":{"call":"sync","file":"log"},"crash":{"power-failure":{}}}}"#,
+        "of log, which it had not synced",
+    ),
+    ("rename-unsynced", POWER, "which it had not synced"),
+    ("forgets-directory", r#"{"lose-unsynced":{"node":"n1","keep_ppm":0}}"#, "n1 lost the file log"),
+    ("retries-fsync", r#"{"fsync-error":{"node":"n1","count":8}}"#, "of log on n1, whose data never got to the disk"),
+    ("cuts-first", r#"{"crash-at-io":{"node":"n1","at":{"call":"rename"}}}"#, "crashed n1 just"),
+    ("trusts-files", r#"{"bitflip":{"node":"n1","at_ppm":0}}"#, "damaged log on n1: changed at byte"),
 ];
+const POWER: &str = r#"{"power-failure":{}}"#;
 
 const TWINS: [(&str, &str); 9] = [
     ("fsync", "--nemesis power-failure,fsync-error,stall-at-io"),
@@ -39,9 +40,8 @@ const TWINS: [(&str, &str); 9] = [
 ];
 
 pub fn trials() -> Vec<Trial> {
-    let caught = MISTAKES.map(|(way, flags, why)| {
-        trial(format!("{way} is caught by chance, in 30 runs with {flags}"), move || is_caught(way, flags, why))
-    });
+    let caught =
+        MISTAKES.map(|(way, fault, why)| trial(format!("{way} is caught"), move || is_caught(way, fault, why)));
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));
     let others =
         faults::CASES.into_iter().chain(limits::CASES).chain(recovery::CASES).map(|(name, case)| trial(name, case));
@@ -49,9 +49,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {
-    let device =
-        || File::options().read(true).write(true).open("/dev/fuse").err().map(|error| format!("/dev/fuse: {error}"));
-    unless(move || device().or_else(|| obstacle("python3", &["-V"])).or_else(refusal), name, case)
+    Trial::needing(&[Need::PYTHON, Need::Machines, Need::Fuse], name, case)
 }
 
 /// A folder with `store.toml`, for one node of `store.py`, with these further lines.
@@ -96,10 +94,22 @@ fn value(temblor: &Temblor, kind: &str, f: &str) -> Value {
         .clone()
 }
 
-fn is_caught(way: &str, flags: &str, why: &str) {
-    let temblor = store(way, "");
-    let ended = temblor.run(&format!("run store.toml {flags} --time-limit 2s --runs 30 --seed 1")).expect(1);
-    let profile = if flags.contains("posix") { "posix" } else { "ext4" };
+fn is_caught(way: &str, fault: &str, why: &str) {
+    let (temblor, fault) = (store(way, ""), serde_json::from_str::<Value>(fault).unwrap());
+    let name = fault.as_object().unwrap().keys().next().unwrap();
+    let drawn = temblor.run(&format!("plan store.toml --nemesis {name} --time-limit 2s --seed 1")).expect(0);
+    assert!(drawn.out.contains(&format!("{{{name:?}:")), "the generator draws this fault too");
+    // A fault that waits for a call comes amid the requests. The others, and the crash that shows an error, come after the last one.
+    let entry = |id: u64, at_us: u64, fault: &Value| json!({ "id": id, "when": { "at_us": at_us }, "fault": fault });
+    let faults = match name.as_str() {
+        "crash-at-io" => vec![entry(1, 200_000, &fault)],
+        "fsync-error" => vec![entry(1, 500_000, &fault), entry(2, 1_500_000, &json!({ "power-failure": {} }))],
+        _ => vec![entry(1, 1_500_000, &fault)],
+    };
+    let keys = json!({ "faults": faults, "length_us": 1_600_000 });
+    temblor.write_plan("store.toml --time-limit 1s --rate 30", &keys);
+    let profile = if way == "forgets-directory" { "posix" } else { "ext4" };
+    let ended = temblor.violate_in_time(&format!("run store.toml --plan plan.json --disk {profile}"));
     assert_says(&ended, &format!("with the guarantees of {profile}"));
     assert!(temblor.read("results/latest/verdict.json").contains(&format!("store.toml ({profile} disks)")));
     assert_says(&temblor.run("explain results/latest --all"), why);

@@ -58,7 +58,7 @@ fn output(folder: &Path, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-#[test]
+#[apply(trial!)]
 fn a_diagram_has_roles_absences_versions_and_the_faults_of_processes() {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path());
@@ -67,7 +67,7 @@ fn a_diagram_has_roles_absences_versions_and_the_faults_of_processes() {
     expect_file!["../explanations/cluster.mmd"].assert_eq(&mermaid);
 }
 
-#[test]
+#[apply(trial!)]
 fn the_summary_the_page_and_the_exports_know_the_nodes() {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path());

@@ -39,7 +39,7 @@ fn explained(temblor: &Temblor) -> String {
     temblor.run("explain .").expect(0).out.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-#[test]
+#[apply(trial!)]
 fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
     let cut = json!({ "id": 1, "class": "link", "cut": [["n2", "n3"], ["n3", "n2"]], "blocked": [["n2", "n3", 4]] });
     let temblor = stale_read(&[
@@ -55,7 +55,7 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
     assert!(text.contains("n3 was killed") && text.contains("ms n1 n3") && text.contains("starts again"), "{text}");
 }
 
-#[test]
+#[apply(trial!)]
 fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
     let temblor = stale_read(&[crash(1, 3_000, "n3"), crash(2, 6_000, "n2"), crash(3, 9_000, "n2")].concat());
     let text = explained(&temblor);

@@ -9,7 +9,7 @@ fn duplicates() -> Story {
     Story { nodes: 2, property: "no-duplication", history: ops.to_owned(), trace: "" }
 }
 
-#[test]
+#[apply(trial!)]
 fn the_first_violation_is_in_full_and_the_others_are_folded_unless_all_are_wanted() {
     let (first, all) = (duplicates().explained(&[]), duplicates().explained(&["--all"]));
     assert_eq!((first.matches("  who  ").count(), all.matches("  who  ").count()), (1, 2));
@@ -21,7 +21,7 @@ fn the_first_violation_is_in_full_and_the_others_are_folded_unless_all_are_wante
     assert!(!all.contains("more violation"));
 }
 
-#[test]
+#[apply(trial!)]
 fn the_locale_decides_about_unicode() {
     let folder = tempfile::tempdir().unwrap();
     duplicates().write_to(folder.path());
@@ -33,7 +33,7 @@ fn the_locale_decides_about_unicode() {
     assert!(!shown("en_US.UTF-8").is_ascii());
 }
 
-#[test]
+#[apply(trial!)]
 fn names_that_a_terminal_would_obey_do_no_harm() {
     let folder = tempfile::tempdir().unwrap();
     duplicates().write_to(folder.path());
@@ -51,7 +51,7 @@ fn names_that_a_terminal_would_obey_do_no_harm() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_trace_that_is_damaged_is_read_as_far_as_it_goes() {
     let folder = tempfile::tempdir().unwrap();
     duplicates().write_to(folder.path());

@@ -1,10 +1,10 @@
 //! From a compose file to a verdict, with real etcd.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use super::{assert_says, build, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 /// Every key that was acknowledged before the faults has to be there after them.
 const SUITE: &str = "set -e; ask() { etcdctl --endpoints=$ENDPOINTS --command-timeout=3s \"$@\"; }

@@ -1,11 +1,11 @@
 //! Daemons and commands in images, and the faults on them.
 
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::{IDLE, QUIET, assert_refuses, assert_says, build, describe, described, running, trial, up};
 use crate::command::until;
+use crate::runner::Trial;
 
 /// Counts its lives in its volume, in its writable layer, and in a file of the description.
 const COUNTS: &str = "mkdir -p /var/x; for f in /data/n /var/x/n /conf; do echo >>$f; done; echo $$ >/dev/up";
@@ -115,11 +115,13 @@ fn data_elsewhere() {
         &temblor,
         "test = [{ name = 'l', when = 'during', command = ['sleep', '0.1'] }, { name = 't', command = ['true'] }]",
     );
-    let run = "run store.toml --nemesis power-failure --time-limit 2s --seed 1";
-    assert_says(&temblor.run(run).expect_no_violation(), "to /var/db, where no disk fault reaches");
+    let failure = json!({ "id": 1, "when": { "at_us": 300_000 }, "for_us": 100_000, "fault": { "power-failure": { "nodes": ["n1"] } } });
+    temblor.write_plan("store.toml --time-limit 1s", &json!({ "faults": [failure] }));
+    let run = "run store.toml --plan plan.json";
+    assert_says(&temblor.run_in_time(run, 0), "to /var/db, where no disk fault reaches");
     describe(&temblor, "process = [{ name = 'd', image = '{here}/d.tar', data = ['/var/db'] }]");
     describe(&temblor, "ready = ['test', '-s', 'd/var/db/log']");
-    let ended = temblor.run(run).expect_no_violation();
+    let ended = temblor.run_in_time(run, 0);
     assert!(!ended.said().contains("no disk fault reaches"));
 }
 

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 use serde_json::{Value, json};
@@ -16,6 +15,7 @@ use tar::{EntryType, Header};
 
 use super::{QUIET, assert_says, described, trial};
 use crate::command::{Ended, Temblor, until};
+use crate::runner::Trial;
 
 /// The images here have no program, so a run ends with this once it has unpacked one.
 const UNPACKED: &str = "has no /none";

@@ -6,19 +6,17 @@ mod layers;
 mod nodes;
 mod references;
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::command::{Ended, Temblor};
 use crate::described::{assert_says, describe};
-use crate::in_machines::refusal;
-use crate::{obstacle, unless};
+use crate::runner::{Need, Trial};
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/images");
 /// The programs of a small image.
 const TOOLS: &str = "/bin/sh cat sleep id mkdir rm chown setpriv date ls";
 /// The end of a script that runs until a signal ends it.
-const IDLE: &str = "while :; do sleep 0.05; done";
+const IDLE: &str = "while :; do sleep 0.2; done";
 const QUIET: &str = "run store.toml --nemesis none --time-limit 300ms --seed 1";
 
 pub fn trials() -> Vec<Trial> {
@@ -28,12 +26,12 @@ pub fn trials() -> Vec<Trial> {
 
 /// A trial that needs machines, and these programs.
 fn trial(name: &str, programs: &'static [&str], case: fn()) -> Trial {
-    let missing = || programs.iter().chain(&["python3", "setpriv"]).find_map(|it| obstacle("which", &[it]).map(|_| it));
-    unless(move || missing().map(|program| format!("there is no {program}")).or_else(refusal), name, case)
+    Trial::needing(&[Need::PYTHON, Need::Machines, Need::Program("setpriv")], name, case)
+        .and(programs.iter().copied().map(Need::Program))
 }
 
 /// Builds an image with a shell and a few tools. `more` are further arguments of `build.py`.
-fn build(temblor: &Temblor, file: &str, config: &Value, more: &str) {
+pub fn build(temblor: &Temblor, file: &str, config: &Value, more: &str) {
     temblor.write("config.json", config.to_string());
     let programs = String::from_iter(TOOLS.split(' ').map(|program| format!(" --program {program}")));
     temblor.shell(&format!("{HERE}/build.py {file}{programs} --config \"$(cat config.json)\" {more}")).expect(0);

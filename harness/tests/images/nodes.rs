@@ -1,9 +1,8 @@
 //! Nodes that differ, with and without images.
 
-use libtest_mimic::Trial;
-
 use super::{IDLE, QUIET, assert_refuses, assert_says, describe, described, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 pub fn trials() -> Vec<Trial> {
     vec![
@@ -53,7 +52,7 @@ setup = [{{ on = 'others', command = ['test', '-e', '../n3/up'] }}]"
     ));
     temblor.run_in_time(QUIET, 0);
     assert_eq!(temblor.read("results/latest/nodes/order").replace('\n', " "), "n1 up n2 up n3 up ");
-    describe(&temblor, "ready = ['test', '{name}', '=', 'n1']");
+    describe(&temblor, "ready = { command = ['test', '{name}', '=', 'n1'], limit = '2s' }");
     assert_says(&temblor.run(&format!("{QUIET} --init-timeout 1s")), "n2 did not answer init");
     assert!(!temblor.file("results/latest/nodes/n3.d.log").exists());
 }

@@ -1,10 +1,10 @@
 //! Images by reference: from a registry on loopback with the real skopeo, and from stand-ins for the engines.
 
-use libtest_mimic::Trial;
 use serde_json::json;
 
 use super::{HERE, IDLE, QUIET, assert_says, build, described, trial};
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 pub fn trials() -> Vec<Trial> {
     vec![
@@ -49,7 +49,7 @@ fn engines() {
     };
     let (first, ended) = calls();
     assert_eq!(first, "podman image, podman version, podman pull, podman image, podman save, ");
-    assert_says(&ended.expect_no_violation(), "pulling store with podman");
+    assert_says(&ended.expect(0), "pulling store with podman");
     assert_eq!(calls().0, "podman image, ");
     // For an ordinary user, the engine has to run outside of the run's namespace.
     stand_ins(&temblor, &[("docker", "readlink /proc/self/ns/pid >&2; exit 1"), ("podman", "exit 1")]);

@@ -13,11 +13,10 @@ use std::env;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use libtest_mimic::Trial;
 use temblor::host::containment::{ContainmentMode, contain};
-use temblor::testbed::machines::{self, examine};
+use temblor::testbed::machines;
 
-use crate::unless;
+use crate::runner::{Need, Trial};
 
 /// A case: its name, and what is to be so.
 type Case = (&'static str, fn());
@@ -31,9 +30,6 @@ pub fn play() -> Option<ExitCode> {
     }
     let name = role.strip_prefix("in-machines:")?;
     let mode = ContainmentMode::from_environment().expect("the environment is ours");
-    if name == "nothing" {
-        return Some(contain(mode, || examine().map_or_else(|refusal| panic!("{refusal}"), |()| 0)).into());
-    }
     let (_, case) = cases().find(|(its, _)| *its == name).expect("there is such a case");
     Some(
         contain(mode, || {
@@ -47,23 +43,15 @@ pub fn play() -> Option<ExitCode> {
 /// All cases, and whole runs.
 pub fn trials() -> Vec<Trial> {
     let contained = cases().map(|(name, _)| {
-        let lacks_ipv6 = name.contains("IPv6") && !Path::new("/proc/sys/net/ipv6").exists();
-        unless(
-            move || lacks_ipv6.then(|| "this kernel has no IPv6".to_owned()).or_else(refusal),
-            name,
-            move || pass(name),
-        )
+        let trial = Trial::needing(&[Need::Machines], name, move || pass(name))
+            .and(name.contains("IPv6").then_some(Need::Ipv6));
+        if name.contains("at once") { trial.alone() } else { trial }
     });
-    contained.chain(runs::CASES.into_iter().map(|(name, case)| unless(refusal, name, case))).collect()
+    contained.chain(runs::CASES.into_iter().map(|(name, case)| Trial::needing(&[Need::Machines], name, case))).collect()
 }
 
 fn cases() -> impl Iterator<Item = Case> {
     faults::CASES.into_iter().chain(lives::CASES)
-}
-
-/// Why there can be no machines here.
-pub fn refusal() -> Option<String> {
-    run_role("nothing").err()
 }
 
 fn pass(case: &str) {

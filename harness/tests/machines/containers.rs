@@ -28,7 +28,6 @@ pub fn advice_is_enough() {
         let said = Vec::from_iter(said.split_whitespace()).join(" ");
         assert!(code == refused && said.contains(&format!("root lacks {left_out} here")), "{left_out}: {said}");
     }
-    let (code, said) = run(&added);
-    // A busy machine may leave the run inconclusive.
-    assert!(matches!(code, Some(0 | 3)) && !said.contains("docker"), "{said}");
+    let (code, said) = temblor.repeat_if_late(|| run(&added), |(code, _)| *code != Some(3));
+    assert!(code == Some(0) && !said.contains("docker"), "{said}");
 }

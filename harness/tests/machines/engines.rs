@@ -51,7 +51,7 @@ pub fn parallel() {
     assert!(said.contains("shard 2/3 is missing"), "{said}");
     assert!(command(Some("2")).status().unwrap().success());
     let merged = temblor.run(&format!("merge {} --out whole", shards(&temblor, "shards").join(" ")));
-    let merged = merged.expect_no_violation();
+    let merged = merged.expect(0);
     assert!(merged.out.contains(": 12 of 12 runs: "), "{}", merged.out);
     temblor.nothing_is_left();
 }

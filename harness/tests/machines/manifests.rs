@@ -52,7 +52,8 @@ pub fn kubernetes_environment() {
         let mut command = Command::new(temblor.program());
         command.args(words.split(' ')).current_dir(temblor.folder());
         let output = command.env("JOB_COMPLETION_INDEX", index).env("SHARD_TOTAL", "2").output().unwrap();
-        assert!(matches!(output.status.code(), Some(0 | 1)), "{}", String::from_utf8_lossy(&output.stderr));
+        let has_failed = temblor.read(&format!("shards/{index}/latest/runs.jsonl")).contains(r#""failure":{"#);
+        assert_eq!(output.status.code(), Some(has_failed.into()), "{}", String::from_utf8_lossy(&output.stderr));
     }
     let merged = temblor.run(&format!("merge {} --out whole", shards(&temblor, "shards").join(" "))).expect(1);
     assert!(merged.err.contains("shard 1/2: ") && merged.err.contains("shard 2/2: "), "{}", merged.err);

@@ -3,6 +3,8 @@
 //!
 //! A test that lacks a tool is ignored with the reason, unless everything is required.
 
+use crate::runner::{Need, Trial};
+
 mod clocks;
 mod containers;
 mod disks;
@@ -11,10 +13,6 @@ mod manifests;
 mod merges;
 mod recipes;
 mod slurm;
-
-use libtest_mimic::Trial;
-
-use crate::{is_there, obstacle, unless};
 
 /// The tools to simulate a CI service (PyYAML comes with yamllint).
 const RECIPE: &[&str] = &["python3", "yamllint", "git"];
@@ -52,20 +50,16 @@ const CASES: &[Case] = &[
 
 /// A trial for each.
 pub fn trials() -> Vec<Trial> {
-    let trial = |(name, programs, case): &'static Case| unless(|| absent(programs), *name, case);
+    let trial = |(name, programs, case): &'static Case| Trial::needing(&needs(programs), *name, case);
     CASES.iter().map(trial).collect()
 }
 
-/// Why a test can't be done here.
-fn absent(programs: &[&str]) -> Option<String> {
-    if let Some(program) = programs.iter().find(|program| !is_there(program)) {
-        return Some(format!("there is no {program}"));
-    }
-    if programs.contains(&"setpriv") && obstacle("unshare", &["-n", "true"]).is_some() {
-        return Some("only root with all capabilities can choose among them".to_owned());
-    }
-    let is_refused = programs.contains(&"unshare") && obstacle("unshare", &["-rm", "true"]).is_some();
-    is_refused.then(|| "this kernel gives us no mount namespace".to_owned())
+/// These programs, and the privileges that the tests use them with.
+fn needs(programs: &[&'static str]) -> Vec<Need> {
+    let mut needs = Vec::from_iter(programs.iter().copied().map(Need::Program));
+    needs.extend(programs.contains(&"setpriv").then_some(Need::Root));
+    needs.extend(programs.contains(&"unshare").then_some(Need::Namespaces));
+    needs
 }
 
 /// A campaign that takes a moment, without a bug.

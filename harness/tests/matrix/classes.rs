@@ -6,13 +6,15 @@
 
 use std::collections::BTreeSet;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::faults::{FAULTS, class_of, is_within, name_of};
 use temblor_workloads::plan::{self, Anchor, Fault, Kind, Link, Operation, PartitionMode, Plan, Rule, Seen, When};
 
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
+use crate::command::records_lateness;
+use crate::runner::Trial;
 
 /// The class of a run without faults.
 const NONE: &str = "none";
@@ -54,7 +56,7 @@ fn classes() -> impl Iterator<Item = &'static str> {
     [NONE].into_iter().chain(all)
 }
 
-/// On a machine that is busy with other things half a second may be too short for a fault to bite, so what shows nothing is
+/// On a machine that is busy with other things half a second may be too short for a fault to bite, so a late run is
 /// done again at a slower pace. A promise that is broken is broken at once.
 fn keeps_its_promises(row: &Row, class: &str) -> Result<(), Failed> {
     let mut wrong = String::new();
@@ -65,7 +67,10 @@ fn keeps_its_promises(row: &Row, class: &str) -> Result<(), Failed> {
             return Ok(());
         }
         wrong.push_str(&run.faults()?);
-        if run.code != Some(3) && run.code != Some(0) || !run.verdict.properties.iter().all(is_kept) {
+        if run.code != Some(3) && run.code != Some(0)
+            || !run.verdict.properties.iter().all(is_kept)
+            || !records_lateness(&run.faults()?)
+        {
             break;
         }
     }

@@ -2,13 +2,15 @@
 
 use std::path::Path;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 use temblor::config::options::SystemArgs;
 use temblor::systems::System;
 use temblor_checkers::table::CHECKERS;
 use temblor_node::algorithms::{ALGORITHMS, Algorithm};
 use temblor_node::bugs::BUGS;
 use temblor_node::model::Crashes;
+
+use crate::runner::Trial;
 
 /// `yes`: always promised, and held in every run of `classes.rs`. `sender`, `leader`, `all`, `most`: the same while the sender,
 /// the leader, all nodes, most nodes live. `odds`: as a statistic, in a run without faults. `*`: there are planted bugs that

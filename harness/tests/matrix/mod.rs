@@ -4,12 +4,12 @@
 //! Each promise of each algorithm is shown to hold under every class of faults of its model, each of which bites; and what an
 //! algorithm does not promise a small plan of workloads/separations breaks. A correct system never raises an alarm here.
 
+use crate::runner::Trial;
+
 mod classes;
 mod hierarchy;
 mod observed;
 mod separations;
-
-use libtest_mimic::Trial;
 
 /// All trials.
 pub fn trials() -> Vec<Trial> {

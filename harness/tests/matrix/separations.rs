@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 use temblor::config::options::Executor;
 use temblor::runner::trial::Trials;
 use temblor::systems::Subject;
@@ -14,9 +14,8 @@ use temblor_workloads::validity::check_against;
 
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
-
-/// How often a story is run if a race goes the other way, or the machine has no time for it: one history that breaks a property shows that it can be broken.
-const TIMES: usize = 10;
+use crate::command::{TRIES, records_lateness};
+use crate::runner::Trial;
 
 /// What separates two levels.
 struct Story {
@@ -114,8 +113,9 @@ fn breaks(story: &Story, row: &Row) -> Result<(), Failed> {
     let (plan, within) = story.plan(row);
     let broken = story.broken_of(row);
     let mut run = Observed::run(row, &plan)?;
-    for _ in 1..TIMES {
-        if run.code == Some(0) && broken.iter().all(|property| run.violates(property)) {
+    for _ in 1..TRIES {
+        let is_shown = run.code == Some(0) && broken.iter().all(|property| run.violates(property));
+        if is_shown || run.code == Some(1) || !records_lateness(&run.faults()?) {
             break;
         }
         run = Observed::run(row, &plan)?;

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Failed;
 use serde_json::Value;
 
 use super::roles::{LAST_WORDS, ROLES, SHOUTED};
 use super::wrappers;
 use crate::command::{Ended, Temblor};
+use crate::runner::Trial;
 
 /// What is expected of a run whose nodes all play one role.
 struct Case {

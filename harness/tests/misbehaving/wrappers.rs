@@ -1,11 +1,9 @@
 //! Nodes that are more than one process: a fault of a node hits its service, wherever a wrapper has put it.
 
-use libtest_mimic::Trial;
 use serde_json::{Value, json};
-use temblor::host::containment::probe;
 
 use crate::command::Temblor;
-use crate::unless;
+use crate::runner::{Need, Trial};
 
 /// When the fault begins, us ...
 const BEGIN_US: u64 = 100_000;
@@ -15,18 +13,13 @@ const FOR_US: u64 = 300_000;
 /// The roles that are tried here.
 pub const ROLES: &[&str] = &["signals-all", "counts", "wraps", "orphans", "escapes", "locks", "locks-alone"];
 
-/// All tests. To be called before there is a second thread.
+/// All tests.
 pub fn trials() -> Vec<Trial> {
-    let fence = probe().fence;
     vec![
-        unless(
-            || fence.err(),
-            "a node can neither stop nor kill the harness and other nodes",
-            || {
-                let words = words("--nodes 3 --time-limit 300ms --nemesis none --seed 1", "signals-all");
-                Temblor::new().run_in_time(&words, 0);
-            },
-        ),
+        Trial::needing(&[Need::Landlock], "a node can neither stop nor kill the harness and other nodes", || {
+            let words = words("--nodes 3 --time-limit 300ms --nemesis none --seed 1", "signals-all");
+            Temblor::new().run_in_time(&words, 0);
+        }),
         Trial::test("a pause reaches a service in a session of its own", || silenced("wraps")),
         Trial::test("a pause reaches a service whose parent is dead", || silenced("orphans")),
         Trial::test("who writes on while it stands still was not paused", || {

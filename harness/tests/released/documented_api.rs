@@ -25,7 +25,7 @@ impl Layer for PassOn {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_layer_is_tested() {
     let layers = || -> Vec<Box<dyn Layer>> {
         vec![Box::new(PassOn), Box::new(Eager::default()), Box::new(ReliableLinks::default())]
@@ -40,7 +40,7 @@ fn a_layer_is_tested() {
     assert!(absent.try_run().is_err());
 }
 
-#[test]
+#[apply(trial!)]
 fn a_history_is_checked() {
     let bytes: &[u8] = include_bytes!("8419b5c/runs/bug-sim/history.jsonl");
     let options = Options { require: None, fifo_gaps: Some(FifoGaps::Forbidden), availability_ppm: None };

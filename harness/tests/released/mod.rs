@@ -17,6 +17,7 @@ use std::process::Command;
 use clap::error::ErrorKind;
 
 use crate::command::Temblor;
+use crate::runner::Need;
 
 const RELEASES: [&str; 4] = ["621c35f", "8419b5c", "63564870", "c1b90ba7"];
 
@@ -33,7 +34,7 @@ fn copy_of(release: &str) -> Temblor {
     temblor
 }
 
-#[test]
+#[apply(trial!)]
 fn stored_files_open_and_stay_as_they_are() {
     for release in RELEASES {
         for row in fs::read_to_string(folder(release).join("expected.tsv")).unwrap().lines() {
@@ -54,20 +55,21 @@ fn stored_files_open_and_stay_as_they_are() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn every_flag_parses() {
+    let command = &mut temblor::cli::command();
     for release in RELEASES {
         for row in fs::read_to_string(folder(release).join("flags.txt")).unwrap().lines() {
             let (verb, flags) = row.split_once(':').unwrap();
             for flag in flags.split_whitespace() {
                 let parses = match flag.split_once('=') {
-                    None => refusal(verb, flag).is_none(),
+                    None => refusal(command, verb, flag).is_none(),
                     Some((_, "")) => matches!(
-                        refusal(verb, &format!("{flag}1")),
+                        refusal(command, verb, &format!("{flag}1")),
                         None | Some(ErrorKind::InvalidValue | ErrorKind::ValueValidation)
                     ),
                     Some((name, values)) => {
-                        values.split('|').all(|value| refusal(verb, &format!("{name}={value}")).is_none())
+                        values.split('|').all(|value| refusal(command, verb, &format!("{name}={value}")).is_none())
                     }
                 };
                 assert!(parses, "{release}: {verb} {flag}");
@@ -77,8 +79,31 @@ fn every_flag_parses() {
 }
 
 /// Why a word is refused, unless the command only lacks further ones.
-fn refusal(verb: &str, word: &str) -> Option<ErrorKind> {
+fn refusal(command: &mut clap::Command, verb: &str, word: &str) -> Option<ErrorKind> {
     let words = ["temblor"].into_iter().chain(verb.split(' ')).chain([word]);
-    let kind = temblor::cli::command().try_get_matches_from(words).err()?.kind();
+    let kind = command.try_get_matches_from_mut(words).err()?.kind();
     (!matches!(kind, ErrorKind::MissingRequiredArgument | ErrorKind::MissingSubcommand)).then_some(kind)
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn an_archive_with_sources_replays_and_a_search_goes_on_from_a_learned_file() {
+    let temblor = copy_of("c1b90ba7");
+    assert!(temblor.run_in_time("replay sources.zip --trust --times 1", 1).out.contains("returned in 1 of 1"));
+    temblor.shell("python3 -m zipfile -e sources.zip .").expect(0);
+    let runs = || {
+        temblor.json_lines("learned/search-single.learned.json")[0]["systems"]
+            .as_object()
+            .unwrap()
+            .values()
+            .next()
+            .unwrap()["runs"]
+            .as_u64()
+    };
+    let before = runs();
+    temblor.run_in_time(
+        "run system/single.toml --for 1ms --nemesis none --time-limit 1s --rate 30 --seed 2 --out learned",
+        0,
+    );
+    assert!(before > Some(0) && runs() > before);
 }

@@ -19,7 +19,7 @@ fn edit(temblor: &Temblor, name: &str, from: &str, to: &str) {
     temblor.write(name, text.replacen(from, to, 1));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_resumed_campaign_keeps_its_runs_and_its_combinations() {
     for release in EARLY {
         let temblor = copy_of(release);
@@ -37,7 +37,7 @@ fn a_resumed_campaign_keeps_its_runs_and_its_combinations() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_campaign_without_an_outline_keeps_the_defaults_of_its_release() {
     let temblor = copy_of("621c35f");
     let file = "[[scenario]]\nalgorithms = ['all']\nfaults = ['none']\nexecutors = ['sim']\ntime-limit = '200ms'\n";
@@ -49,7 +49,7 @@ fn a_campaign_without_an_outline_keeps_the_defaults_of_its_release() {
     );
 }
 
-#[test]
+#[apply(trial!)]
 fn a_combination_has_a_turn_if_it_had_one_in_its_release() {
     let temblor = copy_of("621c35f");
     let file = "[[scenario]]\nalgorithms = ['echo', 'raft']\nfaults = ['link', 'kill']\nnodes = [1, 3]\n\
@@ -62,7 +62,7 @@ fn a_combination_has_a_turn_if_it_had_one_in_its_release() {
     assert_eq!(turns, json!([["echo", "none", 3], ["echo", "kill", 3], ["raft", "link", 3], ["raft", "kill", 3]]));
 }
 
-#[test]
+#[apply(trial!)]
 fn merged_shards_count_a_known_failure_once() {
     for release in EARLY {
         let temblor = copy_of(release);
@@ -77,7 +77,7 @@ fn merged_shards_count_a_known_failure_once() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_merge_needs_no_program_and_puts_each_run_in_its_own_row() {
     let temblor = copy_of("621c35f");
     temblor
@@ -87,7 +87,7 @@ fn a_merge_needs_no_program_and_puts_each_run_in_its_own_row() {
     assert_eq!(failed["system"], "fifo with ignores-numbers");
 }
 
-#[test]
+#[apply(trial!)]
 fn the_demo_leaves_the_users_regressions_alone() {
     let temblor = copy_of("621c35f");
     temblor.write("regressions/torn.json", "{");
@@ -95,7 +95,7 @@ fn the_demo_leaves_the_users_regressions_alone() {
     assert_eq!(json!([summary["exit"], summary["regressions"]]), json!([0, []]));
 }
 
-#[test]
+#[apply(trial!)]
 fn a_changed_header_is_still_refused() {
     let temblor = copy_of("8419b5c");
     edit(&temblor, "runs/clean-sim/history.jsonl", "\"faulty_max\":2", "\"faulty_max\":1");
@@ -104,7 +104,7 @@ fn a_changed_header_is_still_refused() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn after_an_upgrade_another_history_is_reported_and_masks_no_violation() {
     for release in EARLY {
         let temblor = copy_of(release);
@@ -121,7 +121,7 @@ fn after_an_upgrade_another_history_is_reported_and_masks_no_violation() {
     }
 }
 
-#[test]
+#[apply(trial!)]
 fn a_replay_prints_one_json_value_in_every_mode() {
     let temblor = copy_of("621c35f");
     temblor.run("run fifo --plan runs/clean-sim/plan.json");
