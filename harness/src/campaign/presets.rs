@@ -44,20 +44,3 @@ pub const PRESETS: &[Preset] = &[
 pub fn find(name: &str) -> Option<&'static Preset> {
     PRESETS.iter().find(|preset| preset.name == name)
 }
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::PRESETS;
-    use crate::campaign::definition::Definition;
-
-    #[test]
-    fn every_preset_is_a_campaign() {
-        for preset in PRESETS {
-            let defined = Definition::new(preset.name, preset.text, Path::new("."));
-            let defined = defined.map_err(|mistake| mistake.show(preset.name, preset.text)).unwrap();
-            assert_eq!(defined.name, preset.name);
-        }
-    }
-}

@@ -176,9 +176,19 @@ fn unreached() {
 /// This store has no daemon, so its adapter gets the machine's clock.
 fn leases() {
     let [wall, monotonic] = ["none", "monotonic"].map(|flaw| store("lock", "mutual-exclusion", flaw));
-    let words = |seed: u32| format!("run store.toml --nemesis clock-jump --time-limit 2s --rate 200 --seed {seed}");
-    let seed = (1..=10).find(|seed| wall.run(&words(*seed)).code == Some(1)).expect("a jump ends a lease early");
-    let verdict = wall.read("results/latest/verdict.json");
-    assert!(verdict.contains("mutual-exclusion"), "{verdict}");
-    monotonic.run_in_time(&words(seed), 0);
+    // Each jump ends the leases of that moment.
+    let jump_at = |id: u32| {
+        let mut fault = jump(id, HOUR_US, None);
+        fault["when"]["at_us"] = json!(id * 250_000);
+        fault
+    };
+    for temblor in [&wall, &monotonic] {
+        describe(temblor, "survives = ['clock']");
+        temblor.write_plan(
+            "store.toml --time-limit 2s --rate 200",
+            &json!({ "faults": Vec::from_iter((1..=6).map(jump_at)) }),
+        );
+    }
+    assert!(wall.violate_in_time("run store.toml --plan plan.json").out.contains("VIOLATION of mutual-exclusion"));
+    monotonic.run_in_time("run store.toml --plan plan.json", 0);
 }

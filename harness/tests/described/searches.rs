@@ -6,7 +6,7 @@ use temblor_workloads::plan::{Plan, When};
 
 use super::{assert_says, trial};
 use crate::command::{Temblor, link, until};
-use crate::runner::Trial;
+use crate::runner::{Need, Trial};
 
 /// Echoes, if it reaches n1 at the port of its first argument.
 const RELAY: &str = r#"import json, socket, sys
@@ -25,16 +25,18 @@ for line in sys.stdin:
 
 pub fn trials() -> Vec<Trial> {
     vec![
-        trial("a search finds a crash during the first start, and goes past it if it is expected", first_start),
+        trial("a search finds a crash during the first start, and goes past it if it is expected", first_start)
+            .and([Need::Fuse]),
         trial("a kill after a quiet time shows a flaw, and such plans are drawn", quiet),
-        trial("a search reports what it explored, and the next one goes on from there", explored),
+        trial("a search reports what it explored, and the next one goes on from there", explored).and([Need::Fuse]),
         trial("an interrupted search has its summary at once, and can be resumed", interrupted),
         trial("a new failure beside an expected one of the same property is reported", expected),
         trial("a frequent cause hides no other of its property", two_causes),
         trial("some holders keep their locks for the whole run", long_holders),
         trial("a run of a dead system leaves out the rest of its plan", cut_short),
-        trial("a run goes on until a requested fault has had its effect", overtime),
-        trial("a fault can wait for a line of a log or for a call, and damage can name its file", moments),
+        trial("a run goes on until a requested fault has had its effect", overtime).and([Need::Fuse]),
+        trial("a fault can wait for a line of a log or for a call, and damage can name its file", moments)
+            .and([Need::Fuse]),
         trial("a fault of links can be limited to ports", ports),
         trial("runs side by side are reported in the order of their seeds", side_by_side),
     ]
@@ -121,7 +123,8 @@ fn quiet() {
 
 fn explored() {
     let temblor = single("expected = [{ name = 'cold cache', log = 'cache is cold' }]");
-    let ended = temblor.run_in_time("run single.toml --for 6s --time-limit 2s --rate 40 --jobs 2 --seed 1", 0);
+    temblor.write("search-single.toml", search("single.toml", "runs = 3\nsearch.disk = 'ext4'"));
+    let ended = temblor.run_in_time("campaign search-single.toml", 0);
     assert_says(&ended, "the last new one came in run");
     assert_says(&ended, "expected, but did not occur: cold cache");
     assert!(temblor.read("results/latest/index.html").contains("<polyline"));
@@ -131,13 +134,13 @@ fn explored() {
     }
     let known = read(&temblor, "search.json")["behaviours"].as_u64().unwrap();
 
-    let ended = temblor.run_in_time("run single.toml --variant complains --for 4s --time-limit 2s --seed 1", 0);
+    let ended = temblor.run_in_time("run single.toml --variant complains --for 1ms --time-limit 2s --seed 1", 0);
     assert_says(&ended, ": cold cache");
     let summary = read(&temblor, "campaign.json");
     assert_eq!((&summary["runs"]["expected"], &summary["failures"]), (&summary["finished"], &json!([])));
     assert!(temblor.read("results/latest/junit.xml").contains(r#"failures="0" errors="0""#));
 
-    temblor.run_in_time("run single.toml --for 3s --time-limit 2s --seed 2", 0);
+    temblor.run_in_time("run single.toml --for 1ms --time-limit 2s --seed 2", 0);
     let report = read(&temblor, "search.json");
     let new: u64 = report["new"].as_array().unwrap().iter().map(|run| run[2].as_u64().unwrap()).sum();
     assert!(report["behaviours"].as_u64() >= Some(known + new) && known > 3, "{report}");

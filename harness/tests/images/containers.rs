@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{IDLE, QUIET, assert_refuses, assert_says, build, describe, described, running, trial, up};
 use crate::command::until;
-use crate::runner::Trial;
+use crate::runner::{Need, Trial};
 
 /// Counts its lives in its volume, in its writable layer, and in a file of the description.
 const COUNTS: &str = "mkdir -p /var/x; for f in /data/n /var/x/n /conf; do echo >>$f; done; echo $$ >/dev/up";
@@ -16,11 +16,13 @@ survives = ['wipe', 'power-failure', 'clock']";
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("the settings of an image count, and those of the description replace them", &[], settings),
-        trial("a layer survives a crash, a volume is on the disk, and wipe erases both", &[], || layers("")),
-        trial("the same where the image has to be copied", &[], || layers("TEMBLOR_COPY_IMAGES=1")),
-        trial("a link in a volume does not lead another one to the host", &[], linked_volume),
-        trial("a container sees a jump of its clock, and a crash keeps its signal", &[], clock_and_crash),
-        trial("a run says where the data is, if no disk fault reaches it", &[], data_elsewhere),
+        trial("a layer survives a crash, a volume is on the disk, and wipe erases both", &[], || layers(""))
+            .and([Need::Fuse]),
+        trial("the same where the image has to be copied", &[], || layers("TEMBLOR_COPY_IMAGES=1")).and([Need::Fuse]),
+        trial("a link in a volume does not lead another one to the host", &[], linked_volume).and([Need::Fuse]),
+        trial("a container sees a jump of its clock, and a crash keeps its signal", &[], clock_and_crash)
+            .and([Need::Clocks]),
+        trial("a run says where the data is, if no disk fault reaches it", &[], data_elsewhere).and([Need::Fuse]),
         trial("commands run beside a daemon, or in images of their own", &[], commands),
         trial("an image brings its test commands of Antithesis", &[], antithesis),
         trial("an upgrade takes another image, and keeps only the volumes", &[], upgrade),

@@ -47,7 +47,9 @@ pub fn trials() -> Vec<Trial> {
             .and(name.contains("IPv6").then_some(Need::Ipv6));
         if name.contains("at once") { trial.alone() } else { trial }
     });
-    contained.chain(runs::CASES.into_iter().map(|(name, case)| Trial::needing(&[Need::Machines], name, case))).collect()
+    contained
+        .chain(runs::CASES.into_iter().map(|(name, case)| Trial::needing(&[Need::Machines, Need::PYTHON], name, case)))
+        .collect()
 }
 
 fn cases() -> impl Iterator<Item = Case> {

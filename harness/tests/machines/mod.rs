@@ -57,7 +57,7 @@ pub fn trials() -> Vec<Trial> {
 /// These programs, and the privileges that the tests use them with.
 fn needs(programs: &[&'static str]) -> Vec<Need> {
     let mut needs = Vec::from_iter(programs.iter().copied().map(Need::Program));
-    needs.extend(programs.contains(&"setpriv").then_some(Need::Root));
+    needs.extend(["setpriv", "slurmd"].iter().any(|name| programs.contains(name)).then_some(Need::Root));
     needs.extend(programs.contains(&"unshare").then_some(Need::Namespaces));
     needs
 }

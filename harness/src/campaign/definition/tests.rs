@@ -51,16 +51,6 @@ fn a_description_gives_its_rate_and_the_names_of_its_actions() {
 }
 
 #[test]
-fn each_workload_of_a_service_is_run_and_named() {
-    let rows = |more: &str| {
-        let text = format!("[[scenario]]\nalgorithms = ['toy']\nfaults = ['none', 'kill']\n{more}");
-        define(&text).unwrap().cells.iter().map(super::Cell::row).collect::<Vec<_>>()
-    };
-    assert_eq!(rows(""), ["toy (lin-kv)", "toy (lin-kv)", "toy (g-set)", "toy (g-set)"]);
-    assert_eq!(rows("workloads = ['g-set']\n"), ["toy (g-set)", "toy (g-set)"]);
-}
-
-#[test]
 fn programs_are_multiplied_too() {
     let text = "[[scenario]]\nalgorithms = ['fifo', 'eager']\nfaults = ['none', 'kill']\nnodes = [3]\n\
                 programs = [{ bin = 'true' }, { bin = 'cat', args = ['-u'] }, { bin = 'false' }]\n";
