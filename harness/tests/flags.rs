@@ -289,3 +289,36 @@ fn a_failure_of_a_search_keeps_what_was_required_until_replay_overrides_it() {
     replay("--times 1 --require no-creation").expect(0);
     assert_says(&replay("--variant other").expect(2), "--variant");
 }
+
+#[apply(trial!)]
+fn a_search_of_an_algorithm_varies_only_what_was_not_typed() {
+    let temblor = Temblor::new();
+    for (flags, is_fixed) in [("", false), ("--latency 0 --rate 0.5", true)] {
+        temblor.run(&format!("test fifo -x sim --for 1us {flags}"));
+        let campaign = temblor.read("results/latest/campaign.toml");
+        assert_eq!(["latency =", "requests = 5\n"].map(|key| campaign.contains(key)), [is_fixed; 2], "{campaign}");
+    }
+    assert_says(&temblor.run("test fifo -x sim --for 1h --nodes a,b").expect(2), "is not the name of a node");
+}
+
+/// A node that exits at its first echo, until it is fixed. It relies on its name.
+const ECHO: &str = r#"import json, os, sys
+for request in map(json.loads, sys.stdin):
+    assert request["dest"] == "n0"
+    body = request["body"]
+    assert body["type"] == "init" or os.path.exists("fixed")
+    reply = body | {"type": body["type"] + "_ok", "in_reply_to": body["msg_id"]}
+    print(json.dumps({"src": "n0", "dest": request["src"], "body": reply}), flush=True)
+"#;
+
+#[apply(trial!)]
+#[needs(Need::PYTHON)]
+fn a_fix_is_verified_with_the_nodes_of_its_search() {
+    let temblor = Temblor::new();
+    temblor.write("echo.py", ECHO);
+    let search =
+        "test -w echo --node-count 1 --rate 20 --time-limit 0.3 --settle 0.3 --for 1h --fail-fast --jobs 1 --seed 1";
+    temblor.run(&format!("{search} --bin python3 -- {}", temblor.file("echo.py").display())).expect(1);
+    temblor.write("fixed", "");
+    temblor.run("regressions verify --new-plans 1 --regressions results/latest/regressions").expect(0);
+}

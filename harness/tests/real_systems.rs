@@ -117,10 +117,9 @@ fn under_faults(flags: &str, code: i32, words: &str) {
         &format!("etcd {flags} --time-limit 5s --rate 100"),
         &json!({ "faults": [isolate(["n3", "n1", "n2"], 2_000_000), kill], "scenes": scenes }),
     );
-    assert_says(
-        &ends(&temblor, &format!("run etcd {} --plan plan.json", flags.trim_start_matches("-w lock")), code),
-        words,
-    );
+    let ended = ends(&temblor, &format!("run etcd {} --plan plan.json", flags.trim_start_matches("-w lock")), code);
+    assert_says(&ended, words);
+    assert_says(&ended, "faults that took effect: kill 1, partition 1");
 }
 
 fn needs_all_nodes() {

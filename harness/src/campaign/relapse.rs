@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use temblor_checkers::options::FifoGaps;
 use temblor_workloads::faults::{class_of, name_of};
+use temblor_workloads::plan::Ask;
 use temblor_workloads::plan::Fault;
 use temblor_workloads::workloads;
 
 use super::regressions::Regression;
+use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
 use crate::host::paths::seen_from;
@@ -105,7 +107,7 @@ impl Regression {
         let length_us = if self.is_real() { plan.length_us.max(1) } else { system.length_us() };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
         let usual = temblor_workloads::draw::Wishes::default();
-        WishArgs {
+        let wishes = WishArgs {
             nemesis: faults.split(',').map(str::to_owned).collect(),
             beyond_model: plan.beyond_model,
             nodes: Some(system.nearest_size(system.main_size(&plan.nodes).clamp(NODES_MIN.min(system.nodes()), 128))),
@@ -117,7 +119,28 @@ impl Regression {
             chain_depth: usual.chain_depth,
             burst_size: usual.burst_size,
             topology: plan.topology,
+            settle: plan.settle_us.filter(|_| plan.maelstrom || plan.settle_us != system.settle_us()),
             ..WishArgs::default()
+        };
+        if plan.maelstrom { self.as_maelstrom(wishes, system) } else { wishes }
+    }
+
+    /// The same for `temblor test`. A correct node may rely on its names, its few clients, and one fault at a time.
+    fn as_maelstrom(&self, mut wishes: WishArgs, system: &System) -> WishArgs {
+        let (plan, length_s) = (&self.plan, wishes.time_limit.unwrap_or(1).div_ceil(1_000_000));
+        if system.asks() == Ask::Txn {
+            wishes.transactions.default_to_maelstrom();
+        }
+        WishArgs {
+            names: plan.nodes.clone(),
+            nodes: Some(system.main_size(&plan.nodes)),
+            time_limit: Some(length_s * 1_000_000),
+            requests: Some(length_s * u64::from(wishes.rate)),
+            rate: 0,
+            concurrency: plan.clients_max.and_then(|most| parse_concurrency(&most.to_string()).ok()),
+            nemesis_interval: Some(length_s * 500 / wishes.nemesis.len() as u64 * 1_000),
+            may_miss: true,
+            ..wishes
         }
     }
 
@@ -131,6 +154,8 @@ impl Regression {
                 .to_string(),
         };
         let node = self.node.clone().unwrap_or_default();
+        let counted_rate =
+            wishes.requests.zip(wishes.time_limit).map(|(count, us)| (count * 1_000_000 / us).to_string());
         let options = [
             ("--over", plan.over.clone()),
             ("--fanout", plan.fanout.map(|fanout| fanout.to_string())),
@@ -140,15 +165,22 @@ impl Regression {
             ("-x", Some(self.executor.clone()).filter(|name| name != Executor::Processes.name())),
             ("-w", wishes.workload.clone()),
             ("--nemesis", Some(wishes.nemesis.join(","))),
-            ("--nodes", wishes.nodes.map(|nodes| nodes.to_string())),
+            (
+                "--nodes",
+                wishes.nodes.map(|nodes| if plan.maelstrom { wishes.names.join(",") } else { nodes.to_string() }),
+            ),
             ("--time-limit", wishes.time_limit.map(seconds)),
-            ("--rate", (wishes.rate != usual_rate(system)).then(|| wishes.rate.to_string())),
-            ("--topology", (!plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
+            ("--rate", counted_rate.or((wishes.rate != usual_rate(system)).then(|| wishes.rate.to_string()))),
+            ("--concurrency", wishes.concurrency.map(|clients| clients.text())),
+            ("--nemesis-interval", wishes.nemesis_interval.map(seconds)),
+            ("--settle", wishes.settle.map(seconds)),
+            ("--topology", (plan.maelstrom || !plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
             ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
             ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),
             ("--seed", Some(seed.to_string())),
         ];
-        let mut words = vec!["temblor".to_owned(), "run".to_owned(), plan.algorithm.clone()];
+        let verb: &[&str] = if plan.maelstrom { &["temblor", "test"] } else { &["temblor", "run", &plan.algorithm] };
+        let mut words = Vec::from_iter(verb.iter().map(|word| (*word).to_owned()));
         words.extend(options.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten());
         let flags = [("--http", plan.http), ("--beyond-model", plan.beyond_model)];
         words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));

@@ -38,6 +38,12 @@ pub struct TransactionArgs {
 }
 
 impl TransactionArgs {
+    /// Gives what is left open Maelstrom's defaults.
+    pub(crate) fn default_to_maelstrom(&mut self) {
+        self.blind_writes = true;
+        self.max_writes_per_key.get_or_insert(16);
+    }
+
     /// The given options that shape transactions, by name.
     pub(crate) fn shaping(&self) -> impl Iterator<Item = &'static str> + use<> {
         let options = [

@@ -14,7 +14,7 @@ mod requests;
 mod roles;
 mod schema;
 mod scripts;
-mod searches;
+pub mod searches;
 mod setup;
 mod stupid;
 pub mod upgrades;

@@ -281,7 +281,9 @@ fn python_sdk() {
     );
     temblor.run_in_time("run ledger.toml --plan plan.json", 0);
     // The SDK for Python tells of an assertion only once it has evaluated it.
-    let quiet = temblor.run_in_time("run ledger.toml --for 1ms --jobs 1 --seed 1 --nemesis none --time-limit 2s", 0);
+    temblor
+        .write("search.toml", super::searches::search("ledger.toml", "runs = 1\nsearch = {}").replace("kill", "none"));
+    let quiet = temblor.run_in_time("campaign search.toml", 0);
     assert_says(&quiet, "assertion \"an account is huge\"");
 }
 

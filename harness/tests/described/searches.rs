@@ -96,7 +96,7 @@ fn first_start() {
 }
 
 /// A campaign that searches a system under kills. These lines bound it by a number of runs, which `--for` can't.
-fn search(system: &str, lines: &str) -> String {
+pub fn search(system: &str, lines: &str) -> String {
     format!(
         "seed = 1\njobs = 2\ncanary = false\n{lines}\n[[scenario]]\nsystems = ['{system}']\nfaults = ['kill']\ntime-limit = '2s'\nrate = 30"
     )
@@ -134,13 +134,14 @@ fn explored() {
     }
     let known = read(&temblor, "search.json")["behaviours"].as_u64().unwrap();
 
-    let ended = temblor.run_in_time("run single.toml --variant complains --for 1ms --time-limit 2s --seed 1", 0);
+    temblor.write("complains.toml", search("single.toml complains", "runs = 2\nsearch = {}"));
+    let ended = temblor.run_in_time("campaign complains.toml", 0);
     assert_says(&ended, ": cold cache");
     let summary = read(&temblor, "campaign.json");
     assert_eq!((&summary["runs"]["expected"], &summary["failures"]), (&summary["finished"], &json!([])));
     assert!(temblor.read("results/latest/junit.xml").contains(r#"failures="0" errors="0""#));
 
-    temblor.run_in_time("run single.toml --for 1ms --time-limit 2s --seed 2", 0);
+    temblor.run_in_time("campaign search-single.toml --runs 1 --seed 2", 0);
     let report = read(&temblor, "search.json");
     let new: u64 = report["new"].as_array().unwrap().iter().map(|run| run[2].as_u64().unwrap()).sum();
     assert!(report["behaviours"].as_u64() >= Some(known + new) && known > 3, "{report}");

@@ -100,10 +100,9 @@ fn an_archive_with_sources_replays_and_a_search_goes_on_from_a_learned_file() {
             .unwrap()["runs"]
             .as_u64()
     };
+    temblor
+        .write("search-single.toml", crate::described::searches::search("system/single.toml", "runs = 1\nsearch = {}"));
     let before = runs();
-    temblor.run_in_time(
-        "run system/single.toml --for 1ms --nemesis none --time-limit 1s --rate 30 --seed 2 --out learned",
-        0,
-    );
+    temblor.run_in_time("campaign search-single.toml --out learned", 0);
     assert!(before > Some(0) && runs() > before);
 }

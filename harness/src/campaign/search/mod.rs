@@ -117,6 +117,9 @@ fn name_nodes(cell: &mut Cell, names: &[String], scenario: &Scenario) -> Result<
     if !scenario.nodes.is_empty() && cell.nodes != (count..=count) {
         return Err(format!("node-names has {count} names, but a scenario has {}", cell.sizes()));
     }
+    if cell.foreign.is_none() && cell.system.real().is_none() {
+        cell.system.simulated(names).map_err(|error| error.to_string())?;
+    }
     cell.nodes = count..=count;
     generator::check_names(names)
 }

@@ -24,9 +24,8 @@ use crate::host::text::{suggested, wrap};
 use crate::runner::generator;
 use crate::systems::System;
 
-/// Maelstrom's defaults for transactions.
+/// Maelstrom's default for transactions.
 const MODEL: &str = "strict-serializable";
-const WRITES_PER_KEY: u32 = 16;
 
 /// Tests a node.
 pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
@@ -83,8 +82,7 @@ fn is_algorithm(run: &RunArgs) -> bool {
 /// Gives transactions Maelstrom's defaults. Maelstrom accepts their options for every workload, so others get a note.
 fn fit_transactions(workload: &str, system: &System, wanted: &mut TransactionArgs) -> Result<()> {
     if system.asks() == Ask::Txn {
-        wanted.blind_writes = true;
-        wanted.max_writes_per_key.get_or_insert(WRITES_PER_KEY);
+        wanted.default_to_maelstrom();
         return Ok(());
     }
     // For single operations, strict serializability is linearizability.

@@ -9,7 +9,7 @@ use crate::host::wildcard::Wildcard;
 pub(super) fn expanded(entry: &str) -> Vec<String> {
     let home = entry.strip_prefix("~/").zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
     let entry = home.map_or_else(|| entry.to_owned(), |path| path.display().to_string());
-    let Some(first) = entry.find('*') else { return vec![entry] };
+    let Some(first) = entry.find(['*', '?']) else { return vec![entry] };
     let paths = Wildcard::new(&entry).paths().into_iter();
     let mut folders = Vec::from_iter(paths.filter_map(|path| path.into_os_string().into_string().ok()));
     // Digits before the first wildcard are no version.

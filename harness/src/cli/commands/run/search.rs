@@ -20,6 +20,9 @@ pub(super) fn resume(args: &RunArgs, search: &SearchArgs) -> Result<Exit> {
     for flag in search.typed.iter().filter(|flag| !["resume", "trust", "jobs", "json"].contains(&flag.as_str())) {
         note(&format!("--{flag} has no effect: a resumed search keeps its settings"));
     }
+    if !args.system.algorithm.is_empty() {
+        note(&format!("{} has no effect: a resumed search keeps its system", args.system.algorithm));
+    }
     campaign(&CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..of_campaign(args, search) })
 }
 

@@ -104,8 +104,8 @@ impl Tables {
         let Self { search, scenario, file: _ } = self;
         let faults = if nemesis.is_empty() { system.nemesis() } else { nemesis.clone() };
         let workload = system.real().map(|_| system.workloads()[0]).or(workload.as_deref());
-        // A search varies what the user has left open. `test` counts its requests, and leaves nothing open.
-        let is_fixed = |flag| flags.typed.contains(flag) || requests.is_some();
+        // A search varies what the user has left open. Maelstrom's defaults leave nothing open.
+        let is_fixed = |flag| flags.typed.contains(flag) || *may_miss;
         set(scenario, "faults", Some(vec![faults.join(",")]));
         set(scenario, "nodes", nodes.map(|nodes| vec![i64::from(nodes)]));
         set(scenario, "workloads", workload.map(|name| vec![name]));
@@ -122,7 +122,7 @@ impl Tables {
         set(search, "disk", disk.map(|profile| profile.name()));
         set(search, "node-names", (!names.is_empty()).then(|| names.clone()));
         set(search, "latency-dist", (*latency_dist != Latency::Constant).then_some(Value::try_from(latency_dist)?));
-        set(search, "requests", requests.map(Value::try_from).transpose()?);
+        set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
         set(search, "maelstrom", may_miss.then_some(true));
         self.add_transactions(transactions);
         Ok(())
