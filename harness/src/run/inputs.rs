@@ -28,7 +28,7 @@ pub(crate) enum Input {
     /// The ground is a new one, on which no process runs yet.
     NewGround,
     /// In virtual time, a node takes its `count`-th input.
-    NodeInput {
+    NodeStep {
         node: usize,
         count: u64,
     },
@@ -143,7 +143,7 @@ impl Conductor<'_> {
 
     /// The events within the `count`-th input of a node: after how many outputs, how much later, in ns, and which.
     pub fn within_input(&mut self, now_ns: u64, node: usize, count: u64) -> Vec<(u32, u64, ScheduleEntry)> {
-        self.apply(now_ns, Input::NodeInput { node, count }).cuts
+        self.apply(now_ns, Input::NodeStep { node, count }).cuts
     }
 
     /// Does this after a delay, in ns.
@@ -168,7 +168,7 @@ impl Conductor<'_> {
             Input::Delayed(delay_ns) => self.samples.add_delay(delay_ns),
             Input::Dispatch => self.excuse_executions(),
             Input::NewGround => self.start_the_others(),
-            Input::NodeInput { node, count } => {
+            Input::NodeStep { node, count } => {
                 let leads = self.leader_of(0) == Some(node);
                 applied.cuts = self.schedule.within_input(now_ns, node, count, leads);
             }
