@@ -13,6 +13,7 @@ impl Script<'_> {
     pub fn end(&mut self, fault: Option<(&Injection, u32)>) {
         let (mode, victim) = (fault.map(|(injection, _)| &injection.mode), [self.victim.clone()]);
         let mut down = fault.and_then(|(injection, id)| self.outlast(&injection.mode, id));
+        self.contend();
         if matches!(self.situation.state, State::FirstStart | State::Joins | State::Leaves) {
             // These need all nodes to come to their end.
             down.take().into_iter().for_each(|id| self.lift(id));

@@ -167,6 +167,10 @@ impl<'a> Listing<'a> {
             .all(|call| self.having(&Behaviour::Calls(*call, file).to_string()).next().is_none())
     }
 
+    fn is_written(&self, file: &str) -> bool {
+        self.having(&Behaviour::Calls(Call::Write, file).to_string()).next().is_some()
+    }
+
     /// What a step adds to a rank, the less peculiar it is to its situation.
     fn commonness(&self, place: &Situation, step: &Step) -> u32 {
         let is_service =
@@ -190,13 +194,23 @@ impl<'a> Listing<'a> {
         let has_own_work = steps.iter().any(|step| is_exclusive(step) && !self.is_on_empty_file(step));
         let mut all = self.held_actions(place, if has_own_work { 0 } else { priority::ORDINARY });
         for step in steps.iter().map(Some).chain([None]) {
+            // The first sync of a new file differs from all later ones.
+            let is_new = |file| steps.iter().any(|step| step.call() == Some((Call::Create, file)));
+            let is_first_sync = matches!(step.and_then(Step::call), Some((Call::Sync, file)) if is_new(file));
+            let is_on_directory =
+                matches!(step.and_then(Step::call), Some((Call::Sync, file)) if !self.is_written(file));
             let commonness = step.map_or(0, |step| {
                 self.commonness(place, step) + priority::ORDINARY * u32::from(self.is_on_empty_file(step))
             });
             for (depth, nth) in (0..).zip(step.map_or(vec![1], Step::occurrences)) {
                 let injections = Mode::ALL.map(|mode| Injection { mode, step: step.cloned(), nth });
                 all.extend(injections.map(|injection| {
-                    (priority::of(&injection, depth) + commonness + u32::from(!has_own_work), injection)
+                    let extra = match injection.mode {
+                        Mode::TornWrite if is_on_directory => priority::ORDINARY,
+                        Mode::TornWrite if is_first_sync && nth == 1 => 0,
+                        _ => commonness,
+                    };
+                    (priority::of(&injection, depth) + extra + u32::from(!has_own_work), injection)
                 }));
             }
         }

@@ -11,6 +11,7 @@ use crate::draw::requested::targets::Target;
 use crate::draw::scenes::links::{cut, links};
 use crate::generator::Generator;
 use crate::plan::{Aim, Ask, Condition, Direction, Disk, Kind, PartitionMode, Plan, Scene, When};
+use crate::workloads::LEASE_MS;
 
 /// The least time between two scenes, us.
 const TICK_US: u64 = 1_000;
@@ -23,6 +24,10 @@ const KEYS: u64 = 2;
 const REGISTERS_MAX: u64 = 40;
 /// Locks are held for a while, so many requests need more of them.
 const LOCKS: u64 = 12;
+/// The locks that are held throughout, their most renewals, and how often each is asked for after a fault.
+const HELD: std::ops::Range<u64> = 1_000_000..1_000_008;
+const RENEWALS: u64 = 200;
+const CONTENDERS: u64 = 4;
 
 /// A plan in the making. Its draft has the setting of the victim's role, whose first node stands for the leader.
 pub(super) struct Script<'a> {
@@ -270,6 +275,42 @@ impl<'a> Script<'a> {
         self.wait(Condition::Answered(nodes.to_vec()), None);
     }
 
+    fn has_leases(&self) -> bool {
+        self.draft.setting.asks == Ask::Acquire && self.draft.setting.features.renewals
+    }
+
+    /// Clients of the other nodes take locks, and renew them until the heal.
+    pub fn hold_locks(&mut self) {
+        let nodes = self.addressees(&self.others());
+        let keys = if self.has_leases() { HELD } else { 0..0 };
+        for (key, node) in keys.zip(nodes.iter().cycle()) {
+            // Each holder takes a client, and no node has more than its share of them.
+            self.draft
+                .plan
+                .clients_max
+                .iter_mut()
+                .for_each(|most| *most += self.planner.setting.serving().len() as u32);
+            // So their renewals are spread over a lease.
+            self.now_us += self.lease_us() / 3 / (HELD.end - HELD.start);
+            self.draft.add_request(self.now(), node.clone(), Ask::Renew, key);
+            self.draft.plan.bodies.insert(self.draft.broadcasts, serde_json::json!({ "renewals": RENEWALS }));
+        }
+    }
+
+    /// Other clients ask for these locks, during half a lease.
+    pub fn contend(&mut self) {
+        let nodes = self.addressees(&self.others());
+        let keys = if self.has_leases() { HELD } else { 0..0 };
+        for (key, node) in (0..CONTENDERS).flat_map(|_| keys.clone()).zip(nodes.iter().cycle()) {
+            self.now_us += self.lease_us() / 2 / CONTENDERS / (HELD.end - HELD.start);
+            self.draft.add_request(self.now(), node.clone(), Ask::Acquire, key);
+        }
+    }
+
+    fn lease_us(&self) -> u64 {
+        1_000 * self.draft.setting.features.lease_ms.unwrap_or(LEASE_MS)
+    }
+
     /// Deletes a key, if the workload can. Maintenance often goes wrong where the latest change has left nothing.
     pub fn delete(&mut self) {
         let ask = match self.draft.setting.asks {
@@ -303,9 +344,7 @@ impl<'a> Script<'a> {
         if draft.setting.asks == Ask::Put {
             draft.draw_watches();
         }
-        if draft.setting.asks == Ask::Acquire && draft.setting.features.renewals {
-            (0..2).for_each(|_| draft.add_long_holders(begin_us..now_us));
-        }
+
         // Watchers begin at 0, when the first start may be under way.
         for at_us in draft.plan.operations.iter_mut().filter_map(|operation| operation.when.earliest_us_mut()) {
             *at_us = begin_us.max(*at_us);

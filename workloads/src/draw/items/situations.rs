@@ -192,6 +192,7 @@ impl Script<'_> {
     pub fn open(&mut self) {
         self.wait_until_it_works(self.situation.state != State::FirstStart);
         let count = OPENING.min(u64::from(self.draft.wishes.rate) / 2).max(FEW);
+        self.hold_locks();
         self.send(self.nodes(), count, None, false);
         self.send_each_kind();
         self.wait(Condition::Answered(self.nodes().to_vec()), None);

@@ -30,6 +30,7 @@ impl Script<'_> {
             }
             ids.push(vec![self.add_plain(&self.planner.targets[target])]);
         }
+        self.contend();
         self.wait_until_it_works(false);
         self.send(self.nodes(), 3 * FEW, None, false);
         self.wait(Condition::Answered(self.nodes().to_vec()), None);
