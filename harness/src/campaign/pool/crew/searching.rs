@@ -138,9 +138,13 @@ impl Crew<'_> {
                 return Ok(None);
             }
             // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
-            // ending, and more requests than the system can serve.
+            // ending, more requests than the system can serve, and too few to have each kind.
+            let lacks_requests = line
+                .why
+                .split("; ")
+                .all(|why| why.contains(" is unknown: the history has no `") && why.ends_with(" requests"));
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
-            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates) {
+            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates || lacks_requests) {
                 (line.mark, line.folder) = (RunMark::Idle, None);
                 self.ground.folder.remove(&CampaignFolder::run(k))?;
             }
