@@ -16,9 +16,11 @@ What a function raises decides what the history says, so it has to be exact:
 from __future__ import annotations
 
 import copy
+import gc
 import json
 import os
 import select
+import signal
 import socket
 import struct
 import sys
@@ -35,6 +37,7 @@ READS = {"read", "poll", "list_committed_offsets", "load", "list", "watch", "bal
 UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH, CONFLICT = 0, 10, 11, 20, 22, 30
 writing = threading.Lock()
 restarted = threading.Event()
+forked = threading.Event()
 C = TypeVar("C", bound="Connection")
 S = TypeVar("S", bound="Shareable")
 T = TypeVar("T")
@@ -432,6 +435,9 @@ class Workers:
 
     def run(self, task: Callable[..., object], *values: object) -> None:
         """Only one thread may call this."""
+        if forked.is_set():  # a fork gets one request at a time
+            task(*values)
+            return
         if self.idle:
             inbox = self.idle.pop()
         else:
@@ -619,14 +625,39 @@ def changes_nothing(body: dict[str, Any]) -> bool:
     return body["type"] in READS
 
 
-def serve(ready, requests, log=None, watch=None, reports=()):
+def fork_here() -> None:
+    """Lets `temblor explore` skip Python's start: each crash state gets a fork of the process as it is now.
+
+    Call it after the imports, before anything touches the data directory. In other runs it does nothing."""
+    if not os.environ.pop("TEMBLOR_FORK", None) or len(os.listdir("/proc/self/task")) > 1:  # a fork would lack the other threads
+        return
+    gc.freeze()  # so that no collection copies all pages
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    os.write(1, b"fork-server %d\n" % os.getpid())
+    while signal.sigwait([signal.SIGUSR1]) and (child := os.fork()):
+        if os.waitpid(child, 0)[1] != signal.SIGKILL:
+            os._exit(1)
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    forked.set()
+
+
+def serve(ready, requests, log=None, watch=None, reports=(), close=None):
     """Serves requests until stdin ends.
 
     `ready` gets the names of all nodes. It is called until it returns something true.
     `log`, if there is one, yields all messages in their order, from the first, and goes on to wait for new ones.
     `watch`, if there is one, gets a revision, and yields the changes from there on as the system sends them: lists of
     `[revision, key, value]`, with `None` for a delete. It may raise `Compacted`.
-    `reports` names what the adapter tells `observer`: "broadcast", "deliver", "leader", "follows", "vote", "steps-down"."""
+    `reports` names what the adapter tells `observer`: "broadcast", "deliver", "leader", "follows", "vote", "steps-down".
+    `close`, if there is one, closes a library's store when stdin ends or SIGTERM comes."""
+
+    def end(*_: object) -> None:
+        if close:
+            close()
+        os._exit(0)  # nobody waits for requests that are still open
+
+    if close:
+        signal.signal(signal.SIGTERM, end)
     observer.kinds = list(reports)
     if "TEMBLOR_READS" in os.environ:  # the description defines the requests, so their names say nothing
         READS.clear()
@@ -650,7 +681,7 @@ def serve(ready, requests, log=None, watch=None, reports=()):
             workers.run(answer, request, {"watch": stream.changes})
         else:
             workers.run(answer, request, requests)
-    os._exit(0)  # nobody waits for requests that are still open
+    end()
 
 
 def wait_for(what: str, look: Callable[[], T | None], seconds: float = 5) -> T:

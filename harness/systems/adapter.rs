@@ -36,7 +36,17 @@ impl<E: std::error::Error> From<E> for Failure {
 
 /// Answers requests until stdin ends. `ready` is called with the names of all nodes until it returns true, which should be once a
 /// write was acknowledged. Calls should give up after 2 to 4 seconds.
+#[allow(dead_code, reason = "a library has a store to close")]
 pub fn serve(ready: impl Fn(&Value) -> bool + Sync, answer: impl Fn(&str, &Value) -> Result<Value, Failure> + Sync) {
+    serve_and_close(ready, answer, || {});
+}
+
+/// The same for a library. `close` is called when stdin ends.
+pub fn serve_and_close(
+    ready: impl Fn(&Value) -> bool + Sync,
+    answer: impl Fn(&str, &Value) -> Result<Value, Failure> + Sync,
+    close: impl FnOnce(),
+) {
     let handle = |request: Value| {
         let body = &request["body"];
         let kind = body["type"].as_str().unwrap_or_default();
@@ -66,6 +76,7 @@ pub fn serve(ready: impl Fn(&Value) -> bool + Sync, answer: impl Fn(&str, &Value
             let request = serde_json::from_str(&line).expect("the harness writes JSON");
             scope.spawn(|| handle(request));
         }
+        close();
         process::exit(0); // nobody waits for requests that are still open
     });
 }

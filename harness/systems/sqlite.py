@@ -8,9 +8,10 @@ import sqlite3
 import sys
 import threading
 
-from adapter import serve
+from adapter import fork_here, serve
 
 journal_mode, synchronous = sys.argv[1:]
+fork_here()
 # A store that can't be opened ends the node, with its error.
 db = sqlite3.connect(os.path.join(os.environ["TEMBLOR_DATA_DIR"], "store.db"), check_same_thread=False)
 db.execute(f"pragma synchronous = {synchronous}")
@@ -35,4 +36,4 @@ def scan() -> dict[str, dict[str, str]]:
         return {"entries": dict(db.execute("select key, value from entries"))}
 
 
-serve(lambda nodes: True, {"batch writes": batch, "scan": scan})
+serve(lambda nodes: True, {"batch writes": batch, "scan": scan}, close=db.close)

@@ -29,7 +29,7 @@ pub use disk::{Call, Crash, Disk, IoPoint, Profile};
 pub use kind::{Kind, Number, TIME_MAX_US};
 pub(crate) use numbers::{check_time, round};
 pub use scene::{Condition, Scene};
-pub use surroundings::{Latency, Surroundings};
+pub use surroundings::{CloseBy, Latency, Surroundings};
 pub use template::RequestTemplate;
 
 #[doc(hidden)]

@@ -35,6 +35,9 @@ pub(crate) struct ExploreArgs {
     /// End at the first failure that is not expected
     #[arg(long)]
     pub fail_fast: bool,
+    /// Start a library on a new machine for every state, which is slower
+    #[arg(long)]
+    pub no_shortcuts: bool,
     /// How many states are tried side by side [default: as many as the machine
     /// serves]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]

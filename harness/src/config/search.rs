@@ -55,6 +55,7 @@ pub(crate) struct ExploreTable {
     /// The keys are as on the command line of `explore`.
     pub disk: Option<Profile>,
     pub states: Option<std::num::NonZeroU32>,
+    pub shortcuts: Option<bool>,
     pub fail_fast: bool,
 }
 

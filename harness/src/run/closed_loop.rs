@@ -52,7 +52,9 @@ impl Conductor<'_> {
         }
         let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
         let bounds = starting.map(|node| node.started_ns.saturating_add(self.ready_ns()));
-        let bounds = bounds.chain(self.closed_loop.done_ns.map(|done_ns| done_ns + IDLE_NS));
+        // A shutdown has its own limit.
+        let is_closing = (0..self.nodes.len()).any(|node| self.stopped_by(node).is_some());
+        let bounds = bounds.chain(self.closed_loop.done_ns.filter(|_| !is_closing).map(|done_ns| done_ns + IDLE_NS));
         self.phase = Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min));
     }
 
@@ -60,13 +62,16 @@ impl Conductor<'_> {
     pub(crate) fn progress(&self, node: usize) -> Progress {
         let (state, sent) = (&self.nodes[node], self.closed_loop.sent);
         let period = match (state.incarnation, state.stage) {
+            _ if self.stopped_by(node).is_some() => Period::Closing,
             _ if state.impaired_by.is_some() => Period::AfterError,
             (..=1, _) if self.is_in_first_start() => Period::FirstStart,
             (..=1, _) => Period::Service,
             (_, Stage::Ready) => Period::AfterRecovery,
             _ => Period::Recovery,
         };
-        let is_open = self.is_in_main_phase() && state.is_up() && self.closed_loop.done_ns.is_none();
+        let is_open = self.is_in_main_phase()
+            && state.is_up()
+            && (self.closed_loop.done_ns.is_none() || period == Period::Closing);
         let period = (is_open && !self.is_handling_a_fault()).then_some(period);
         let at_us = self.now_ns.saturating_sub(self.due_ns(0)) / 1_000;
         Progress {

@@ -9,6 +9,8 @@ use super::order::{Event, Life, Order};
 
 /// The time to settle in a hasty run, in ms.
 const HASTY_BOUND_MS: u64 = 250;
+/// No recording has so many operations.
+const PROBES_FROM: u64 = 10_000;
 
 /// A crash at a call, as a ground would report it.
 #[derive(Clone, Debug)]
@@ -44,6 +46,11 @@ impl Conductor<'_> {
     pub(crate) fn hasten(&mut self, ready_us: u64) {
         self.is_hasty = true;
         (self.task.bound_ms, self.task.init_timeout_us) = (self.task.bound_ms.min(HASTY_BOUND_MS), ready_us);
+    }
+
+    /// Makes the writes after the heal the same in plans of any length.
+    pub(crate) fn number_probes_alike(&mut self) {
+        self.extent.last_number = self.extent.last_number.max(PROBES_FROM);
     }
 
     /// Gives it these times back.

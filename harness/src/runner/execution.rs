@@ -161,7 +161,7 @@ pub(crate) fn complete(order: &RunSpec<'_>, Execution { folder, ended, verdict, 
     write_page(folder, &History::open(folder.path())?, verdict)
 }
 
-fn header(RunSpec { system, launch, plan, options, .. }: &RunSpec<'_>) -> Result<Header> {
+pub(crate) fn header(RunSpec { system, launch, plan, options, .. }: &RunSpec<'_>) -> Result<Header> {
     let mut header = system.header(plan)?.judged_by(options);
     header.versions = launch.version_texts()?;
     // The user has started the description, or has trusted it.

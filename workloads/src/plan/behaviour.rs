@@ -21,7 +21,7 @@ pub enum Behaviour<'a> {
     Burst(u32),
 }
 
-const CALLS: [(Call, &str); 8] = [
+const CALLS: [(Call, &str); 13] = [
     (Call::Write, "write"),
     (Call::Sync, "sync"),
     (Call::Rename, "rename"),
@@ -30,6 +30,11 @@ const CALLS: [(Call, &str); 8] = [
     (Call::Mkdir, "mkdir"),
     (Call::Truncate, "truncate"),
     (Call::Allocate, "allocate"),
+    (Call::Link, "link"),
+    (Call::Symlink, "symlink"),
+    (Call::Mknod, "mknod"),
+    (Call::Chmod, "chmod"),
+    (Call::Punch, "punch"),
 ];
 
 impl Call {

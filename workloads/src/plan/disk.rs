@@ -73,6 +73,16 @@ pub enum Call {
     Truncate,
     /// `fallocate`.
     Allocate,
+    /// The creation of a hard link; its new name has to match.
+    Link,
+    /// The creation of a symbolic link.
+    Symlink,
+    /// The creation of a socket or a named pipe.
+    Mknod,
+    /// A change of a file's permissions.
+    Chmod,
+    /// `fallocate` that punches a hole.
+    Punch,
 }
 
 /// How a node crashes at a call.

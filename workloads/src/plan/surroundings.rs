@@ -34,6 +34,20 @@ pub struct Surroundings {
     /// at once, and the main phase ends with the last operation and fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub closed_loop: bool,
+    /// How `shutdown` closes a store that lives in its adapter. Absent: the adapter is killed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub close_by: Option<CloseBy>,
+}
+
+/// What tells an adapter to close its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum CloseBy {
+    /// The end of its input.
+    Stdin,
+    /// The signal.
+    Sigterm,
 }
 
 /// How the time varies that a frame takes.

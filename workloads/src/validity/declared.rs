@@ -33,7 +33,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
             .ok_or(format!("{event} needs closed_loop in `surroundings`"));
     }
     if ["log:", "disk:", "packets:"].iter().any(|kind| event.starts_with(kind)) {
-        let forms = "write log:TEXT, packets:N, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate or allocate";
+        let forms = "write log:TEXT, packets:N, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate, allocate, link, symlink, mknod, chmod or punch";
         return match Behaviour::parse(event) {
             None => Err(format!("{event:?} is no event; {forms}")),
             Some(_) if setting.is_real() => Ok(()),

@@ -55,6 +55,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             @for (title, lines) in explored::in_words(summary) {
                 section { h2 { (safe_text(&capitalised(&title))) } ul { @for line in &lines { li { (safe_text(line)) } } } }
             }
+            @for table in explored::tables(summary) { section { (table.markup()) } }
             (coverage(summary))
             @if let Some(exploration) = Exploration::of(folder) { (exploration.section()) }
             @if !earlier.is_empty() { (trends(&earlier)) }

@@ -116,8 +116,12 @@ pub fn closing(summary: &Summary) -> String {
     let parts: Vec<String> = summary.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
     let parts = if parts.is_empty() { String::new() } else { format!(": {}", parts.join(", ")) };
     let reasons = if reasons.is_empty() { reasons } else { format!("; {reasons}") };
-    let done = explored::of_all(summary)
-        .map_or(format!("{}{of} {runs}{parts}", summary.finished), |all| reached::in_brief(&all));
+    let done = explored::of_all(summary).map_or(format!("{}{of} {runs}{parts}", summary.finished), |all| {
+        match explored::untried(&all).join(", ") {
+            untried if untried.is_empty() || all.states == 0 => reached::in_brief(&all),
+            untried => format!("{}; not tried: {untried}", reached::in_brief(&all)),
+        }
+    });
     format!("{word}: {done}{reasons}{earlier}. Seed {}.", summary.seed)
 }
 

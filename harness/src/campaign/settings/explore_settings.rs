@@ -19,6 +19,7 @@ impl Cell {
             init_timeout_us: self.init_timeout_us,
             faults: &self.faults,
             profile: table.disk,
+            shortcuts: table.shortcuts.unwrap_or(true),
             states_max: table.states.map(|most| most.get().into()),
         })
     }

@@ -2,7 +2,10 @@
 
 use std::io;
 
+use temblor_workloads::plan::CloseBy;
+
 use super::Machine;
+use super::child::NodeProcess;
 use crate::run::inputs::Input;
 use crate::run::order::{Admin, Outcome};
 use crate::store::logs::last_lines;
@@ -40,7 +43,10 @@ impl Machine<'_> {
                 self.test_command(Execution { id, test, server: node, seed: 0 }, node)
             }
             (Admin::Cancel, _) => Ok(Request::Cancel { job }),
-            (Admin::Terminate, JobId::Fault(fault)) => Ok(Request::Terminate { fault }),
+            (Admin::Terminate, JobId::Fault(fault)) => Ok(match self.setup.plan.surroundings.close_by {
+                Some(by) => Request::Close { fault, by_signal: by == CloseBy::Sigterm },
+                None => Request::Terminate { fault },
+            }),
             (Admin::Daemon(daemon, order), JobId::Fault(fault)) => Ok(Request::Order { fault, daemon, order }),
             (admin, _) => unreachable!("{job:?} never asks for {admin:?}"),
         };
@@ -94,6 +100,10 @@ impl Machine<'_> {
         self.seats[node].note_finished(&response);
         let (job, outcome) = match response {
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
+            Response::Closing if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin) => {
+                return self.seats[node].life.iter().for_each(NodeProcess::close_input);
+            }
+            Response::Closing => return,
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
             Response::Ended { daemon, status, is_terminated: true } => {
                 return self.apply(Input::DaemonTerminated { node, daemon, status });

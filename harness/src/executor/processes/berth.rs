@@ -110,11 +110,16 @@ impl<'a> Berth<'a> {
         Self { seed: mix(self.seed, &[boots]), ..self }
     }
 
+    /// The same for a machine that gets its disks later.
+    pub fn without_disk(self) -> Self {
+        Self { disk: None, ..self }
+    }
+
     /// The command that starts the machine.
     pub fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("machine").arg(self.blueprint).env(HOSTS_VARIABLE, self.hosts);
-        command.env(BOOT_VARIABLE, boot_id(u128::from(self.seed) << 64 | u128::from(mix(self.seed, &[0]))));
+        command.env(BOOT_VARIABLE, boot_id_of(self.seed));
         for name in self.unset {
             command.env_remove(name);
         }
@@ -124,4 +129,13 @@ impl<'a> Berth<'a> {
         self.network.enclose(command.as_std_mut());
         Ok(command)
     }
+}
+
+/// The boot id of a node in a plan with this seed, after so many losses of power.
+pub(super) fn boot_id_after(seed: u64, node: usize, boots: u64) -> String {
+    boot_id_of(mix(mix(seed, &[node as u64]), &[boots]))
+}
+
+fn boot_id_of(seed: u64) -> String {
+    boot_id(u128::from(seed) << 64 | u128::from(mix(seed, &[0])))
 }

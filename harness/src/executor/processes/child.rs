@@ -64,6 +64,8 @@ pub struct NodeProcess {
     /// Its output.
     pub output: Rc<OutputPipe>,
     inbox: mpsc::Sender<Vec<u8>>,
+    /// The task that owns its stdin.
+    writer: JoinHandle<()>,
     /// The lines for its machine, if it is a node of a real system.
     control: Option<mpsc::Sender<Vec<u8>>>,
 }
@@ -92,7 +94,7 @@ impl NodeProcess {
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let stderr = child.stderr.take().expect("stderr was asked to be a pipe");
         let (inbox, requests) = mpsc::channel(INBOX_MAX);
-        tokio::task::spawn_local(write(stdin.expect("stdin was asked to be a pipe"), requests));
+        let writer = tokio::task::spawn_local(write(stdin.expect("stdin was asked to be a pipe"), requests));
         let shown = launch.log_stderr.then(|| place.name());
         let logged = tokio::task::spawn_local(log(stderr, place.stderr.clone(), shown));
         // The exit of a real system's node is judged by its responses and its log.
@@ -100,12 +102,17 @@ impl NodeProcess {
         let output = Rc::new(OutputPipe::of(stdout.expect("stdout was asked to be a pipe"))?);
         let listener = Listener { node: place.node, output: Rc::clone(&output), events };
         tokio::task::spawn_local(watch(child, family, listener, readers));
-        Ok(Self { pid, output, inbox, control })
+        Ok(Self { pid, output, inbox, writer, control })
     }
 
     /// A sender for the node's stdin, for others than the controller.
     pub fn inbox(&self) -> mpsc::Sender<Vec<u8>> {
         self.inbox.clone()
+    }
+
+    /// Ends its stdin.
+    pub fn close_input(&self) {
+        self.writer.abort();
     }
 
     /// Queues a line for the node's stdin; `false` if that failed, so the line is never sent.
@@ -128,7 +135,7 @@ fn command(launch: &Launch) -> Command {
 }
 
 /// The environment of all nodes.
-fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
+pub(super) fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     // An absolute path, which works after a change of directory too.
     let mut data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
     if let Some(logs) = data.parent().filter(|_| launch.real.is_some()) {

@@ -88,7 +88,16 @@ impl Machine<'_> {
     pub(super) fn continue_from(&mut self, continuation: &Continuation<'_>) {
         let (node, past) = (continuation.node, continuation.past.as_ref());
         let disk = self.disks.of(node).expect("such a plan has disks");
-        past.inspect(|past| disk.restore(past.disk));
+        if let Some(past) = past {
+            disk.restore(past.disk);
+            // An error that follows the crash has been waiting since the first start.
+            for fault in self.setup.plan.faults.iter().filter(|fault| fault.id > past.crash.fault) {
+                let Some(mut at) = fault.on.as_ref().and_then(|aim| aim.at.clone()) else { continue };
+                at.nth =
+                    at.nth.saturating_sub(RecordedCall::count(past.calls, at.call, at.file.as_deref().unwrap_or("*")));
+                disk.begin(fault.id, &fault.fault, Some(&at));
+            }
+        }
         self.seats[node].boots = self.recording.boots.unwrap_or(0);
         if continuation.records {
             let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));

@@ -49,6 +49,19 @@ impl Disks {
         Ok(Self { all, awaited: BTreeMap::new() })
     }
 
+    /// That of a single node, without faults, and with syncs that take no time.
+    pub fn single(plan: &Plan) -> io::Result<Self> {
+        let disk = plan.surroundings.disk.unwrap_or_default();
+        let settings = DiskSettings {
+            profile: disk.profile,
+            sync: Duration::ZERO,
+            limit: disk.limit_bytes.unwrap_or(LIMIT),
+            seed: 0,
+            revalidates: false,
+        };
+        Ok(Self { all: vec![ServedDisk::new(settings, || {})?], awaited: BTreeMap::new() })
+    }
+
     pub fn of(&self, node: usize) -> Option<&ServedDisk> {
         self.all.get(node)
     }

@@ -29,6 +29,7 @@ mod restarts;
 mod sdk;
 mod seat;
 mod shim;
+mod shortcut;
 mod signals;
 mod socket;
 mod traps;
@@ -55,6 +56,7 @@ pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
 pub use rehearsal::{Rehearsal, rehearse};
+pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
 
 use super::create;

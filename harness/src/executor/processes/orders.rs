@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use temblor_workloads::plan::{Aim, Kind};
+use temblor_workloads::plan::{Aim, Kind, Plan};
 use temblor_workloads::reboot::Write;
 
 use super::berth::Berth;
@@ -16,7 +16,7 @@ use super::output::Still;
 use super::processor::crowded_ns;
 use super::signals::{self, ExpectedState};
 use super::writes::Watch;
-use super::{Launch, Machine, Waits};
+use super::{Launch, Machine, Network, Setup, Waits};
 use crate::executor::inflict;
 use crate::host::terminal::news;
 use crate::run::commands::Command;
@@ -178,7 +178,7 @@ impl<'a> Machine<'a> {
                 self.mark_logs(node, None);
                 self.conductor.flush();
                 // The queue of a new process is empty.
-                let _ = self.seats[node].send(self.introduction(node, life));
+                let _ = self.seats[node].send(introduction(self.setup, &self.network, node, life));
             }
             Err(error) => {
                 self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") });
@@ -186,38 +186,9 @@ impl<'a> Machine<'a> {
         }
     }
 
-    fn introduction(&self, node: usize, life: Life) -> Vec<u8> {
-        let plan = self.setup.plan;
-        let peers = (0..plan.nodes.len()).filter(|peer| *peer != node);
-        let address = |peer: usize| (plan.nodes[peer].as_str(), self.network.address(node, peer).to_string());
-        let listen = self.network.listen(node).to_string();
-        let extensions = Extensions {
-            incarnation: life.incarnation,
-            seed: life.seed,
-            observe: OBSERVE,
-            transport: Transport {
-                listen: &listen,
-                peers: peers.map(address).collect::<BTreeMap<_, _>>(),
-                framing: plan.http.then_some("http"),
-            },
-        };
-        let is_added = |name: &&String| self.setup.launch.real.as_ref().is_some_and(|real| real.is_added(name));
-        let node_ids = Vec::from_iter(plan.nodes.iter().filter(|name| !is_added(name)).cloned());
-        let init = Init {
-            r#type: "init",
-            msg_id: 1,
-            node_id: &plan.nodes[node],
-            node_ids: &node_ids,
-            extensions: (!plan.maelstrom).then_some(extensions),
-        };
-        envelope::line(CONTROLLER, &plan.nodes[node], &init)
-    }
-
     fn ask(&mut self, node: usize, request: OutgoingRequest) {
-        let OutgoingRequest { client, msg_id, asked } = request;
-        let (name, body) = (serde_json::json!(self.setup.plan.nodes[node]), wire_body(asked, self.setup.plan, msg_id));
-        let line = format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n");
-        if !self.seats[node].send(line.into_bytes()) {
+        let client = request.client;
+        if !self.seats[node].send(request_line(self.setup.plan, node, request)) {
             self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
         }
     }
@@ -299,4 +270,42 @@ impl<'a> Machine<'a> {
             self.network.watch(awaited, seen);
         }
     }
+}
+
+/// The line with `init`.
+pub(super) fn introduction(setup: &Setup<'_>, network: &Network, node: usize, life: Life) -> Vec<u8> {
+    let plan = setup.plan;
+    let peers = (0..plan.nodes.len()).filter(|peer| *peer != node);
+    let address = |peer: usize| (plan.nodes[peer].as_str(), network.address(node, peer).to_string());
+    let listen = network.listen(node).to_string();
+    let extensions = Extensions {
+        incarnation: life.incarnation,
+        seed: life.seed,
+        observe: OBSERVE,
+        transport: Transport {
+            listen: &listen,
+            peers: peers.map(address).collect::<BTreeMap<_, _>>(),
+            framing: plan.http.then_some("http"),
+        },
+    };
+    let is_added = |name: &&String| setup.launch.real.as_ref().is_some_and(|real| real.is_added(name));
+    let node_ids = Vec::from_iter(plan.nodes.iter().filter(|name| !is_added(name)).cloned());
+    let init = Init {
+        r#type: "init",
+        msg_id: 1,
+        node_id: &plan.nodes[node],
+        node_ids: &node_ids,
+        extensions: (!plan.maelstrom).then_some(extensions),
+    };
+    envelope::line(CONTROLLER, &plan.nodes[node], &init)
+}
+
+/// The line with a request.
+pub(super) fn request_line(
+    plan: &Plan,
+    node: usize,
+    OutgoingRequest { client, msg_id, asked }: OutgoingRequest,
+) -> Vec<u8> {
+    let (name, body) = (serde_json::json!(plan.nodes[node]), wire_body(asked, plan, msg_id));
+    format!("{{\"src\":\"c{client}\",\"dest\":{name},\"body\":{body}}}\n").into_bytes()
 }

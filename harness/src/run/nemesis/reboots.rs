@@ -142,6 +142,12 @@ impl Conductor<'_> {
     /// Ends the shutdown of a node that has exited meanwhile.
     pub(in crate::run) fn end_shutdown_of(&mut self, node: usize) {
         if let Some(id) = self.stopped_by(node) {
+            // In a closed loop, a crash has restarted it already.
+            if let Some(Active { what: What::Reboot(reboot), .. }) = self.faults.get_mut(&id)
+                && self.task.plan.surroundings.closed_loop
+            {
+                reboot.steps.clear();
+            }
             self.terminated(id, Outcome::Refused("the node exited before its daemons had ended".to_owned()));
         }
     }

@@ -11,7 +11,9 @@ use super::failures::Suspect;
 use super::trials::{Cause, Trial};
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
-use crate::testbed::disk::served::RecordedCall;
+use crate::store::ranking::violations;
+use crate::systems::daemons::test_commands::TESTS_PASS;
+use crate::testbed::disk::served::{DiskState, RecordedCall};
 
 /// Their names in the folder of a run.
 pub(crate) const ACCOUNT: &str = "crash.txt";
@@ -28,39 +30,30 @@ const READS: [&str; 6] = ["read", "scan", "poll", "balances", "list", "watch"];
 /// Writes both.
 pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause, String>) -> Result<()> {
     let (folder, mut text) = (&trial.execution.folder, String::new());
-    section(&mut text, "The faults", trial.plan.faults.iter().map(fault));
-    let (disk, when) = match suspect {
-        Suspect::State(state) => {
-            let calls = state.calls()[state.calls().len().saturating_sub(CALLS)..].iter().map(call);
-            section(
-                &mut text,
-                "The last calls before the crash",
-                calls.chain([format!("(not made: {})", call(state.call()))]),
-            );
-            let whole = state.lost.is_empty().then(|| "all that was written to it".to_owned());
-            section(&mut text, "What each file kept", state.lost.iter().map(file).chain(whole));
-            (&state.disk, "as the crash left it")
-        }
-        Suspect::Recording(recording, _) => {
-            let recorded = trial.recorded.as_ref().unwrap_or(&recording.recorded);
-            let calls = &recorded.points.calls;
-            section(
-                &mut text,
-                "The last calls of the run",
-                calls[calls.len().saturating_sub(CALLS)..].iter().map(call),
-            );
-            (&recorded.disk, "at the end of the run")
-        }
+    let mut faults = Vec::from_iter(trial.plan.faults.iter().map(fault));
+    // The crash of a state comes last, also during a close.
+    if let Suspect::State(state) = suspect {
+        faults[state.recording.lineage.faults.len()..].rotate_left(1);
+    }
+    section(&mut text, "The faults", faults.into_iter());
+    let ((disk, calls, is_crash), ops) = (crash(suspect, trial), trial.ops()?);
+    let prevented =
+        if let Suspect::State(state) = suspect { Some(format!("(not made: {})", call(state.call()))) } else { None };
+    let (title, when) = if is_crash {
+        ("The last calls before the crash", "as the crash left it")
+    } else {
+        ("The last calls of the run", "at the end of the run")
     };
-    let history =
-        fs::read_to_string(folder.file("history.jsonl")).context("failed to read the history of a crash state")?;
-    let (count, writes) = acknowledged(&history);
+    section(&mut text, title, calls[calls.len().saturating_sub(CALLS)..].iter().map(call).chain(prevented));
+    section(&mut text, "What each file kept", losses(&ops).into_iter());
+    let (count, writes) = acknowledged(&ops);
     let some = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
     section(
         &mut text,
         &format!("The acknowledged writes{some}"),
         writes.into_iter().chain((count == 0).then(|| "none".to_owned())),
     );
+    section(&mut text, "The lost or damaged writes", lost_writes(trial).into_iter());
     let logs = folder.file("nodes");
     let is_of_store =
         |name: &String| name.ends_with(".stderr") || name.ends_with(".log") && !name.contains(".prepare-");
@@ -79,6 +72,51 @@ pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause
     folder.write(ACCOUNT, text.as_bytes())
 }
 
+/// The files before the recovery that failed, the calls until then, and whether there was a crash at all.
+fn crash<'a>(suspect: &'a Suspect, trial: &'a Trial<'_>) -> (&'a DiskState, &'a [RecordedCall], bool) {
+    let recorded = match (suspect, &trial.recorded) {
+        // A real kill has left the mapped pages too.
+        (Suspect::State(state), Some(recorded)) if state.is_approximate() => recorded,
+        (Suspect::State(state), _) => return (&state.disk, state.calls(), true),
+        (Suspect::Recording(recording, _), recorded) => recorded.as_ref().unwrap_or(&recording.recorded),
+    };
+    let (restarts, calls) = (&recorded.points.restarts, &recorded.points.calls);
+    // After an error, the damage is older than the restarts that follow without a request between them.
+    let is_retried = matches!(suspect, Suspect::Recording(recording, None) if recording.lineage.error().is_some());
+    let last =
+        restarts.last().map(|last| restarts.iter().find(|of| is_retried && of.sent == last.sent).unwrap_or(last));
+    last.map_or((&recorded.disk, calls, false), |restart| {
+        (&restart.disk, &calls[..restart.calls.min(calls.len())], true)
+    })
+}
+
+/// What each crash in a history has taken from the files.
+fn losses(ops: &[Value]) -> Vec<String> {
+    let is_crash = |op: &&Value| {
+        op["process"] == "nemesis"
+            && op["type"] != "invoke"
+            && (op["value"]["kills"].as_u64() > Some(0) || op["f"] == "kill" && op["value"]["id"].is_u64())
+    };
+    let (crashes, mut lines) = (Vec::from_iter(ops.iter().filter(is_crash)), Vec::new());
+    for (op, nth) in crashes.iter().zip(1..) {
+        let lost = op["value"]["files"].as_array().map_or(&[][..], Vec::as_slice);
+        let all = lost.iter().map(file).chain(lost.is_empty().then(|| "all that was written to it".to_owned()));
+        lines.extend(all.map(|line| if crashes.len() > 1 { format!("crash {nth}: {line}") } else { line }));
+    }
+    lines
+}
+
+/// What the reads after the recovery have found wrong.
+fn lost_writes(trial: &Trial<'_>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (of, witness) in violations(&trial.execution.verdict) {
+        if !["recovers", "survives", TESTS_PASS].contains(&&*of.property) && !lines.contains(&witness.sentence) {
+            lines.push(witness.sentence.clone());
+        }
+    }
+    lines
+}
+
 fn section(text: &mut String, title: &str, lines: impl Iterator<Item = String>) {
     let lines: String =
         lines.map(|line| format!("  {}\n", clipped(&harmless(&line).replace('\n', " "), WIDTH))).collect();
@@ -92,13 +130,15 @@ fn fault(Fault { on, fault, .. }: &Fault) -> String {
         Kind::CrashAtIo { at, .. } => Some(at),
         _ => on.as_ref().and_then(|aim| aim.at.as_ref()),
     };
-    let at = at.map(|at| format!("{} number {} of {}", at.call.name(), at.nth, at.file.as_deref().unwrap_or_default()));
+    let at =
+        at.map(|at| format!("{} number {} of {}", at.call.name(), at.nth, at.file.as_deref().unwrap_or("any file")));
     let what = match fault {
         Kind::DiskFull { .. } => "ENOSPC for",
         Kind::FsyncError { .. } => "EIO for",
         Kind::CrashAtIo { crash: Crash::Kill, .. } => "a kill just before",
         Kind::CrashAtIo { .. } => "a power failure just before",
         Kind::Kill { .. } => "a kill",
+        Kind::Shutdown { .. } => "the store is closed",
         _ => "a power failure",
     };
     format!("{what} {}", at.unwrap_or("after the load".to_owned()))
@@ -108,7 +148,7 @@ fn call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall) -> Stri
     match (call, old_path) {
         (_, Some(old)) => format!("rename {old} to {path}"),
         (Call::Truncate, _) => format!("truncate {path} to {}", counted(bytes.end, "byte", "bytes")),
-        (Call::Write | Call::Allocate, _) => {
+        (Call::Write | Call::Allocate | Call::Punch, _) => {
             format!("{} {path}, {} at {}", call.name(), counted(bytes.end - bytes.start, "byte", "bytes"), bytes.start)
         }
         _ => format!("{} {path}", call.name()),
@@ -130,8 +170,7 @@ fn file(lost: &Value) -> String {
 }
 
 /// How many writes were acknowledged before the last crash, and the last ones.
-fn acknowledged(history: &str) -> (usize, Vec<String>) {
-    let ops = Vec::from_iter(history.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()));
+fn acknowledged(ops: &[Value]) -> (usize, Vec<String>) {
     let crash = ops.iter().rposition(|op| op["f"] == "exit").unwrap_or(ops.len());
     let is_write = |op: &&Value| op["process"].is_u64() && op["type"] == "ok" && !READS.iter().any(|f| op["f"] == *f);
     let writes = Vec::from_iter(ops[..crash].iter().filter(is_write));

@@ -1,20 +1,26 @@
 //! What the threads of an exploration do next: mostly try states, and now and then make a new recording.
 
-use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet};
 
-use temblor_workloads::faults::name_of;
-use temblor_workloads::plan::{Crash, Kind};
+use temblor_workloads::plan::Crash;
 
 use super::counts::Explored;
+use super::errors::{Errors, Item};
 use super::frontier::{Draw, Frontier};
-use super::plans::{DEPTH_MAX, Lineage};
-use super::states::{Recording, State};
+use super::plans::DEPTH_MAX;
+use super::states::State;
 use super::ways::Ways;
-use crate::testbed::disk::served::{Digest, Period, Progress};
+use crate::testbed::disk::served::{Digest, Period};
 
-/// While states are left, so many are reopened between two recordings of the first start, from a state, and with an error.
-const PAUSES: [u64; 3] = [200, 20, 4];
+/// About how long an ordinary start of a store takes, and one by a shortcut, in ms.
+pub(super) const START_MS: u64 = 100;
+pub(super) const SHORTCUT_MS: u64 = 5;
+/// While states are left, they get about this time between two recordings of the first start, from a state, and with an error, in ms.
+const PAUSES: [u64; 3] = [20_000, 2_500, 400];
+/// The same before the long recording, and before the first few from a state.
+const FIRST_PAUSES: [u64; 2] = [3_000, 600];
+/// So many states count as ordinary starts, so that even a short exploration has recordings of each sort.
+const EARLY: u64 = 100;
 
 /// The state that those threads share.
 #[derive(Debug, Default)]
@@ -29,13 +35,14 @@ pub(super) struct Agenda {
     begun: u64,
     firsts: u64,
     pub under_way: usize,
-    /// For each of the [`PAUSES`], how many states had been reopened at its beginning.
+    /// The time of all states so far, and the same when each of the [`PAUSES`] began, in ms.
+    spent: u64,
     paused_at: [u64; 3],
     /// The state from which the next recording goes on.
     base: Option<State>,
-    /// The errors that have yet to be injected, and the kinds of call that have had theirs.
-    errors: VecDeque<(Lineage, Progress)>,
-    failed_calls: HashSet<(Period, String, &'static str)>,
+    pub errors: Errors,
+    /// How many recordings from the first start have had each kind of file.
+    pub first_starts_with: HashMap<String, u32>,
     /// The states of the first start, which all recordings have in common.
     unused: HashSet<(Digest, bool)>,
     /// Half the digest of each state that was counted, and whether it lacked data.
@@ -57,44 +64,44 @@ pub(super) enum Source {
     /// With the first start, as the one with this number among those.
     First(u64),
     After(Box<State>),
-    /// With the first start, and an error when it has got so far.
-    Error(Lineage, Progress),
+    Error(Box<Item>),
 }
 
 impl Agenda {
     /// `None` if it has to wait for a recording.
-    pub fn next(&mut self) -> Option<Task> {
+    pub fn next(&mut self, ways: Ways) -> Option<Task> {
         if let Some(state) = self.again.pop() {
             return Some(Task::Reopen(Box::new(state)));
         }
         let is_idle = self.frontier.is_empty();
-        let has_sources = [true, self.base.is_some(), !self.errors.is_empty()];
-        let waited = |at: &usize| (self.total.reopened - self.paused_at[*at]) as f64 / PAUSES[*at] as f64;
-        let sources = (0..PAUSES.len()).filter(|at| has_sources[*at] && (is_idle || waited(at) >= 1.0));
+        let pauses = [
+            Some(if self.firsts == 1 { FIRST_PAUSES[0] } else { PAUSES[0] }),
+            self.base
+                .as_ref()
+                .map(|_| if self.total.deeper < 4 && self.total.reopened < 20 { FIRST_PAUSES[1] } else { PAUSES[1] }),
+            self.errors.is_urgent().map(|is_urgent| PAUSES[2] >> (u32::from(is_urgent) + u32::from(ways.only_errors))),
+        ];
+        let waits = (0..pauses.len())
+            .filter_map(|at| Some((at, self.spent.saturating_sub(self.paused_at[at]) as f64 / pauses[at]? as f64)));
+        let due = waits.filter(|(_, waited)| is_idle || *waited >= 1.0).max_by(|one, other| one.1.total_cmp(&other.1));
         // The first recording has to show that the system starts at all.
-        let has_room = self.under_way == 0 || self.total.recordings > 0 && (is_idle || self.under_way < 2);
-        let Some(at) = sources.max_by(|one, other| waited(one).total_cmp(&waited(other))).filter(|_| has_room) else {
+        let Some((at, _)) = due.filter(|_| self.under_way == 0 || self.total.recordings > 0) else {
             return self.frontier.next().map(Task::Draw);
         };
-        (self.paused_at[at], self.under_way, self.begun) = (self.total.reopened, self.under_way + 1, self.begun + 1);
+        self.spent += START_MS * u64::from(is_idle);
+        (self.paused_at[at], self.under_way, self.begun) = (self.spent, self.under_way + 1, self.begun + 1);
         self.firsts += u64::from(at == 0);
         let source = match at {
             0 => Source::First(self.firsts - 1),
             1 => Source::After(Box::new(self.base.take()?)),
-            _ => self.errors.pop_front().map(|(lineage, progress)| Source::Error(lineage, progress))?,
+            _ => {
+                let item = self.errors.next()?;
+                // It has to make all requests before its call again.
+                self.paused_at[at] += SHORTCUT_MS * item.progress.sent.saturating_sub(20) as u64;
+                Source::Error(Box::new(item))
+            }
         };
         Some(Task::Record(self.begun - 1, source))
-    }
-
-    /// Plans an error for each kind of call that is new in a recording of the first start.
-    pub fn plan_errors(&mut self, recording: &Arc<Recording>, ways: Ways) {
-        let Recording { lineage, recorded, .. } = &**recording;
-        for call in recorded.points.calls.iter().filter(|_| lineage.faults.is_empty()) {
-            let Some(period) = call.progress.period else { continue };
-            let is_new = |error: &Kind| self.failed_calls.insert((period, call.label(), name_of(error)));
-            let errors = ways.errors(call, lineage.name()).into_iter().filter(is_new);
-            self.errors.extend(errors.map(|error| (lineage.with_error(call, error), call.progress)));
-        }
     }
 
     /// Whether another recording has had this state of the first start.
@@ -102,8 +109,9 @@ impl Agenda {
         state.call().progress.period == Some(Period::FirstStart) && !self.unused.insert((digest, state.is_kill()))
     }
 
-    /// Counts a state that is about to be judged.
-    pub fn count(&mut self, state: &State, digest: Digest, counts: &mut Explored) {
+    /// Counts a state that is about to be judged, at this cost.
+    pub fn count(&mut self, state: &State, digest: Digest, cost: u64, counts: &mut Explored) {
+        self.spent += if self.total.reopened < EARLY { START_MS } else { cost };
         let (key, is_lossy) =
             (u128::from_le_bytes(*digest.first_chunk().expect("it is longer")), !state.lost.is_empty());
         let (is_new, lacked_data) = (!self.counted.contains_key(&key), self.counted.entry(key).or_default());
@@ -112,14 +120,17 @@ impl Agenda {
         counts.in_first_start += u64::from(is_new && state.call().progress.period == Some(Period::FirstStart));
         counts.deeper += u64::from(is_new && !state.recording.lineage.faults.is_empty());
         counts.reopened += 1;
-        *counts.faults.entry(if state.is_kill() { "kill" } else { "power-failure" }.to_owned()).or_default() += 1;
+        *counts.faults.entry(state.fault().to_owned()).or_default() += 1;
     }
 
     /// Offers a state that has held for the next recording. Torn ones leave most to recover, and kills leave data that is still unsynced.
     pub fn offer(&mut self, state: &State) {
         let is_torn = !state.lost.is_empty() && state.crash != Crash::PowerFailure { keep_ppm: 0 };
         let is_better = is_torn || state.is_kill() && self.total.reopened.is_multiple_of(2);
-        if state.recording.lineage.faults.len() < DEPTH_MAX && (self.base.is_none() || is_better) {
+        if state.recording.lineage.faults.len() < DEPTH_MAX
+            && state.period() != Period::Closing
+            && (self.base.is_none() || is_better)
+        {
             self.base = Some(state.clone());
         }
     }

@@ -4,6 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::runner::worklist::Outcome;
+use crate::testbed::disk::served::Period;
+
+/// The most kinds of file that are named.
+const FILES_MAX: usize = 200;
+
 /// Those counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -33,6 +39,24 @@ pub(crate) struct Explored {
     pub unconfirmed: u64,
     /// The runs without a verdict.
     pub undecided: u64,
+    /// The states that were judged by a shortcut, and those of them whose replies were known.
+    pub shortcuts: u64,
+    pub cached: u64,
+    /// The most requests of a recording, and the most data on its disk, in bytes.
+    pub most_requests: u64,
+    pub most_bytes: u64,
+    /// The recordings that closed the store, and those with too many points to keep all.
+    pub closed: u64,
+    pub thinned: u64,
+    /// The calls that each kind of file has got.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub files: BTreeMap<String, BTreeSet<String>>,
+    /// The faults that were neither claimed nor named.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub left_out: BTreeSet<String>,
+    /// By what the store was doing, and by fault.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub items: BTreeMap<String, BTreeMap<String, Items>>,
     /// How often each cause of failures was met.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, u64>,
@@ -41,7 +65,42 @@ pub(crate) struct Explored {
     pub cause: Option<String>,
 }
 
+/// The points or calls for one fault in one period.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Items {
+    /// How many there are, and how many have had a turn.
+    pub listed: u64,
+    pub tried: u64,
+    /// The outcomes of their runs. A point can have many states.
+    pub held: u64,
+    pub failed: u64,
+    pub not_met: u64,
+}
+
+impl Items {
+    pub fn count(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Held => self.held += 1,
+            Outcome::Failed => self.failed += 1,
+            Outcome::NotMet => self.not_met += 1,
+            Outcome::NotTried => {}
+        }
+    }
+
+    fn add(&mut self, other: Self) {
+        let sums = [&mut self.listed, &mut self.tried, &mut self.held, &mut self.failed, &mut self.not_met];
+        for (sum, count) in sums.into_iter().zip([other.listed, other.tried, other.held, other.failed, other.not_met]) {
+            *sum = sum.saturating_add(count);
+        }
+    }
+}
+
 impl Explored {
+    pub fn items_of(&mut self, period: Period, fault: &str) -> &mut Items {
+        self.items.entry(period.in_words().to_owned()).or_default().entry(fault.to_owned()).or_default()
+    }
+
     /// Adds the counts of another part.
     pub fn add(&mut self, other: &Self) {
         let known = other.kind_hashes.iter().filter(|hash| !self.kind_hashes.insert(**hash)).count() as u64;
@@ -58,8 +117,24 @@ impl Explored {
             (&mut self.stopped, other.stopped),
             (&mut self.unconfirmed, other.unconfirmed),
             (&mut self.undecided, other.undecided),
+            (&mut self.shortcuts, other.shortcuts),
+            (&mut self.cached, other.cached),
+            (&mut self.closed, other.closed),
+            (&mut self.thinned, other.thinned),
         ] {
             *sum = sum.saturating_add(count);
+        }
+        (self.most_requests, self.most_bytes) =
+            (self.most_requests.max(other.most_requests), self.most_bytes.max(other.most_bytes));
+        self.left_out.extend(other.left_out.iter().cloned());
+        for (file, calls) in &other.files {
+            if self.files.len() < FILES_MAX || self.files.contains_key(file) {
+                self.files.entry(file.clone()).or_default().extend(calls.iter().cloned());
+            }
+        }
+        for (period, faults) in &other.items {
+            let own = self.items.entry(period.clone()).or_default();
+            faults.iter().for_each(|(fault, items)| own.entry(fault.clone()).or_default().add(*items));
         }
         add_all(&mut self.faults, &other.faults);
         add_all(&mut self.failures, &other.failures);

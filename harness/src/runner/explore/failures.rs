@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use temblor_workloads::plan::Crash;
 
+use super::confirmation::{REFUTATIONS, RealKills};
 use super::counts::{Explored, add_all};
+use super::plans::Lineage;
 use super::states::{Recording, State};
-use super::trials::{Cause, Finding, Trial};
+use super::trials::{Cause, Finding, Trial, has_held};
 use super::ways::power;
 use super::{Kept, Worker, account};
-use crate::executor::processes::Continuation;
 use crate::run::inputs::Input;
+use crate::runner::worklist::Outcome;
 use crate::store::ranking::violations;
 
 /// The most states, and the longest time, for a smaller example.
@@ -21,8 +23,6 @@ const SMALLER_TRIES: usize = 40;
 const SMALLER_TIME: Duration = Duration::from_secs(4);
 /// The most causes with one property and shape. A store may quote its data in an error.
 const ALIKE_MAX: usize = 6;
-/// How often real kills have to refute a failure until it is no longer tried.
-const REFUTATIONS: u32 = 3;
 /// The most runs without a verdict that are kept.
 const UNDECIDED_MAX: u32 = 3;
 
@@ -31,6 +31,10 @@ const UNDECIDED_MAX: u32 = 3;
 pub(super) struct Causes {
     known: BTreeMap<String, Known>,
     undecided: u32,
+    /// How many real kills have held, by failure and kind of call.
+    refutations: BTreeMap<String, u32>,
+    /// Why writes were lost, by the kind of the point and what its files lost.
+    pub blames: BTreeMap<String, Option<String>>,
 }
 
 #[derive(Debug, Default)]
@@ -39,7 +43,6 @@ struct Known {
     size: Option<usize>,
     /// While a thread examines it: the states that have shown it meanwhile.
     waiting: Option<Vec<State>>,
-    refuted: u32,
 }
 
 /// What a run has tried.
@@ -60,6 +63,14 @@ pub(super) fn comes_after_points(trial: &Trial<'_>, Recording { recorded, .. }: 
     ends.all(|end_ns| end_ns > last_ns)
 }
 
+/// A failure with the kind of call at which real kills have to refute it.
+fn doubt(suspect: &Suspect, trial: &Trial<'_>) -> String {
+    let name = if let Finding::Failed(cause) = &trial.finding { &*cause.name } else { "" };
+    let call =
+        suspect.state().map(|state| format!("{} while the store {}", state.call().label(), state.period().in_words()));
+    format!("{name} after a crash before {}", call.unwrap_or_default())
+}
+
 impl Suspect {
     fn size(&self) -> usize {
         match self {
@@ -69,7 +80,23 @@ impl Suspect {
         }
     }
 
-    fn is_approximate(&self) -> bool {
+    /// The last crash that was not real.
+    pub fn state(&self) -> Option<&State> {
+        match self {
+            Self::State(state) => Some(state),
+            Self::Recording(_, base) => base.as_deref(),
+        }
+    }
+
+    /// Its faults at calls.
+    pub fn lineage(&self) -> Lineage {
+        match self {
+            Self::State(state) => state.lineage(),
+            Self::Recording(recording, _) => recording.lineage.clone(),
+        }
+    }
+
+    pub fn is_approximate(&self) -> bool {
         match self {
             Self::Recording(recording, _) => recording.is_approximate,
             Self::State(state) => state.is_approximate(),
@@ -79,25 +106,24 @@ impl Suspect {
 
 impl<'w> Worker<'w, '_> {
     /// Draws the conclusions from a hasty run.
-    pub(super) fn follow_up(&mut self, suspect: Suspect, trial: Trial<'w>) -> Result<()> {
-        let trial = match &trial.finding {
-            Finding::Undecided(_)
-                if !trial.execution.verdict.never_started() && self.causes().undecided < UNDECIDED_MAX =>
-            {
-                self.patiently(&suspect, &trial)?
-            }
-            _ => trial,
-        };
+    pub(super) fn follow_up(&mut self, suspect: Suspect, trial: Trial<'w>) -> Result<Outcome> {
+        let is_open = matches!(trial.finding, Finding::Undecided(_))
+            && !trial.execution.verdict.never_started()
+            && self.causes().undecided < UNDECIDED_MAX;
+        let trial = if is_open { self.patiently(&suspect, trial.plan.clone())? } else { trial };
         match trial.finding.clone() {
             Finding::Failed(cause) => self.examine(suspect, trial, cause),
-            _ => self.conclude(&suspect, trial),
+            finding => self.conclude(&suspect, trial, finding),
         }
     }
 
     /// Counts a run without a failure, and keeps it if it has no verdict.
-    fn conclude(&mut self, suspect: &Suspect, trial: Trial<'w>) -> Result<()> {
-        match trial.finding.clone() {
-            Finding::Held => self.count_chances(&trial.execution.verdict),
+    fn conclude(&mut self, suspect: &Suspect, trial: Trial<'w>, finding: Finding) -> Result<Outcome> {
+        match finding {
+            Finding::Held => {
+                self.count_chances(&trial.execution.verdict);
+                return Ok(Outcome::Held);
+            }
             Finding::Stopped => self.count(&Explored { stopped: 1, ..Explored::default() }),
             Finding::Undecided(why) => {
                 self.count(&Explored { undecided: 1, ..Explored::default() });
@@ -108,79 +134,115 @@ impl<'w> Worker<'w, '_> {
                     self.keep(suspect, trial, Err(why))?;
                 }
             }
-            Finding::Failed(_) | Finding::Aborted => {}
+            Finding::Failed(_) | Finding::Aborted => return Ok(Outcome::NotTried),
         }
-        Ok(())
+        Ok(Outcome::NotMet)
     }
 
-    fn examine(&mut self, suspect: Suspect, trial: Trial<'w>, mut cause: Cause) -> Result<()> {
+    fn examine(&mut self, suspect: Suspect, trial: Trial<'w>, cause: Cause) -> Result<Outcome> {
+        if suspect.is_approximate() && self.missing_refutations(&suspect, &trial) == 0 {
+            return Ok(self.dismiss());
+        }
+        let cause = self.blamed(&suspect, &trial.plan, cause)?;
         let mut causes = self.causes();
-        cause.name = causes.name_for(&cause.name);
         let known = causes.known.entry(cause.name.clone()).or_default();
-        let is_refuted = suspect.is_approximate() && known.refuted >= REFUTATIONS;
         match (&mut known.waiting, known.size, suspect) {
-            (_, None, _) if is_refuted => {
-                drop(causes);
-                self.count(&Explored { unconfirmed: 1, ..Explored::default() });
+            (Some(waiting), None, Suspect::State(state)) => {
+                waiting.push(*state);
+                Ok(Outcome::NotTried)
             }
-            (Some(waiting), None, Suspect::State(state)) => waiting.push(*state),
-            (waiting, Some(size), suspect) if waiting.is_some() || 2 * suspect.size() >= size || is_refuted => {
+            (waiting, Some(size), suspect) if waiting.is_some() || 2 * suspect.size() >= size => {
                 drop(causes);
                 self.count_failure(&cause);
+                Ok(Outcome::Failed)
             }
             (waiting, _, suspect) => {
                 waiting.get_or_insert_default();
                 drop(causes);
-                let size = self.establish(suspect, trial, &cause);
+                let outcome = self.establish(suspect, trial, &cause);
                 let mut causes = self.causes();
                 let known = causes.known.get_mut(&cause.name).expect("it was entered");
-                known.size = known.size.into_iter().chain(size.as_ref().ok().copied().flatten()).min();
                 let (waiting, is_real) = (known.waiting.take().unwrap_or_default(), known.size.is_some());
                 drop(causes);
-                match is_real {
-                    true => waiting.iter().for_each(|_| self.count_failure(&cause)),
-                    false => self.explorer.agenda().again.extend(waiting),
+                for state in waiting {
+                    if !is_real {
+                        self.explorer.agenda().again.push(state);
+                        continue;
+                    }
+                    self.part.counts.items_of(state.period(), state.fault()).count(Outcome::Failed);
+                    self.count_failure(&cause);
                 }
-                size?;
+                outcome
             }
         }
-        Ok(())
     }
 
-    /// Keeps the smallest example of a failure that stands. Returns its size, if it has this cause.
-    fn establish(&mut self, suspect: Suspect, trial: Trial<'w>, cause: &Cause) -> Result<Option<usize>> {
-        let smaller = self.smaller(&suspect, cause)?;
-        let mut refuted = None;
-        for (suspect, trial) in smaller.into_iter().chain([(suspect, trial)]) {
-            let is_proven =
-                matches!(&trial.finding, Finding::Failed(cause) if cause.is_proven) && !suspect.is_approximate();
-            let trial = if is_proven { trial } else { self.patiently(&suspect, &trial)? };
-            let Finding::Failed(mut found) = trial.finding.clone() else {
-                refuted = Some((suspect, trial));
-                continue;
-            };
-            // With patience it may fail in another way, which has to be reported unless it is known.
-            let mut causes = self.causes();
-            found.name = causes.name_for(&found.name);
-            let known = causes.known.entry(found.name.clone()).or_default();
-            let is_news =
-                found.name == cause.name || known.size.replace(known.size.unwrap_or(suspect.size())).is_none();
-            drop(causes);
-            self.count_failure(&found);
-            let size = (found.name == cause.name).then(|| suspect.size());
-            return if is_news { self.keep(&suspect, trial, Ok(found)).map(|()| size) } else { Ok(size) };
+    /// Confirms a failure, and keeps its smallest example.
+    fn establish(&mut self, suspect: Suspect, trial: Trial<'w>, cause: &Cause) -> Result<Outcome> {
+        let is_doubtful = suspect.is_approximate() && !self.causes().refutations.is_empty();
+        if let Some((smaller, trial)) = if is_doubtful { None } else { self.smaller(&suspect, cause)? }
+            && let Some((trial, Finding::Failed(found))) = self.confirm(&smaller, trial)?
+        {
+            return self.report(&smaller, trial, found, cause);
         }
-        let (suspect, trial) = refuted.expect("there was an example");
-        if suspect.is_approximate() && trial.finding != Finding::Aborted {
-            self.causes().known.entry(cause.name.clone()).or_default().refuted += 1;
-            self.count(&Explored { unconfirmed: 1, ..Explored::default() });
-            return Ok(None);
+        match self.confirm(&suspect, trial)? {
+            Some((trial, Finding::Failed(found))) => self.report(&suspect, trial, found, cause),
+            Some((trial, finding)) => self.conclude(&suspect, trial, finding),
+            None => Ok(self.dismiss()),
         }
-        self.conclude(&suspect, trial).map(|()| None)
+    }
+
+    /// The run that decides about a failure, and what it shows; `None` if real kills have refuted it.
+    fn confirm(&self, suspect: &Suspect, mut trial: Trial<'w>) -> Result<Option<(Trial<'w>, Finding)>> {
+        if suspect.is_approximate() {
+            match self.with_real_kills(suspect, &trial.plan, self.missing_refutations(suspect, &trial).max(1))? {
+                RealKills::Failed(real) => trial = *real,
+                RealKills::Held(_) if self.interrupts.count() > 0 => return Ok(Some((trial, Finding::Aborted))),
+                RealKills::Held(count) => {
+                    let doubt = doubt(suspect, &trial);
+                    let why = format!(
+                        "{doubt}; that may only be for lack of mapped pages, but no real kill came at such a call to decide it"
+                    );
+                    let sum = *self.causes().refutations.entry(doubt).and_modify(|sum| *sum += count).or_insert(count);
+                    return Ok((sum == 0).then_some((trial, Finding::Undecided(why))));
+                }
+            }
+        } else if !matches!(&trial.finding, Finding::Failed(cause) if cause.is_proven) {
+            trial = self.patiently(suspect, trial.plan.clone())?;
+        }
+        let finding = trial.finding.clone();
+        Ok(Some((trial, finding)))
+    }
+
+    /// How many real kills have yet to hold until such a failure is dismissed.
+    fn missing_refutations(&self, suspect: &Suspect, trial: &Trial<'_>) -> u32 {
+        let wanted = if self.is_late { 1 } else { REFUTATIONS };
+        wanted.saturating_sub(self.causes().refutations.get(&doubt(suspect, trial)).copied().unwrap_or(0))
+    }
+
+    fn dismiss(&mut self) -> Outcome {
+        self.count(&Explored { unconfirmed: 1, ..Explored::default() });
+        Outcome::NotMet
+    }
+
+    /// Counts a confirmed failure. It may differ from the suspected one, and is then kept unless it is known.
+    fn report(&mut self, suspect: &Suspect, trial: Trial<'w>, found: Cause, suspected: &Cause) -> Result<Outcome> {
+        let found = self.blamed(suspect, &trial.plan, found)?;
+        let mut causes = self.causes();
+        let known = causes.known.entry(found.name.clone()).or_default();
+        let is_news = known.size.is_none_or(|size| found.name == suspected.name && suspect.size() < size);
+        known.size = if is_news { Some(suspect.size()) } else { known.size };
+        drop(causes);
+        self.count_failure(&found);
+        if is_news {
+            let trial = if found.violation.is_some() { self.replayable(suspect, trial)? } else { trial };
+            self.keep(suspect, trial, Ok(found))?;
+        }
+        Ok(Outcome::Failed)
     }
 
     /// An earlier or a simpler state of the same recording with the same failure.
-    fn smaller(&self, suspect: &Suspect, cause: &Cause) -> Result<Option<(Suspect, Trial<'w>)>> {
+    fn smaller(&mut self, suspect: &Suspect, cause: &Cause) -> Result<Option<(Suspect, Trial<'w>)>> {
         let (recording, state) = match suspect {
             Suspect::State(state) => (&state.recording, Some(&**state)),
             Suspect::Recording(recording, _) => (recording, None),
@@ -201,27 +263,21 @@ impl<'w> Worker<'w, '_> {
         let mut seen = HashSet::new();
         let states = all.map(|(at, (crash, draw))| State::new(recording, at, crash, draw));
         let states = states.filter(|of| seen.insert((of.disk.digest(), of.is_kill(), of.call().progress.ended)));
-        for state in
-            states.take(SMALLER_TRIES).take_while(|_| begun.elapsed() < SMALLER_TIME && self.interrupts.count() == 0)
-        {
-            let trial = self.try_state(&state, true)?;
-            if matches!(&trial.finding, Finding::Failed(its) if its.name == cause.name) {
-                return Ok(Some((Suspect::State(Box::new(state)), trial)));
+        for state in states.take(SMALLER_TRIES) {
+            if begun.elapsed() > SMALLER_TIME || self.interrupts.count() > 0 {
+                break;
+            }
+            if self.by_shortcut(&state)?.is_some_and(|(verdict, _)| has_held(&verdict)) {
+                continue;
+            }
+            let (trial, smaller) = (self.try_state(&state)?, Suspect::State(Box::new(state)));
+            if let Finding::Failed(its) = &trial.finding
+                && self.blamed(&smaller, &trial.plan, its.clone())?.name == cause.name
+            {
+                return Ok(Some((smaller, trial)));
             }
         }
         Ok(None)
-    }
-
-    /// Makes a run again with the times of an ordinary one. If its state may lack pages, its whole plan runs, with real kills.
-    fn patiently(&self, suspect: &Suspect, trial: &Trial<'_>) -> Result<Trial<'w>> {
-        let (lineage, state) = match suspect {
-            Suspect::State(state) => (&state.recording.lineage, Some(state)),
-            Suspect::Recording(recording, base) => (&recording.lineage, base.as_ref()),
-        };
-        let past = state.filter(|_| !suspect.is_approximate()).map(|state| state.past());
-        let continuation =
-            Continuation { node: lineage.node, past, hasty_ready_us: None, records: true, recorded: None };
-        self.explorer.trials.run(trial.plan.clone(), continuation, self.interrupts)
     }
 
     fn count_failure(&mut self, cause: &Cause) {
@@ -237,14 +293,24 @@ impl<'w> Worker<'w, '_> {
         Ok(())
     }
 
-    fn causes(&self) -> MutexGuard<'w, Causes> {
+    pub(super) fn causes(&self) -> MutexGuard<'w, Causes> {
         self.explorer.causes.lock().expect("a panic ends the process")
     }
 }
 
 impl Causes {
+    /// Whether a known cause has this blame.
+    pub fn has_blame(&self, blame: &str) -> bool {
+        self.known.keys().any(|name| name.ends_with(blame))
+    }
+
+    /// A confirmed cause with this name and any blame.
+    pub fn first_like(&self, name: &str) -> Option<String> {
+        self.known.iter().find(|(its, known)| its.starts_with(name) && known.size.is_some()).map(|(its, _)| its.clone())
+    }
+
     /// The name under which a cause is counted.
-    fn name_for(&self, name: &str) -> String {
+    pub fn name_for(&self, name: &str) -> String {
         let (kind, _) = name.split_once(": ").filter(|(kind, _)| *kind != "expected").unwrap_or((name, ""));
         let alike = self.known.keys().filter(|known| known.starts_with(kind)).count();
         if alike < ALIKE_MAX || self.known.contains_key(name) { name.to_owned() } else { kind.to_owned() }

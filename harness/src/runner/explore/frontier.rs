@@ -1,5 +1,5 @@
 //! The points that have states left, and which comes next: in the period that is furthest behind its share, one of the kind that has had
-//! the fewest states.
+//! the least time, from the recording that has had the least time for that kind.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -37,9 +37,16 @@ struct Open {
 #[derive(Debug)]
 struct Kind {
     period: Period,
-    states: u64,
-    /// The next draw of each point, with its recording. Of equal states the latest has to keep most, so it comes first.
-    points: BTreeSet<(u32, u64, Reverse<usize>)>,
+    spent: u64,
+    recordings: BTreeMap<u64, Queue>,
+}
+
+/// The points of one kind in one recording.
+#[derive(Debug, Default)]
+struct Queue {
+    spent: u64,
+    /// The next draw of each. Of equal states the latest has to keep most, so it comes first.
+    points: BTreeSet<(u32, Reverse<usize>)>,
 }
 
 /// A point and its next draw.
@@ -67,9 +74,9 @@ impl Frontier {
         let hashes = unknown.map(|point| temblor_workloads::chance::of_bytes(point.kind.as_bytes()) as u32).collect();
         for (at, point) in points.iter().enumerate() {
             let period = recording.recorded.points.calls[point.call].progress.period.expect("a point has one");
-            let new = || Kind { period, states: 0, points: BTreeSet::new() };
+            let new = || Kind { period, spent: 0, recordings: BTreeMap::new() };
             let kind = self.kinds.entry(Arc::clone(&point.kind)).or_insert_with(new);
-            kind.points.insert((0, recording.number, Reverse(at)));
+            kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
         }
         if !points.is_empty() {
             let (left, misses) = (points.len(), vec![0; points.len()]);
@@ -80,10 +87,14 @@ impl Frontier {
             self.open.insert(recording.number, Open { recording: Arc::clone(recording), left, misses, seen });
         }
         while let Some(number) = self.surplus(memory_max) {
-            self.open.remove(&number);
-            self.kinds.values_mut().for_each(|kind| kind.points.retain(|(_, its, _)| *its != number));
+            self.remove(number);
         }
         hashes
+    }
+
+    fn remove(&mut self, number: u64) {
+        self.open.remove(&number);
+        self.kinds.values_mut().for_each(|kind| _ = kind.recordings.remove(&number));
     }
 
     pub fn is_empty(&self) -> bool {
@@ -92,14 +103,17 @@ impl Frontier {
 
     /// Takes a point out, until its draw has been [judged](Frontier::admit).
     pub fn next(&mut self) -> Option<Draw> {
-        let kinds = self.kinds.values_mut().filter(|kind| !kind.points.is_empty());
-        let kind = kinds.min_by_key(|kind| (self.spent.get(&kind.period).copied().unwrap_or(0), kind.states))?;
-        let (number, recording, Reverse(point)) = kind.points.pop_first()?;
-        Some(Draw { recording: Arc::clone(&self.open[&recording].recording), point, number })
+        let kinds =
+            self.kinds.values_mut().filter(|kind| kind.recordings.values().any(|queue| !queue.points.is_empty()));
+        let kind = kinds.min_by_key(|kind| (self.spent.get(&kind.period).copied().unwrap_or(0), kind.spent))?;
+        let (recording, queue) =
+            kind.recordings.iter_mut().filter(|(_, of)| !of.points.is_empty()).min_by_key(|(_, of)| of.spent)?;
+        let (number, Reverse(point)) = queue.points.pop_first()?;
+        Some(Draw { recording: Arc::clone(&self.open[recording].recording), point, number })
     }
 
-    /// Takes the state of a draw, and puts its point back if that may have more.
-    pub fn admit(&mut self, state: &State, digest: Digest, ways: Ways) -> Drawn {
+    /// Takes the state of a draw with its cost, and puts its point back if that may have more.
+    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, ways: Ways) -> Drawn {
         let Recording { number, recorded, .. } = &*state.recording;
         let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
         let (key, ended) = ((digest, state.is_kill()), state.call().progress.ended);
@@ -113,16 +127,20 @@ impl Frontier {
             misses => misses.saturating_add(1),
         };
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
-        kind.states += u64::from(is_new);
+        // Even a state that is known takes time to make.
+        let (queue, cost) =
+            (kind.recordings.entry(*number).or_default(), if is_new { cost } else { state.cost() / 16 });
+        (kind.spent, queue.spent) = (kind.spent + cost, queue.spent + cost);
         // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
-        let cost = if kind.period == Period::Service { 1 } else { 4 };
-        *self.spent.entry(kind.period).or_default() += cost * u64::from(is_new);
+        let weight = if kind.period == Period::Service { 1 } else { 4 };
+        *self.spent.entry(kind.period).or_default() += weight * cost;
         if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
-            kind.points.insert((state.draw + 1, *number, Reverse(state.point)));
+            queue.points.insert((state.draw + 1, Reverse(state.point)));
             return Drawn { is_new, has_exhausted: false };
         }
         open.left -= 1;
-        let is_over = open.left == 0 && self.open.remove(number).is_some();
+        let is_over = open.left == 0;
+        is_over.then(|| self.remove(*number));
         Drawn { is_new, has_exhausted: is_over && !recorded.points.is_thinned }
     }
 

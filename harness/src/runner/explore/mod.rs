@@ -5,10 +5,15 @@
 
 mod account;
 mod agenda;
+mod blame;
+mod confirmation;
 mod counts;
+mod errors;
 mod failures;
 mod frontier;
 mod plans;
+mod recordings;
+mod shortcuts;
 mod states;
 mod trials;
 mod ways;
@@ -16,44 +21,38 @@ mod ways;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::Result;
 use temblor_checkers::verdict::{Standing, Verdict};
-use temblor_workloads::chance::mix;
-use temblor_workloads::faults::name_of;
-use temblor_workloads::plan::{Kind, Plan, Profile};
+use temblor_workloads::plan::{Plan, Profile};
 use temblor_workloads::setting::Crashes;
 use temblor_workloads::validity::check_against;
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
-use crate::executor::processes::{Continuation, Interrupts};
+use crate::executor::processes::{Continuation, Interrupts, Shortcut};
 use crate::host::exit::usage;
+use crate::runner::worklist::Outcome;
+use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
-use crate::testbed::disk::served::LIMIT;
 pub(crate) use account::{ACCOUNT, DATA};
-use agenda::{Agenda, Source, Task};
-pub(crate) use counts::{Explored, add_all};
+use agenda::{Agenda, SHORTCUT_MS, START_MS, Task};
+pub(crate) use counts::{Explored, Items, add_all};
 use failures::{Causes, Suspect};
 use frontier::Draw;
 use plans::Lineage;
-use states::{Recording, State};
+use recordings::FIRSTS;
+use shortcuts::Shortcuts;
+use states::State;
 pub(crate) use trials::Cause;
-use trials::{Finding, Trial, Trials};
+use trials::{Finding, Trial, Trials, has_held};
 use ways::Ways;
 
-/// The operations and the clients of the recordings that begin with the first start, in turns. Short ones give small examples, long ones
-/// reach compactions, and one client makes a plan repeat itself.
-const FIRSTS: [(usize, u32); 7] = [(12, 1), (60, 1), (300, 1), (40, 4), (1_200, 1), (25, 1), (150, 4)];
-/// How long the operations of such a recording should take at most, in us.
-const RECORDING_US: u64 = 6_000_000;
 /// How long a store may take to open in a hasty run, in us, unless a recording has taken a tenth of that.
 const READY_US: u64 = 5_000_000;
-/// After so many recordings without a crash point, no later one will have any.
-const EMPTY_MAX: u64 = 3;
 /// How often a thread looks for work while the first recording is made.
 const PATIENCE: Duration = Duration::from_millis(5);
 
@@ -70,6 +69,8 @@ pub(crate) struct Store<'a> {
     pub profile: Option<Profile>,
     /// How many states are enough.
     pub states_max: Option<u64>,
+    /// Whether states may be reopened without an ordinary start.
+    pub shortcuts: bool,
 }
 
 /// One exploration, which threads share.
@@ -80,6 +81,7 @@ pub(crate) struct Explorer<'a> {
     seed: u64,
     agenda: Mutex<Agenda>,
     causes: Mutex<Causes>,
+    shortcuts: Shortcuts,
     /// The longest first start, and the time of an operation, in us.
     start_us: AtomicU64,
     operation_us: AtomicU64,
@@ -112,9 +114,18 @@ struct Worker<'w, 'a> {
     /// Where a run is kept.
     folder: &'w Path,
     part: Part,
+    /// Its reused machine, with the folder of that.
+    shortcut: Option<(Shortcut, RunFolder)>,
+    /// Whether its part should have ended.
+    is_late: bool,
 }
 
 impl Store<'_> {
+    /// Whether it lives in its adapter.
+    fn is_library(&self) -> bool {
+        self.system.setting(self.system.node_names(1)).features.roles[0].processes.is_empty()
+    }
+
     /// Checks that it can be explored.
     pub fn check(&self) -> Result<()> {
         let (system, name) = (self.system, self.system.name());
@@ -149,14 +160,29 @@ impl<'a> Explorer<'a> {
         let lineage = Lineage::draw(store.system, store.profile, FIRSTS[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, ways.last(0, lineage.name())), Executor::Processes)?;
         let (agenda, causes, start_us, operation_us) = Default::default();
-        Ok(Self { trials: Trials::new(store, scratch)?, ways, seed, agenda, causes, start_us, operation_us })
+        Ok(Self {
+            trials: Trials::new(store, scratch)?,
+            ways,
+            seed,
+            shortcuts: Shortcuts::of(&store),
+            agenda,
+            causes,
+            start_us,
+            operation_us,
+        })
     }
 
     /// Works until `is_enough` says so, or a run has to be kept. That gets this folder.
     pub fn work(&self, folder: &Path, interrupts: &Interrupts, is_enough: impl Fn(&Part) -> bool) -> Result<Part> {
-        let mut worker = Worker { explorer: self, interrupts, folder, part: Part::default() };
-        while worker.part.kept.is_none() && !is_enough(&worker.part) && !self.is_done() && interrupts.count() == 0 {
-            let task = self.agenda().next();
+        let mut worker =
+            Worker { explorer: self, interrupts, folder, part: Part::default(), shortcut: None, is_late: false };
+        while worker.part.kept.is_none() && !self.is_done() && interrupts.count() == 0 {
+            worker.is_late = is_enough(&worker.part);
+            // States that have failed are decided even when the time is up.
+            if worker.is_late && self.agenda().again.is_empty() {
+                break;
+            }
+            let task = self.agenda().next(self.ways);
             match task {
                 Some(Task::Draw(draw)) => worker.draw(&draw)?,
                 Some(Task::Reopen(state)) => worker.reopen(*state)?,
@@ -167,6 +193,10 @@ impl<'a> Explorer<'a> {
                 }
                 None => std::thread::sleep(PATIENCE),
             }
+        }
+        if let Some((shortcut, folder)) = worker.shortcut {
+            drop(shortcut);
+            self.trials.release(&folder);
         }
         Ok(worker.part)
     }
@@ -195,96 +225,52 @@ impl<'a> Explorer<'a> {
 
 impl<'w> Worker<'w, '_> {
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
-        let state = State::new(recording, *point, self.explorer.ways.crash(*point, *number), *number);
+        let ways = self.explorer.ways;
+        let state = State::new(recording, *point, ways.crash(*point, *number), *number);
         let (digest, mut counts) = (state.disk.digest(), Explored::default());
+        let cost = state.cost() + if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
         let mut agenda = self.explorer.agenda();
-        let drawn = agenda.frontier.admit(&state, digest, self.explorer.ways);
+        let drawn = agenda.frontier.admit(&state, digest, cost, ways);
         let is_new = drawn.is_new && !agenda.is_known(&state, digest);
-        is_new.then(|| agenda.count(&state, digest, &mut counts));
+        is_new.then(|| agenda.count(&state, digest, cost, &mut counts));
         drop(agenda);
+        if ways.is_first_of_its_kind(*point, *number) {
+            counts.items_of(state.period(), state.fault()).tried = 1;
+        }
         self.count(&Explored { exhausted: drawn.has_exhausted.into(), ..counts });
         if is_new { self.reopen(state) } else { Ok(()) }
     }
 
     fn reopen(&mut self, state: State) -> Result<()> {
-        let trial = self.try_state(&state, true)?;
-        if trial.finding == Finding::Held {
-            self.explorer.agenda().offer(&state);
-        }
-        self.follow_up(Suspect::State(Box::new(state)), trial)
-    }
-
-    fn record(&mut self, number: u64, source: Source) -> Result<()> {
-        let (explorer, store) = (self.explorer, self.explorer.trials.store);
-        let last = |lineage: &Lineage| explorer.ways.last(number, lineage.name());
-        let (plan, lineage, base) = match source {
-            Source::First(nth) => {
-                let (operations, clients) = FIRSTS[nth as usize % FIRSTS.len()];
-                let most = RECORDING_US / explorer.operation_us.load(Ordering::Relaxed).max(1);
-                let operations = operations.min(FIRSTS[0].0.max(most as usize));
-                let seed = mix(explorer.seed, &[nth]) % 1_000_000_000;
-                let lineage = Lineage::draw(store.system, store.profile, (operations, clients), seed)?;
-                (lineage.first_plan(operations, last(&lineage)), lineage, None)
-            }
-            Source::Error(lineage, progress) => {
-                // A loss of power would hide what the store itself has lost.
-                (lineage.plan_beyond(progress, Kind::Kill { node: lineage.name().to_owned() }), lineage, None)
-            }
-            Source::After(state) => {
-                let lineage = state.lineage();
-                (lineage.plan_beyond(state.call().progress, last(&lineage)), lineage, Some(state))
-            }
-        };
-        let ready_us = if base.is_some() { explorer.ready_us() } else { store.init_timeout_us };
-        let past = base.as_deref().map(State::past);
-        let continuation =
-            Continuation { node: lineage.node, past, hasty_ready_us: Some(ready_us), records: true, recorded: None };
-        let mut trial = explorer.trials.run(plan, continuation, self.interrupts)?;
-        let recorded = trial.recorded.take().expect("it has recorded");
-        let is_approximate = base.as_ref().is_some_and(|base| base.is_approximate());
-        let first = base.as_ref().map(|base| (base.disk.digest(), base.is_kill()));
-        let recording = Arc::new(Recording { number, lineage, recorded, is_approximate, base: first });
-        if trial.finding == Finding::Aborted {
-            return Ok(());
-        }
-        // Every state would have the same failure in its history.
-        let is_sound = !trial.execution.verdict.never_started() && failures::comes_after_points(&trial, &recording);
-        self.add(&recording, &trial, is_sound);
-        self.follow_up(Suspect::Recording(recording, base), trial)
-    }
-
-    /// Counts a recording, and adds its points if they can be judged.
-    fn add(&mut self, recording: &Arc<Recording>, trial: &Trial<'_>, is_sound: bool) {
-        let (explorer, points) = (self.explorer, &recording.recorded.points);
-        let mut counts = Explored { recordings: 1, ..Explored::default() };
-        let has_failed = points.has_failed.then(|| recording.lineage.error()).flatten();
-        counts.faults.extend(has_failed.map(|error| (name_of(&error.fault).to_owned(), 1)));
-        let served = || points.calls.iter().map(|call| call.progress).filter(|of| of.sent > 0 && of.period.is_some());
-        if let Some((first, last)) =
-            served().next().zip(served().next_back()).filter(|_| recording.lineage.faults.is_empty())
-        {
-            explorer.start_us.fetch_max(first.at_us, Ordering::Relaxed);
-            explorer.operation_us.store((last.at_us - first.at_us) / last.sent as u64, Ordering::Relaxed);
-        }
-        let mut agenda = explorer.agenda();
-        agenda.is_hopeless |= recording.number == 0 && !is_sound;
-        if is_sound {
-            let limit = trial.plan.surroundings.disk.and_then(|disk| disk.limit_bytes).unwrap_or(LIMIT);
-            counts.kind_hashes = agenda.frontier.add(recording, limit / 2);
-            (counts.points, counts.kinds) = (points.points.len() as u64, counts.kind_hashes.len() as u64);
-            counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
-            agenda.plan_errors(recording, explorer.ways);
-        }
-        agenda.is_hopeless |= agenda.total.points + counts.points == 0 && agenda.total.recordings + 1 >= EMPTY_MAX;
-        drop(agenda);
+        let (mut counts, period, fault) = (Explored::default(), state.period(), state.fault());
+        let outcome =
+            if let Some((verdict, is_cached)) = self.by_shortcut(&state)?.filter(|(verdict, _)| has_held(verdict)) {
+                (counts.shortcuts, counts.cached) = (1, is_cached.into());
+                self.explorer.shortcuts.count(true);
+                self.explorer.agenda().offer(&state);
+                self.count_chances(&verdict);
+                Outcome::Held
+            } else {
+                let trial = self.try_state(&state)?;
+                if trial.finding == Finding::Held {
+                    self.explorer.shortcuts.count(false);
+                    self.explorer.agenda().offer(&state);
+                }
+                self.follow_up(Suspect::State(Box::new(state)), trial)?
+            };
+        counts.items_of(period, fault).count(outcome);
         self.count(&counts);
+        Ok(())
     }
 
-    fn try_state(&self, state: &State, is_hasty: bool) -> Result<Trial<'w>> {
-        let (node, hasty_ready_us) = (state.recording.lineage.node, is_hasty.then(|| self.explorer.ready_us()));
-        let continuation =
-            Continuation { node, past: Some(state.past()), hasty_ready_us, records: false, recorded: None };
-        self.explorer.trials.run(state.plan(), continuation, self.interrupts)
+    /// A hasty run with an ordinary start.
+    fn try_state(&self, state: &State) -> Result<Trial<'w>> {
+        self.explorer.trials.run(state.plan(), self.hastily(state), self.interrupts)
+    }
+
+    fn hastily<'s>(&self, state: &'s State) -> Continuation<'s> {
+        let (node, hasty_ready_us) = (state.recording.lineage.node, Some(self.explorer.ready_us()));
+        Continuation { node, past: Some(state.past()), hasty_ready_us, records: false, recorded: None }
     }
 
     fn count(&mut self, counts: &Explored) {

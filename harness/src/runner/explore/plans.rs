@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use anyhow::Result;
+use temblor_workloads::chance::mix;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::{
-    Aim, Anchor, Ask, Crash, Fault, Kind, OPERATIONS_DONE, Plan, Profile, STARTS, Seen, When,
+    Aim, Anchor, Ask, CloseBy, Crash, Fault, IoPoint, Kind, OPERATIONS_DONE, Plan, Profile, STARTS, Seen, When,
 };
 
 use crate::config::options::Executor;
 use crate::runner::generator::draw_for;
 use crate::systems::System;
 use crate::systems::daemons::test_commands;
-use crate::testbed::disk::served::{Progress, RecordedCall};
+use crate::testbed::disk::served::{Period, Progress, RecordedCall};
 
 /// How many operations follow a crash or an error in a recording, and how many crashes may follow each other.
 const OPERATIONS_AFTER: usize = 10;
@@ -25,6 +26,8 @@ const READERS_MAX: usize = 20;
 const LENGTH_US: u64 = 300_000_000;
 /// How long a sync takes, in us: enough for a reply that was sent before it to be in the history.
 const SYNC_US: u64 = 1_000;
+/// The largest value of a recording with large ones, in bytes. Their mean is a quarter of that.
+const LARGE: u32 = 70_001;
 
 /// The requests of a recording, and the faults that have led to it.
 #[derive(Clone, Debug)]
@@ -34,6 +37,10 @@ pub(super) struct Lineage {
     /// The position of the store's node.
     pub node: usize,
     pub faults: Vec<Fault>,
+    /// For each of them, which such call it is on any file.
+    ordinals: Vec<u32>,
+    /// How its recording closes a library.
+    pub close_by: Option<CloseBy>,
 }
 
 impl Lineage {
@@ -64,7 +71,54 @@ impl Lineage {
         plan.surroundings.disk = system.disk(&plan, Executor::Processes);
         let main = system.setting(plan.nodes.clone()).features.roles[0].nodes[0].clone();
         let node = plan.nodes.iter().position(|name| *name == main).expect("the main role has a node");
-        Ok(Self { base: Arc::new(plan), node, faults: Vec::new() })
+        Ok(Self { base: Arc::new(plan), node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
+    }
+
+    /// The same with large values, if the workload can have them.
+    pub fn draw_large(system: &System, profile: Option<Profile>, size: (usize, u32), seed: u64) -> Result<Self> {
+        let mut lineage = Self::draw(system, profile, size, seed)?;
+        let plan = Arc::make_mut(&mut lineage.base);
+        let bytes = |number: u64| LARGE >> (mix(seed, &[number]) % 8);
+        if plan.workload == "batches" {
+            let writes = plan.bodies.values_mut().filter_map(|body| body.get_mut("writes")?.as_array_mut()).flatten();
+            writes
+                .filter(|write| !write[1].is_null())
+                .zip(0..)
+                .for_each(|(write, number)| write[1] = bytes(number).into());
+        } else if system.setting(plan.nodes.clone()).features.large_values {
+            plan.sizes.extend(
+                plan.operations.iter().filter(|of| of.ask == Ask::Write).map(|of| (of.number, bytes(of.number))),
+            );
+        }
+        Ok(lineage)
+    }
+
+    pub fn has_operations(&self) -> bool {
+        !self.base.operations.is_empty()
+    }
+
+    /// The same with faults that count the calls on all files, in case a name is random and its pattern does not show it.
+    pub fn without_names(&self) -> Self {
+        let mut lineage = self.clone();
+        for (fault, nth) in lineage.faults.iter_mut().zip(&self.ordinals) {
+            let at = point_of(fault).expect("each waits for a call");
+            (at.file, at.nth) = (None, *nth);
+        }
+        lineage
+    }
+
+    /// The same with its last fault at a slightly earlier call, in case threads in the background make fewer this time.
+    pub fn earlier(&self) -> Self {
+        let mut lineage = self.clone();
+        lineage.faults.last_mut().and_then(point_of).into_iter().for_each(|at| at.nth = (at.nth * 3 / 4).max(1));
+        lineage
+    }
+
+    /// A plan of a similar lineage, with these faults in place of that one's.
+    pub fn apply_to(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        plan.faults[..self.faults.len()].clone_from_slice(&self.faults);
+        plan
     }
 
     pub fn seed(&self) -> u64 {
@@ -87,19 +141,26 @@ impl Lineage {
 
     /// The same with a crash just before a call.
     pub fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32) -> Self {
-        self.with(self.next_id(draw), None, Kind::CrashAtIo { node: self.name().to_owned(), at: call.point(), crash })
+        self.with(
+            (self.next_id(draw), call),
+            None,
+            Kind::CrashAtIo { node: self.name().to_owned(), at: call.point(), crash },
+        )
     }
 
     /// The same with an error for a call.
     pub fn with_error(&self, call: &RecordedCall, error: Kind) -> Self {
         let mut aim = Aim::from(String::new());
         aim.at = Some(call.point());
-        self.with(self.next_id(0), Some(aim), error)
+        self.with((self.next_id(0), call), Some(aim), error)
     }
 
     /// The plan that ends with its last fault, when the run has got so far.
     pub fn plan_until(&self, progress: Progress) -> Plan {
-        self.plan(progress.sent.max(1), progress.at_us + 2 * LOAD_US)
+        match progress.period {
+            Some(Period::Closing) => self.plan_of(progress.sent, 0, Kind::Shutdown { node: self.name().to_owned() }),
+            _ => self.plan(progress.sent.max(1), progress.at_us + 2 * LOAD_US),
+        }
     }
 
     /// The plan that goes on from there for a while, and ends with this crash.
@@ -121,7 +182,8 @@ impl Lineage {
 
     /// The length only matters if tests make the load.
     fn plan(&self, operations: usize, length_us: u64) -> Plan {
-        let base = &*self.base;
+        let (base, mut surroundings) = (&*self.base, self.base.surroundings);
+        surroundings.close_by = self.close_by;
         let operations = base.operations[..operations.min(base.operations.len())].to_vec();
         let numbers = || operations.iter().map(|operation| operation.number);
         Plan {
@@ -139,19 +201,24 @@ impl Lineage {
             seed: base.seed,
             clients_max: base.clients_max,
             settle_us: base.settle_us,
-            surroundings: base.surroundings,
+            surroundings,
             ..Plan::default()
         }
     }
 
     /// All faults wait from the beginning, and count the calls of all lives.
-    fn with(&self, id: u32, on: Option<Aim>, fault: Kind) -> Self {
+    fn with(&self, (id, call): (u32, &RecordedCall), on: Option<Aim>, fault: Kind) -> Self {
         let when = match self.base.surroundings.from_first_start {
             true => at_next(STARTS, Some(self.name().to_owned())),
             false => When::AtUs(0),
         };
         let faults = self.faults.iter().cloned().chain([Fault { id, when, for_us: None, on, fault }]);
-        Self { base: Arc::clone(&self.base), node: self.node, faults: faults.collect() }
+        Self {
+            base: Arc::clone(&self.base),
+            faults: faults.collect(),
+            ordinals: [&self.ordinals[..], &[call.nth_of_all]].concat(),
+            ..*self
+        }
     }
 }
 
@@ -160,4 +227,11 @@ fn at_next(event: &str, node: Option<String>) -> When {
         seen: Seen::Next { event: event.to_owned(), node, from_us: 0, within_us: LENGTH_US },
         delay_us: 0,
     })
+}
+
+fn point_of(fault: &mut Fault) -> Option<&mut IoPoint> {
+    match &mut fault.fault {
+        Kind::CrashAtIo { at, .. } => Some(at),
+        _ => fault.on.as_mut()?.at.as_mut(),
+    }
 }

@@ -8,7 +8,7 @@ use temblor_workloads::plan::{Crash, Plan};
 use super::plans::Lineage;
 use crate::executor::processes::{Past, Recorded};
 use crate::run::continuation::CrashReport;
-use crate::testbed::disk::served::{Digest, DiskState, RecordedCall, evidence_of, seed_of};
+use crate::testbed::disk::served::{Digest, DiskState, Period, RecordedCall, evidence_of, seed_of};
 
 /// A run whose crash points are known.
 #[derive(Debug)]
@@ -37,7 +37,11 @@ pub(super) struct State {
 impl State {
     /// The number of the draw decides what is torn.
     pub fn new(recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
-        let (lineage, before) = (&recording.lineage, &recording.recorded.points.points[point].disk);
+        Self::from_disk(&recording.recorded.points.points[point].disk, recording, point, crash, draw)
+    }
+
+    fn from_disk(before: &DiskState, recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
+        let lineage = &recording.lineage;
         let (disk, lost) = match crash {
             Crash::PowerFailure { keep_ppm } => {
                 before.without_power((seed_of(lineage.seed(), lineage.node), lineage.next_id(draw)), keep_ppm)
@@ -65,6 +69,25 @@ impl State {
     /// Whether a real kill may leave more: the kernel keeps what was written to a mapped file, and no disk has seen that yet.
     pub fn is_approximate(&self) -> bool {
         self.recording.is_approximate || self.is_kill() && self.recording.recorded.points.has_mapped_writes
+    }
+
+    pub fn fault(&self) -> &'static str {
+        if self.is_kill() { "kill" } else { "power-failure" }
+    }
+
+    pub fn period(&self) -> Period {
+        self.call().progress.period.expect("a point has one")
+    }
+
+    /// About how long it takes to recover and to judge, without the start of its program, in ms.
+    pub fn cost(&self) -> u64 {
+        self.call().progress.sent as u64 / 20 + self.disk.data_bytes() / 50_000
+    }
+
+    /// The same loss of power, had the store synced its directories and the files with such a path just before.
+    pub fn with_syncs(&self, is_meant: impl Fn(&str) -> bool) -> Self {
+        let before = self.recording.recorded.points.points[self.point].disk.synced(is_meant);
+        Self::from_disk(&before, &self.recording, self.point, self.crash, self.draw)
     }
 
     /// How hard it is to read as an example.

@@ -79,7 +79,7 @@ impl<'a> Trials<'a> {
     }
 
     pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Trial<'_>> {
-        let folder = RunFolder::again(self.folder().context("failed to make a folder for a crash state")?)?;
+        let folder = self.run_folder()?;
         let mut execution = block_on(execute_continued(&self.order(&plan), folder, interrupts, &mut continuation))?;
         if let Some(failure) = execution.failures.pop().filter(|_| execution.verdict.outcome != Outcome::Violation) {
             return Err(failure);
@@ -104,7 +104,16 @@ impl<'a> Trials<'a> {
         complete(&self.order(&trial.plan), &trial.execution)
     }
 
-    fn order<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
+    pub fn run_folder(&self) -> Result<RunFolder> {
+        RunFolder::again(self.folder().context("failed to make a folder for a crash state")?)
+    }
+
+    /// Lets another run have this folder.
+    pub fn release(&self, folder: &RunFolder) {
+        self.free.lock().expect("a panic ends the process").push(folder.path().to_owned());
+    }
+
+    pub fn order<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
         let Store { system, launch, foreign, init_timeout_us, .. } = self.store;
         let (program, results, options) = (&self.program, self.scratch.path(), &self.options);
         RunSpec {
@@ -139,20 +148,11 @@ impl<'a> Trials<'a> {
 
     fn finding(&self, plan: &Plan, Execution { verdict, folder, .. }: &Execution) -> Finding {
         let error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
-        let promised = || verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
         let reasons = match &verdict.outcome {
             Outcome::Violation => return Finding::Failed(self.cause(plan, error, verdict, folder.path())),
-            Outcome::Clean => return Finding::Held,
-            // An early state has little to keep. The exploration as a whole has to test something.
-            _ if verdict.is_hardly_tested() => return Finding::Held,
-            Outcome::Nothing(_)
-                if promised()
-                    .any(|of| of.property == "recovers" && of.exercised > 0 && of.judgement == Judgement::Valid) =>
-            {
-                return Finding::Held;
-            }
-            Outcome::Nothing(reason) => reason.clone(),
-            Outcome::Inconclusive(reasons) => reasons.join("; "),
+            Outcome::Nothing(reason) if !has_held(verdict) => reason.clone(),
+            Outcome::Inconclusive(reasons) if !has_held(verdict) => reasons.join("; "),
+            _ => return Finding::Held,
         };
         let claims =
             self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
@@ -200,9 +200,37 @@ impl<'a> Trials<'a> {
     }
 }
 
+/// An early state has little to keep. The exploration as a whole has to test something.
+pub(super) fn has_held(verdict: &Verdict) -> bool {
+    let mut promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
+    match verdict.outcome {
+        Outcome::Violation => false,
+        Outcome::Clean => true,
+        _ if verdict.is_hardly_tested() => true,
+        Outcome::Nothing(_) => {
+            promised.any(|of| of.property == "recovers" && of.exercised > 0 && of.judgement == Judgement::Valid)
+        }
+        Outcome::Inconclusive(_) => false,
+    }
+}
+
+/// Whether the store has opened with wrong data, and no error of its own says why.
+pub(super) fn is_loss(cause: &cause::Cause) -> bool {
+    cause.error.is_none() && !["recovers", "survives"].contains(&&*cause.property)
+}
+
+impl Trial<'_> {
+    /// The ops of its history.
+    pub fn ops(&self) -> Result<Vec<Value>> {
+        let history = fs::read_to_string(self.execution.folder.file("history.jsonl"))
+            .context("failed to read the history of a crash state")?;
+        Ok(history.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
+    }
+}
+
 fn name(cause: &cause::Cause, error: Option<&str>) -> String {
     let words = cause.error.as_ref().map_or(String::new(), |words| format!(": \"{words}\""));
-    let after = error.map_or(String::new(), |error| format!(" after {error}"));
+    let after = error.filter(|_| !is_loss(cause)).map_or(String::new(), |error| format!(" after {error}"));
     format!("{} ({}){after}{words}", cause.property, cause.shape)
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct Ways {
     pub power: bool,
     pub no_room: bool,
     pub io_error: bool,
+    /// Whether only errors were asked for.
+    pub only_errors: bool,
 }
 
 /// A loss of power in which so much survives.
@@ -37,6 +39,7 @@ impl Ways {
                 power: is_meant("power-failure") || is_meant("lose-unsynced"),
                 no_room: is_meant("disk-full"),
                 io_error: is_meant("fsync-error"),
+                only_errors: false,
             };
             if its == Self::default() {
                 let known = "kill, power-failure, disk-full and fsync-error, or all that the description claims";
@@ -47,11 +50,30 @@ impl Ways {
                 power: ways.power || its.power,
                 no_room: ways.no_room || its.no_room,
                 io_error: ways.io_error || its.io_error,
+                only_errors: false,
             };
         }
+        ways.only_errors = !ways.kill && !ways.power;
         // Only a restart shows what an error has done.
         ways.kill |= !ways.power;
         Ok(ways)
+    }
+
+    /// The names of those that are explored, or of the others.
+    pub(super) fn names(self, are_explored: bool) -> impl Iterator<Item = &'static str> {
+        let all = [
+            ("kill", self.kill),
+            ("power-failure", self.power),
+            ("disk-full", self.no_room),
+            ("fsync-error", self.io_error),
+        ];
+        all.into_iter().filter(move |(_, is)| *is == are_explored).map(|(name, _)| name)
+    }
+
+    /// Whether this is the first kill, or the first loss of power, at its point.
+    pub(super) fn is_first_of_its_kind(self, point: usize, draw: u32) -> bool {
+        let is_kill = |draw| self.crash(point, draw) == Crash::Kill;
+        (0..draw).all(|earlier| is_kill(earlier) != is_kill(draw))
     }
 
     /// How many crashes each point gets before only torn states are left.

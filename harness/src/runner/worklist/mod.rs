@@ -61,7 +61,7 @@ pub(crate) enum Urgency {
 }
 
 /// Who tries items.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Context {
     pub workload: String,
     /// Whether that is the first workload, which repeats the items of the others sooner.

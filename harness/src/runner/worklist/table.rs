@@ -85,6 +85,11 @@ impl Table {
         table
     }
 
+    /// The table of one system with these counts, by situation and fault.
+    pub fn of_cells(system: String, cells: Cells) -> Self {
+        Self { total: Counts::default(), systems: [(system, cells)].into() }
+    }
+
     /// The sums for each situation, whatever its prelude, and for each fault. A terminal is too narrow for all pairs.
     pub fn text(&self) -> String {
         let mut text = String::new();

@@ -42,6 +42,12 @@ pub(crate) fn mount(data: &Path) -> io::Result<()> {
 }
 
 fn mount_served(data: &Path, socket: RawFd, flags: MsFlags) -> io::Result<()> {
+    mount_and_send(data, socket, flags)?;
+    Ok(close(socket)?)
+}
+
+/// Mounts a disk, and sends its device on this socket.
+pub(crate) fn mount_and_send(data: &Path, socket: RawFd, flags: MsFlags) -> io::Result<()> {
     let device = File::options().read(true).write(true).open(DEVICE)?;
     let (descriptor, user, group) = (device.as_raw_fd(), geteuid(), getegid());
     let options = format!("fd={descriptor},rootmode=40000,user_id={user},group_id={group},default_permissions");
@@ -50,7 +56,8 @@ fn mount_served(data: &Path, socket: RawFd, flags: MsFlags) -> io::Result<()> {
     let (bytes, rights) = ([IoSlice::new(b"!")], [ControlMessage::ScmRights(&[descriptor])]);
     sendmsg::<()>(socket, &bytes, &rights, MsgFlags::empty(), None)?;
     // Only the harness may keep the device open: when it dies, every call on the disk has to end.
-    Ok(close(socket)?)
+    drop(device);
+    Ok(())
 }
 
 /// The harness's side of that; `None` if the machine has ended before.

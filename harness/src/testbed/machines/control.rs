@@ -57,6 +57,8 @@ pub(crate) enum Request {
     Cancel { job: JobId },
     /// Send SIGTERM to the daemons. The machine then waits to be killed.
     Terminate { fault: u32 },
+    /// The same, but wait for the adapter too. It gets the signal, unless its input has ended.
+    Close { fault: u32, by_signal: bool },
     /// The log of a daemon that has exited is read, so it may start again.
     Release { daemon: String },
     /// Do something to one daemon, while the rest of the machine goes on.
@@ -88,6 +90,8 @@ pub(crate) enum Response {
     Ended { daemon: String, status: String, is_terminated: bool },
     /// A daemon has exited, and its restart policy covers that. It waits to be released.
     Exited { daemon: String, status: String },
+    /// The adapter may end now without ending the machine.
+    Closing,
     /// It runs again.
     Restarted { daemon: String },
     /// An order for one daemon has had this effect, or was impossible for this reason.

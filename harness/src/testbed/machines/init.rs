@@ -28,6 +28,7 @@ use super::furnish::{BOOT_VARIABLE, HOSTS_VARIABLE, furnish, part, seen_inside};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
 use super::refusal::Refusal;
 use super::restarts::RESTART_VARIABLE;
+use super::reuse;
 use super::supervisor::Supervisor;
 use crate::host::containment::{ANY, Wait, fork, reap};
 use crate::host::terminal::note;
@@ -73,7 +74,9 @@ fn failed(why: &str) -> u8 {
 /// The main function of the process that the harness knows.
 fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
-    mount(&blueprint.data).map_err(|error| Refusal::of("mount a disk", error))?;
+    if !reuse::is_wanted() {
+        mount(&blueprint.data).map_err(|error| Refusal::of("mount a disk", error))?;
+    }
     let interceptor = Interceptor::install(&blueprint.data).map_err(Refusal::of_interception)?;
     let failed = |error| Refusal::of("start the first process", error);
     let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
@@ -100,7 +103,12 @@ fn live(blueprint: &Blueprint, end: &OwnedFd, channel: Option<Channel>) -> u8 {
     if let Err(refusal) = furnish(blueprint) {
         return failed(&refusal.to_string());
     }
-    work(blueprint, channel).unwrap_or_else(|why| failed(&why))
+    match channel {
+        Some(channel) if reuse::is_wanted() => {
+            reuse::run(blueprint, channel).map_or_else(|error| failed(&error.to_string()), |()| 0)
+        }
+        channel => work(blueprint, channel).unwrap_or_else(|why| failed(&why)),
+    }
 }
 
 /// Starts the programs and waits until one ends. Returns the machine's exit code.
@@ -175,12 +183,13 @@ pub(super) fn logged(program: &Program, output: &File) -> io::Result<Command> {
     Ok(command)
 }
 
-fn command(program: &Program) -> Command {
+pub(super) fn command(program: &Program) -> Command {
     let (name, arguments) = program.command.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let mut command = Command::new(name);
     command
         .args(arguments)
         .env_remove(VARIABLE)
+        .env_remove(reuse::REUSE_VARIABLE)
         .env_remove(DISK_VARIABLE)
         .env_remove(VIEWS_VARIABLE)
         .env_remove(BOOT_VARIABLE)

@@ -35,6 +35,7 @@ mod packet_socket;
 pub(crate) mod probe;
 mod refusal;
 pub(crate) mod restarts;
+pub(crate) mod reuse;
 mod router;
 mod runtime_dir;
 mod supervisor;

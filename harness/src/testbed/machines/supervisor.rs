@@ -25,6 +25,8 @@ use crate::host::containment::{ANY, Wait, reap, status_text};
 
 /// How long daemons may take to end after SIGTERM.
 const GRACE: Duration = Duration::from_secs(10);
+/// The same for an adapter, which may ignore the request.
+const ADAPTER_GRACE: Duration = Duration::from_secs(3);
 /// How often the rest of them is looked for meanwhile, in ms.
 const LOOK_MS: u8 = 10;
 
@@ -51,6 +53,8 @@ struct Shutdown {
     names: BTreeMap<Pid, String>,
     /// Whether the daemons' own processes have ended, and those that they left behind got SIGTERM.
     has_orphaned: bool,
+    /// Whether the adapter is still closing its store.
+    awaits_adapter: bool,
 }
 
 impl<'a> Supervisor<'a> {
@@ -95,6 +99,7 @@ impl<'a> Supervisor<'a> {
                 if self.shutdown.is_none() && (daemon.is_some() || pid == self.adapter) {
                     return Ok((status, daemon));
                 }
+                self.shutdown.iter_mut().for_each(|shutdown| shutdown.awaits_adapter &= pid != self.adapter);
                 self.ended(pid, status);
             }
             // The signal of a child that ends during a start is lost.
@@ -168,23 +173,32 @@ impl<'a> Supervisor<'a> {
                     }
                 }
                 Request::Release { daemon } => self.restarts.release(&daemon),
-                Request::Terminate { fault } => {
-                    self.restarts.cancel();
-                    let name =
-                        |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
-                    let names = self.of_daemons().into_iter().filter_map(name).collect();
-                    send(self.daemons.running.iter().map(|(pid, _)| pid), Signal::SIGTERM);
-                    self.shutdown = Some(Shutdown {
-                        fault: Some(fault),
-                        begun: Instant::now(),
-                        statuses: BTreeMap::new(),
-                        names,
-                        has_orphaned: false,
-                    });
+                Request::Terminate { fault } => self.terminate(fault, false),
+                Request::Close { fault, by_signal } => {
+                    self.terminate(fault, true);
+                    send(by_signal.then_some(&self.adapter), Signal::SIGTERM);
                 }
             }
         }
         Ok(())
+    }
+
+    fn terminate(&mut self, fault: u32, awaits_adapter: bool) {
+        self.restarts.cancel();
+        let name = |pid: Pid| Some((pid, fs::read_to_string(format!("/proc/{pid}/comm")).ok()?.trim().to_owned()));
+        let names = self.of_daemons().into_iter().filter_map(name).collect();
+        send(self.daemons.running.iter().map(|(pid, _)| pid), Signal::SIGTERM);
+        self.shutdown = Some(Shutdown {
+            fault: Some(fault),
+            begun: Instant::now(),
+            statuses: BTreeMap::new(),
+            names,
+            has_orphaned: false,
+            awaits_adapter,
+        });
+        if awaits_adapter {
+            self.respond(&Response::Closing);
+        }
     }
 
     /// Returns the effect of an order, unless that has to be awaited.
@@ -222,6 +236,9 @@ impl<'a> Supervisor<'a> {
 
     fn look_at_shutdown(&mut self) {
         let Some(mut shutdown) = self.shutdown.take_if(|shutdown| shutdown.fault.is_some()) else { return };
+        if shutdown.awaits_adapter && shutdown.begun.elapsed() < ADAPTER_GRACE {
+            return self.shutdown = Some(shutdown);
+        }
         let left = self.of_daemons();
         // A wrapper script may end without passing the signal on.
         if self.daemons.running.is_empty() && !std::mem::replace(&mut shutdown.has_orphaned, true) {
@@ -236,7 +253,7 @@ impl<'a> Supervisor<'a> {
             self.respond(&Response::Terminated {
                 fault,
                 statuses: shutdown.statuses.clone(),
-                is_complete: left.is_empty(),
+                is_complete: left.is_empty() && !shutdown.awaits_adapter,
             });
         }
         self.shutdown = Some(shutdown);
@@ -270,7 +287,7 @@ pub(super) fn watch_children() -> nix::Result<SignalFd> {
 }
 
 /// Starts a program, which would otherwise inherit the blocked signal.
-fn unblocked<T>(start: impl FnOnce() -> T) -> nix::Result<T> {
+pub(super) fn unblocked<T>(start: impl FnOnce() -> T) -> nix::Result<T> {
     children().thread_unblock()?;
     let started = start();
     children().thread_block().map(|()| started)

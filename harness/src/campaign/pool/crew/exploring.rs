@@ -19,7 +19,7 @@ use crate::runner::explore::{Explorer, Kept, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.
 const PART_TIME: Duration = Duration::from_secs(10);
-const PART_STATES: u64 = 500;
+const PART_STATES: u64 = 2_000;
 
 impl<'a> Crew<'a> {
     /// The same with an explorer for each combination that is explored.

@@ -22,11 +22,21 @@ pub(in crate::cli::commands) fn explore(args: &ExploreArgs) -> Result<Exit> {
     let foreign = NodeCommand::of(args.bin.clone(), None);
     // So a mistake is reported in the words of the command line.
     let (launch, faults) = (&system.launch(foreign.as_ref())?, &args.nemesis);
-    Store { system, launch, foreign: None, init_timeout_us: 0, faults, profile: args.disk, states_max: None }
-        .check()?;
+    Store {
+        system,
+        launch,
+        foreign: None,
+        init_timeout_us: 0,
+        faults,
+        profile: args.disk,
+        states_max: None,
+        shortcuts: false,
+    }
+    .check()?;
     let (mut file, mut scenario, mut table) =
         (Table::new(), scenario_of(system, args.variant.as_deref()), Table::new());
     set(&mut table, "disk", args.disk.map(|profile| profile.name()));
+    set(&mut table, "shortcuts", args.no_shortcuts.then_some(false));
     set(&mut table, "states", args.states);
     set(&mut table, "fail-fast", args.fail_fast.then_some(true));
     set(&mut scenario, "node", foreign.map(Value::try_from).transpose()?);

@@ -45,6 +45,12 @@ impl Meter {
     }
 }
 
+impl Page {
+    fn digest(&self) -> Option<&Digest> {
+        self.digest.get_or_init(|| (*self.bytes != ZEROS).then(|| Sha256::digest(&self.bytes[..]).into())).as_ref()
+    }
+}
+
 impl Drop for Page {
     fn drop(&mut self) {
         self.meter.0.fetch_sub(1, Ordering::Relaxed);
@@ -89,11 +95,12 @@ impl Contents {
 
     /// The digests of the pages that have more than zeros, each with its number.
     pub(super) fn digests(&self) -> impl Iterator<Item = (u64, &Digest)> {
-        self.pages.iter().filter_map(|(number, page)| {
-            let digest =
-                page.digest.get_or_init(|| (*page.bytes != ZEROS).then(|| Sha256::digest(&page.bytes[..]).into()));
-            Some((*number, digest.as_ref()?))
-        })
+        self.pages.iter().filter_map(|(number, page)| Some((*number, page.digest()?)))
+    }
+
+    /// The same for one page.
+    pub(super) fn digest(&self, number: u64) -> Option<&Digest> {
+        self.pages.get(&number)?.digest()
     }
 
     /// How many pages were written.

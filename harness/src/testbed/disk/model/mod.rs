@@ -24,7 +24,7 @@ use temblor_workloads::plan::Profile;
 
 use contents::Meter;
 pub(crate) use contents::{Contents, PAGE};
-pub(crate) use digest::Digest;
+pub(crate) use digest::{Digest, Footprint};
 use file::File;
 pub(crate) use journal::Extent;
 use journal::{Change, Entry};

@@ -20,7 +20,7 @@ use nix::errno::Errno;
 use nix::libc::{self, FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
 use temblor_workloads::plan::Call;
 
-use super::injection::{Io, Subject};
+use super::injection::{Io, Origin, Subject};
 use super::server::Server;
 use crate::testbed::disk::model::{CAPACITY, Extent, Ino, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
@@ -107,13 +107,13 @@ impl Mount {
 
     fn changed(
         &self,
-        (ino, size): (Ino, Option<u64>),
+        (ino, io): (Ino, Option<Io>),
         reply: ReplyAttr,
         change: impl FnOnce(&mut Volume) -> Result<()> + Send + 'static,
     ) {
         let trusted = self.trusted;
         let answer = move |reply: ReplyAttr, attributes| reply.attr(&trusted, &attributes);
-        let io = size.map(|size| Io::on(Some(Call::Truncate), ino, size..size));
+
         serve!(self, io, reply, move |volume| change(volume).and_then(|()| attributes(volume, ino)), answer);
     }
 }
@@ -163,7 +163,8 @@ impl Filesystem for Mount {
         _: bool,
         reply: ReplyAttr,
     ) {
-        self.changed((ino.0, size), reply, move |volume| {
+        let io = size.map(|size| Io::on(Some(Call::Truncate), ino.0, size..size));
+        self.changed((ino.0, io.or(mode.map(|_| Io::on(Some(Call::Chmod), ino.0, 0..0)))), reply, move |volume| {
             size.map_or(Ok(()), |size| volume.truncate(ino.0, size))?;
             let inode = volume.touch(ino.0)?;
             inode.mode = mode.map_or(inode.mode, |mode| inode.mode & libc::S_IFMT | mode & 0o7777);
@@ -192,8 +193,8 @@ impl Filesystem for Mount {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let name = name.to_owned();
-        self.entry(None, reply, move |volume| volume.create((directory.0, &name), mode));
+        let (io, name) = (named(Call::Mknod, &[(directory, name)]), name.to_owned());
+        self.entry(io, reply, move |volume| volume.create((directory.0, &name), mode));
     }
 
     fn mkdir(&self, _: &Request, directory: INodeNo, name: &OsStr, mode: u32, _: u32, _: Owner, reply: ReplyEntry) {
@@ -211,8 +212,9 @@ impl Filesystem for Mount {
     }
 
     fn symlink(&self, _: &Request, directory: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
+        let io = named(Call::Symlink, &[(directory, name)]);
         let (name, target) = (name.to_owned(), target.as_os_str().to_owned());
-        self.entry(None, reply, move |volume| {
+        self.entry(io, reply, move |volume| {
             let ino = volume.create((directory.0, &name), libc::S_IFLNK | 0o777)?;
             volume.touch(ino)?.target = target;
             Ok(ino)
@@ -242,8 +244,8 @@ impl Filesystem for Mount {
     }
 
     fn link(&self, _: &Request, ino: INodeNo, directory: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let name = name.to_owned();
-        self.entry(None, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
+        let (io, name) = (named(Call::Link, &[(directory, name)]), name.to_owned());
+        self.entry(io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
@@ -291,7 +293,8 @@ impl Filesystem for Mount {
         if is_misaligned(opened, from, length.into()) {
             return reply.error(fuser::Errno::EINVAL);
         }
-        let io = Some(Io::on(None, ino.0, 0..0));
+        let origin = if opened.0 & libc::O_DIRECT == 0 { Origin::Cache } else { Origin::Program };
+        let io = Some(Io { origin, ..Io::on(None, ino.0, from..from.saturating_add(length.into())) });
         let answer = |reply: ReplyData, bytes: Vec<u8>| reply.data(&bytes);
         serve!(self, io, reply, move |volume| Ok(volume.get(ino.0)?.file.live.read(from, length.into())), answer);
     }
@@ -312,8 +315,8 @@ impl Filesystem for Mount {
         if !is_mapped && is_misaligned(opened, from, bytes.len() as u64) {
             return reply.error(fuser::Errno::EINVAL);
         }
-        let io =
-            Some(Io { is_mapped, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
+        let origin = if is_mapped { Origin::Mapping } else { Origin::Program };
+        let io = Some(Io { origin, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
         serve!(self, io, reply, move |volume| write(volume, ino.0, from, &bytes), answer);
@@ -338,7 +341,8 @@ impl Filesystem for Mount {
     }
 
     fn fsync(&self, _: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
-        let io = Some(Io::on(Some(Call::Sync), ino.0, 0..0));
+        let origin = if handle == WHOLE { Origin::Cache } else { Origin::Program };
+        let io = Some(Io { origin, ..Io::on(Some(Call::Sync), ino.0, 0..0) });
         self.empty(io, reply, move |volume| {
             match handle {
                 WHOLE => volume.sync_all(),
@@ -394,7 +398,8 @@ impl Filesystem for Mount {
         reply: ReplyEmpty,
     ) {
         let end = from.saturating_add(length);
-        let io = (mode & FALLOC_FL_PUNCH_HOLE == 0).then(|| Io::on(Some(Call::Allocate), ino.0, from..end));
+        let call = if mode & FALLOC_FL_PUNCH_HOLE == 0 { Call::Allocate } else { Call::Punch };
+        let io = Some(Io::on(Some(call), ino.0, from..end));
         self.empty(io, reply, move |volume| {
             match mode & !FALLOC_FL_KEEP_SIZE {
                 0 => volume.reserve(ino.0, from..end)?,
@@ -417,7 +422,7 @@ fn is_misaligned(opened: OpenFlags, from: u64, length: u64) -> bool {
 
 fn named(call: Call, names: &[(INodeNo, &OsStr)]) -> Option<Io> {
     let names = names.iter().map(|(directory, name)| (directory.0, (*name).to_owned()));
-    Some(Io { call: Some(call), subject: Subject::Names(names.collect()), is_mapped: false, bytes: 0..0 })
+    Some(Io { call: Some(call), subject: Subject::Names(names.collect()), origin: Origin::Program, bytes: 0..0 })
 }
 
 fn announce(volume: &mut Volume, ino: Ino) -> Result<FileAttr> {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{Call, IoPoint, Kind};
 use temblor_workloads::reboot::Write;
 
+use super::retries::Retries;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::faults::NAMED_MAX;
 use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
@@ -19,10 +20,19 @@ pub(super) struct Io {
     /// `None` for a read.
     pub call: Option<Call>,
     pub subject: Subject,
-    /// Whether the kernel makes it for a mapped file.
-    pub is_mapped: bool,
-    /// Those of a write or an allocation; of a truncation, the new size as their end.
+    pub origin: Origin,
+    /// Those of a read, a write or an allocation; of a truncation, the new size as their end.
     pub bytes: Range<u64>,
+}
+
+/// Who makes a call, and so sees its error first.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    Program,
+    /// The kernel, for a mapped file.
+    Mapping,
+    /// The kernel, to fill its cache, or to empty it for `sync`.
+    Cache,
 }
 
 pub(super) enum Subject {
@@ -68,6 +78,8 @@ pub(super) enum Failure {
     Whole(Errno),
     /// It finds the disk full, so a write may be short.
     NoRoom,
+    /// The kernel was reading ahead. It will ask again if the program needs the data.
+    Unseen,
 }
 
 /// The wait for one call.
@@ -89,7 +101,7 @@ pub(super) struct Trap {
 impl Io {
     /// A call on an inode.
     pub fn on(call: Option<Call>, ino: Ino, bytes: Range<u64>) -> Self {
-        Self { call, subject: Subject::Inode(ino), is_mapped: false, bytes }
+        Self { call, subject: Subject::Inode(ino), origin: Origin::Program, bytes }
     }
 
     /// Whether a full disk would refuse it.
@@ -102,7 +114,7 @@ impl Io {
 
     /// Whether its caller could get an error of the disk.
     pub fn can_fail(&self, volume: &Volume) -> bool {
-        !self.is_mapped && (self.call != Some(Call::Sync) || !self.is_idle(volume))
+        self.origin == Origin::Program && (self.call != Some(Call::Sync) || !self.is_idle(volume))
     }
 
     /// Whether a sync would have nothing to do.
@@ -202,44 +214,59 @@ impl Injection {
     }
 
     /// What it does to a call, if anything.
-    pub fn fails(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> Option<Failure> {
+    pub fn fails(
+        &mut self,
+        io: &Io,
+        volume: &mut Volume,
+        protected: &BTreeSet<String>,
+        retries: &Retries,
+    ) -> Option<Failure> {
         let Effect::Refusal { trap, error, is_over: is_over @ false } = &mut self.effect else {
-            return self.fails_as_one_of_many(io, volume, protected).then_some(Failure::Whole(Errno::EIO));
+            return self.fails_as_one_of_many(io, volume, protected, retries);
         };
         let paths = trap.count(self.pattern.as_ref(), io, volume)?;
         if !io.can_fail(volume) || *error == Errno::ENOSPC && !io.needs_room(volume) {
             return None;
         }
-        // After a short write, the program gets the error for the rest.
+
         let is_short = |ino| !volume.needs_room(ino, &(io.bytes.start..io.bytes.start + 1));
         let failure = match (io.call, &io.subject, *error) {
             (Some(Call::Write), &Subject::Inode(ino), Errno::ENOSPC) if is_short(ino) => Failure::NoRoom,
             (Some(Call::Sync), &Subject::Inode(ino), error) => (volume.fail_sync(ino), Failure::Whole(error)).1,
             (_, _, error) => Failure::Whole(error),
         };
-        (*is_over, trap.paths) = (matches!(failure, Failure::Whole(_)), Some(paths.clone()));
+        (*is_over, trap.paths) = (true, Some(paths.clone()));
         self.count(paths.last()?.clone());
         Some(failure)
     }
 
     /// A sync that has nothing to write can't fail.
-    fn fails_as_one_of_many(&mut self, io: &Io, volume: &mut Volume, protected: &BTreeSet<String>) -> bool {
+    fn fails_as_one_of_many(
+        &mut self,
+        io: &Io,
+        volume: &mut Volume,
+        protected: &BTreeSet<String>,
+        retries: &Retries,
+    ) -> Option<Failure> {
         let (Effect::Error { call, left: left @ 1.. }, &Subject::Inode(ino)) = (&mut self.effect, &io.subject) else {
-            return false;
+            return None;
         };
         if *call != io.call || call.is_some() && !volume.get(ino).is_ok_and(|inode| inode.file.is_dirty()) {
-            return false;
+            return None;
         }
         let path = volume.path(ino);
         if protected.contains(&path) || !matches(self.pattern.as_ref(), std::slice::from_ref(&path)) {
-            return false;
+            return None;
+        }
+        if retries.is_read_ahead(io) {
+            return Some(Failure::Unseen);
         }
         *left -= 1;
         if call.is_some() {
             volume.fail_sync(ino);
         }
         self.count(path);
-        true
+        Some(Failure::Whole(Errno::EIO))
     }
 
     pub fn count(&mut self, path: String) {

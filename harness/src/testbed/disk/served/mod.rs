@@ -6,12 +6,14 @@
 //! **Why does the harness never ask the kernel for anything about a mount?** Such a call can wait for a page that waits for this
 //! server. The harness could then not even be killed.
 
+mod calls;
 mod damage;
 mod examination;
 mod files;
 mod fuse;
 mod injection;
 mod points;
+mod retries;
 mod server;
 mod state;
 mod view;
@@ -32,18 +34,19 @@ use temblor_workloads::plan::{Call, IoPoint, Kind, Profile};
 use temblor_workloads::reboot::Write;
 
 use super::faults::{Syncs, inflict};
-pub(crate) use super::model::Digest;
+pub(crate) use super::model::{Digest, Footprint};
 use super::mount;
 use super::survival::Survival;
 use crate::host::containment::pass_on;
 use crate::host::memory::map_large_buffers;
 use crate::testbed::machines::interception::DISK_VARIABLE;
+pub(crate) use calls::RecordedCall;
 use damage::Exposed;
 pub(crate) use examination::{REMEDY, examine};
 use fuse::Mount;
 use injection::Injection;
 pub(crate) use injection::{evidence_of, is_meant};
-pub(crate) use points::{CrashPoints, Period, Progress, RecordedCall};
+pub(crate) use points::{CrashPoints, Period, Progress};
 pub(crate) use server::Notice;
 use server::Server;
 use state::seed_of_fault;
@@ -89,6 +92,27 @@ impl ServedDisk {
         let (socket, thread) = serve(mount, command)?;
         command.env(DISK_VARIABLE, socket.to_string());
         Ok(thread)
+    }
+
+    /// Serves the next mount that a machine sends on this socket, with the files of a copy. Returns whether one came.
+    pub fn remount(&self, socket: &UnixStream, copy: &DiskState) -> io::Result<bool> {
+        let Some(device) = mount::receive(socket) else { return Ok(false) };
+        let state = &mut *self.server.lock();
+        state.release(state.life);
+        state.restore(copy.apart());
+        state.footprint = Some(Footprint::new());
+        let mount = Mount::new(Arc::clone(&self.server), state.begin_life(), false);
+        spawn_session(mount, || Some(device)).map(|_| true)
+    }
+
+    /// Whether that mount has got any call.
+    pub fn is_used(&self) -> bool {
+        self.server.lock().is_used
+    }
+
+    /// Takes the pages that were read from it.
+    pub fn footprint(&self) -> Footprint {
+        self.server.lock().footprint.take().unwrap_or_default()
     }
 
     /// Lets the machine that this command starts read the disks of the nodes with these names.
@@ -237,13 +261,18 @@ fn serve(files: impl Filesystem, command: &mut Command) -> io::Result<(RawFd, Jo
     let (here, there) = UnixStream::pair()?;
     let socket = there.as_raw_fd();
     pass_on(command, OwnedFd::from(there));
-    let thread = thread::Builder::new().name("disk".to_owned()).spawn(move || {
+    Ok((socket, spawn_session(files, move || mount::receive(&here))?))
+}
+
+fn spawn_session(
+    files: impl Filesystem,
+    device: impl FnOnce() -> Option<OwnedFd> + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
+    thread::Builder::new().name("disk".to_owned()).spawn(move || {
         // Both fail only if the machine ends meanwhile.
-        let session =
-            mount::receive(&here).map(|device| Session::from_fd(files, device, SessionACL::All, Config::default()));
+        let session = device().map(|device| Session::from_fd(files, device, SessionACL::All, Config::default()));
         let _ = session.map(|session| session.and_then(Session::run));
-    })?;
-    Ok((socket, thread))
+    })
 }
 
 impl Drop for ServedDisk {

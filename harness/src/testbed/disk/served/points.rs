@@ -1,19 +1,14 @@
-//! The crash points of a disk: a copy of it just before each call that changes something, and before enough of the writes.
+//! The crash points of a disk: a copy of it just before each call that changes something.
 
 use std::collections::HashMap;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use temblor_workloads::plan::{Call, IoPoint};
-
-use super::injection::{Io, Subject};
+use super::calls::{Counter, RecordedCall};
+use super::injection::{Io, Origin, Subject};
 use super::state::DiskState;
-use crate::host::pattern::template;
 use crate::testbed::disk::model::Volume;
 
-/// Of writes in a row that are alike, one in so many is a point.
-const WRITES: u32 = 8;
 /// The most points, and the most calls that are followed.
 const POINTS_MAX: usize = 2_000;
 const CALLS_MAX: usize = 200_000;
@@ -42,23 +37,17 @@ pub(crate) enum Period {
     Recovery,
     AfterRecovery,
     AfterError,
+    Closing,
 }
 
-/// A call on a disk.
-#[derive(Clone, Debug)]
-pub(crate) struct RecordedCall {
-    pub call: Call,
-    /// Its file; of a rename, the new name.
-    pub path: Arc<str>,
-    pub old_path: Option<String>,
-    /// The bytes of a write or an allocation; of a truncation, the new size as their end.
-    pub bytes: Range<u64>,
-    /// Whether a full disk would refuse it, and whether it could get an error at all.
-    pub needs_room: bool,
-    pub can_fail: bool,
-    /// Which such call on this file it is, from 1.
-    pub nth: u32,
-    pub progress: Progress,
+/// The moment before a restart.
+#[derive(Debug)]
+pub(crate) struct Restart {
+    /// The files as the crash left them.
+    pub disk: DiskState,
+    /// How many calls, and how many operations of the plan, came before it.
+    pub calls: usize,
+    pub sent: usize,
 }
 
 /// The moment just before a call.
@@ -78,6 +67,7 @@ pub(crate) struct CrashPoints {
     pub points: Vec<CrashPoint>,
     /// The calls since the first start, also those of earlier lives.
     pub calls: Vec<RecordedCall>,
+    pub restarts: Vec<Restart>,
     /// Whether points are missing for lack of room.
     pub is_thinned: bool,
     /// Whether something was written to a mapped file. The kernel keeps that through a kill, but no copy of the disk has it.
@@ -87,7 +77,7 @@ pub(crate) struct CrashPoints {
     pub has_failed: bool,
     /// A file that exists while the machine is being prepared.
     preparing: Option<PathBuf>,
-    counts: HashMap<(Call, Arc<str>), u32>,
+    counter: Counter,
     /// The labels of the last calls that differ, and how often the last one has come in a row.
     recent: [String; 3],
     repeats: u32,
@@ -96,32 +86,39 @@ pub(crate) struct CrashPoints {
     cost: u64,
 }
 
-impl RecordedCall {
-    /// What it has in common with similar calls: `append *.log`.
-    pub fn label(&self) -> String {
-        let name = if self.call == Call::Write && self.needs_room { "append" } else { self.call.name() };
-        format!("{name} {}", template(&self.path))
-    }
-
-    /// The same call in a plan.
-    pub fn point(&self) -> IoPoint {
-        let mut point = IoPoint::after(self.call);
-        (point.file, point.nth, point.after) = (Some(self.path.to_string()), self.nth, false);
-        point
+impl Period {
+    /// What the node does then.
+    pub fn in_words(self) -> &'static str {
+        match self {
+            Self::FirstStart => "starts for the first time",
+            Self::Service => "serves",
+            Self::Recovery => "recovers",
+            Self::AfterRecovery => "serves after a recovery",
+            Self::AfterError => "goes on after an error",
+            Self::Closing => "closes",
+        }
     }
 }
 
 impl CrashPoints {
     /// None yet, after these calls.
     pub fn after(calls: &[RecordedCall], preparing: PathBuf) -> Self {
-        let counts = calls.iter().map(|of| ((of.call, Arc::clone(&of.path)), of.nth)).collect();
-        Self { calls: calls.to_vec(), counts, preparing: Some(preparing), ..Self::default() }
+        Self { calls: calls.to_vec(), preparing: Some(preparing), ..Self::default() }
     }
 
     /// Forgets the calls so far: the faults of the plan count from here on.
     pub(super) fn begin_counting(&mut self) {
-        self.counts.clear();
+        self.counter = Counter::default();
         self.calls.clear();
+    }
+
+    /// Takes the disk with which a life begins.
+    pub(super) fn restart(&mut self, disk: DiskState) {
+        self.restarts.extend((!self.calls.is_empty()).then_some(Restart {
+            disk,
+            calls: self.calls.len(),
+            sent: self.progress.sent,
+        }));
     }
 
     /// The memory that they take beside their pages, in bytes.
@@ -131,7 +128,7 @@ impl CrashPoints {
 
     /// Takes a call that is about to have its effect on this volume. `copy` copies the disk.
     pub(super) fn take(&mut self, io: &Io, volume: &Volume, copy: impl FnOnce() -> DiskState) {
-        self.has_mapped_writes |= io.is_mapped;
+        self.has_mapped_writes |= io.origin == Origin::Mapping;
         let Some(call) = io.call else { return };
         if self.calls.len() >= CALLS_MAX {
             return self.is_thinned = true;
@@ -139,12 +136,7 @@ impl CrashPoints {
         self.preparing.take_if(|mark| !mark.exists());
         let mut progress = self.progress;
         progress.period.take_if(|period| self.preparing.is_some() || self.has_failed && *period != Period::AfterError);
-        let mut paths = io.paths(volume);
-        let path: Arc<str> = paths.pop().expect("a call has a file").into();
-        let nth = *self.counts.entry((call, Arc::clone(&path))).and_modify(|nth| *nth += 1).or_insert(1);
-        let (needs_room, can_fail) = (io.needs_room(volume), io.can_fail(volume));
-        let (old_path, bytes) = (paths.pop(), io.bytes.clone());
-        let recorded = RecordedCall { call, path, old_path, bytes, needs_room, can_fail, nth, progress };
+        let recorded = self.counter.next(&self.calls, (call, io), volume, progress);
         let label = recorded.label();
         self.calls.push(recorded);
         self.repeats += 1;
@@ -152,9 +144,10 @@ impl CrashPoints {
             self.recent.rotate_left(1);
             (self.recent[2], self.repeats) = (label, 0);
         }
-        let is_point = call != Call::Write || self.repeats < 2 || self.repeats.is_multiple_of(WRITES);
-        let Some(period) = progress.period.filter(|_| is_point) else { return };
-        let kind: Arc<str> = format!("{period:?}: {}", self.recent.join(", ")).into();
+        let Some(period) = progress.period else { return };
+        // The many points within a long series must not crowd out those at its beginning.
+        let series = if self.repeats < 2 { "" } else { " again" };
+        let kind: Arc<str> = format!("{period:?}: {}{series}", self.recent.join(", ")).into();
         let (seen, stride) = self.strides.entry(Arc::clone(&kind)).or_insert((0, 1));
         *seen += 1;
         if seen.is_multiple_of(*stride) {

@@ -6,16 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
 use serde_json::Value;
 use temblor_workloads::plan::Call;
 
 use super::DiskSettings;
-use super::injection::{Effect, Failure, Injection, Io};
+use super::injection::{Effect, Failure, Injection, Io, Origin, Subject};
 use super::points::CrashPoints;
+use super::retries::Retries;
 use super::state::DiskState;
 use crate::host::info::available_memory;
 use crate::host::size::shown;
-use crate::testbed::disk::model::{Result, Volume};
+use crate::testbed::disk::model::{Footprint, PAGE, Result, Volume};
 
 /// The memory that the host has to keep, and by how much a disk may grow until that is checked again, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
@@ -55,6 +57,10 @@ pub(super) struct State {
     /// How often each file has got each call, until somebody takes that.
     pub calls: BTreeMap<(Call, String), u64>,
     pub peak_memory: u64,
+    /// The pages that this life has read, if anybody asks, and whether it has made any call.
+    pub footprint: Option<Footprint>,
+    pub is_used: bool,
+    retries: Retries,
     settings: DiskSettings,
     mode: Mode,
     has_power: bool,
@@ -113,6 +119,9 @@ impl Server {
             notices: Vec::new(),
             calls: BTreeMap::new(),
             peak_memory: 0,
+            footprint: None,
+            is_used: false,
+            retries: Retries::default(),
             settings,
             mode: Mode::Released,
             has_power: true,
@@ -154,6 +163,7 @@ impl State {
     /// Takes a call from the mount with this number.
     pub fn call(&mut self, life: u64, io: Option<Io>, job: Job) {
         if life == self.life {
+            self.is_used = true;
             self.advance(Pending { io, job, stage: Stage::New, fault: None });
         }
     }
@@ -174,6 +184,11 @@ impl State {
     }
 
     pub fn begin_life(&mut self) -> u64 {
+        (self.retries, self.is_used) = Default::default();
+        if let Some(mut points) = self.points.take() {
+            points.restart(self.copy());
+            self.points = Some(points);
+        }
         (self.life, self.mode, self.has_power) = (self.life + 1, Mode::Serving, true);
         self.life
     }
@@ -196,7 +211,8 @@ impl State {
         self.faults.values_mut().for_each(Injection::let_go);
         // What a process has written to a mapped file is the kernel's, and survives a kill.
         let caught = std::mem::take(&mut self.caught).into_values();
-        let mut waiting: Vec<Pending> = caught.filter(|call| call.io.as_ref().is_some_and(|io| io.is_mapped)).collect();
+        let mut waiting: Vec<Pending> =
+            caught.filter(|call| call.io.as_ref().is_some_and(|io| io.origin == Origin::Mapping)).collect();
         waiting.append(&mut self.delayed());
         self.timers.clear();
         waiting.append(&mut self.held);
@@ -287,11 +303,24 @@ impl State {
             points.take(io, &self.volume, || self.copy());
             self.points = Some(points);
         }
+        if let (Some(footprint), Some(Io { call: None, subject: Subject::Inode(ino), bytes, .. })) =
+            (&mut self.footprint, io)
+        {
+            footprint.extend((bytes.start / PAGE..bytes.end.div_ceil(PAGE)).map(|page| (*ino, page)));
+        }
+        if let Some(error) = io.and_then(|io| self.retries.error_for(io)) {
+            return job(Err(error));
+        }
         let mut faults = self.faults.iter_mut().filter(|_| self.mode == Mode::Serving);
-        let failure = faults.find_map(|(id, of)| Some((*id, of.fails(io?, &mut self.volume, &self.protected)?)));
-        failure.iter().for_each(|(fault, _)| self.failed(*fault));
+        let failure =
+            faults.find_map(|(id, of)| Some((*id, of.fails(io?, &mut self.volume, &self.protected, &self.retries)?)));
+        if let Some(io) = io.filter(|_| !self.faults.is_empty()) {
+            self.retries.observe(io, failure.as_ref().map(|(_, failure)| failure));
+        }
+        failure.iter().filter(|(_, how)| !matches!(how, Failure::Unseen)).for_each(|(fault, _)| self.failed(*fault));
         let answer = match failure {
             Some((_, Failure::Whole(error))) => return job(Err(error)),
+            Some((_, Failure::Unseen)) => return job(Err(Errno::EIO)),
             Some((_, Failure::NoRoom)) => {
                 let room = self.volume.room.replace(0);
                 let answer = job(Ok(&mut self.volume));

@@ -9,7 +9,7 @@ use serde_json::Value;
 use temblor_workloads::chance::mix;
 
 use super::files;
-use crate::testbed::disk::model::{Digest, Volume};
+use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Volume};
 use crate::testbed::disk::survival::Survival;
 
 /// Such a copy.
@@ -48,6 +48,37 @@ impl DiskState {
     /// The same for equal files, and only for them.
     pub fn digest(&self) -> Digest {
         self.volume.digest()
+    }
+
+    /// The same for equal names, sizes and permissions.
+    pub fn digest_of_metadata(&self) -> Digest {
+        self.volume.digest_of_metadata()
+    }
+
+    /// The same if these pages are equal.
+    pub fn digest_of_pages(&self, pages: &Footprint) -> Digest {
+        self.volume.digest_of_pages(pages)
+    }
+
+    /// The size of its files without their holes.
+    pub fn data_bytes(&self) -> u64 {
+        self.volume.data_bytes()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.volume.get(ROOT).is_ok_and(|root| root.entries.is_empty())
+    }
+
+    /// The same after a sync of all directories, and of the files with such a path.
+    pub fn synced(&self, is_meant: impl Fn(&str) -> bool) -> Self {
+        let mut state = self.apart();
+        for (path, ino) in self.volume.walk() {
+            if self.volume.get(ino).is_ok_and(|inode| inode.is_directory()) || is_meant(&path.to_string_lossy()) {
+                state.volume.sync(ino, Extent::All);
+            }
+        }
+        state.volume.sync(ROOT, Extent::All);
+        state
     }
 
     /// Copies its files to an empty folder.

@@ -1,0 +1,120 @@
+//! The calls of a recording, and how a plan names each. It counts by the pattern of the file, since names may be random.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use temblor_workloads::plan::{Call, IoPoint};
+
+use super::injection::Io;
+use super::points::Progress;
+use crate::host::pattern::template;
+use crate::host::wildcard::Wildcard;
+use crate::testbed::disk::model::Volume;
+
+/// Beyond so many patterns for one call, names are random in a way that templates don't show.
+const PATTERNS_MAX: usize = 100;
+
+/// A call on a disk.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordedCall {
+    pub call: Call,
+    /// Its file; of a rename, the new name.
+    pub path: Arc<str>,
+    pub old_path: Option<String>,
+    pub pattern: Arc<str>,
+    /// The bytes of a write or an allocation; of a truncation, the new size as their end.
+    pub bytes: Range<u64>,
+    /// Whether a full disk would refuse it, and whether it could get an error at all.
+    pub needs_room: bool,
+    pub can_fail: bool,
+    /// Which such call it is, from 1: on files with its pattern, and on any file.
+    nth: u32,
+    pub nth_of_all: u32,
+    pub progress: Progress,
+}
+
+/// Counts calls as a fault does that waits for one.
+#[derive(Debug, Default)]
+pub(super) struct Counter {
+    templates: HashMap<Arc<str>, Arc<str>>,
+    counts: HashMap<Call, Vec<Count>>,
+}
+
+#[derive(Debug)]
+struct Count {
+    pattern: Arc<str>,
+    wildcard: Wildcard,
+    calls: u32,
+}
+
+impl RecordedCall {
+    /// What it has in common with similar calls: `append *.log`.
+    pub fn label(&self) -> String {
+        let name = if self.call == Call::Write && self.needs_room { "append" } else { self.call.name() };
+        format!("{name} {}", self.pattern)
+    }
+
+    /// The same call in a plan.
+    pub fn point(&self) -> IoPoint {
+        let mut point = IoPoint::after(self.call);
+        (point.file, point.nth, point.after) = (Some(self.pattern.to_string()), self.nth, false);
+        point
+    }
+
+    /// How many of these are such a call on a file with this pattern.
+    pub fn count(calls: &[Self], call: Call, pattern: &str) -> u32 {
+        let wildcard = Wildcard::new(pattern);
+        calls.iter().filter(|of| of.call == call && matches(&wildcard, &of.path, of.old_path.as_deref())).count() as u32
+    }
+}
+
+impl Counter {
+    /// The record of a call that follows these, and is about to have its effect on this volume.
+    pub fn next(
+        &mut self,
+        earlier: &[RecordedCall],
+        (call, io): (Call, &Io),
+        volume: &Volume,
+        progress: Progress,
+    ) -> RecordedCall {
+        let mut paths = io.paths(volume);
+        let (path, old_path): (Arc<str>, _) = (paths.pop().expect("a call has a file").into(), paths.pop());
+        let pattern = self.templates.entry(Arc::clone(&path)).or_insert_with(|| {
+            Some(template(&path))
+                .filter(|pattern| Wildcard::new(pattern).matches_file(&path))
+                .as_deref()
+                .unwrap_or("*")
+                .into()
+        });
+        let new = |pattern: &str| Count {
+            pattern: pattern.into(),
+            wildcard: Wildcard::new(pattern),
+            calls: RecordedCall::count(earlier, call, pattern),
+        };
+        let counts = self.counts.entry(call).or_insert_with(|| vec![new("*")]);
+        if counts.len() < PATTERNS_MAX && counts.iter().all(|count| count.pattern != *pattern) {
+            counts.push(new(pattern));
+        }
+        counts
+            .iter_mut()
+            .for_each(|count| count.calls += u32::from(matches(&count.wildcard, &path, old_path.as_deref())));
+        let own = counts.iter().find(|count| count.pattern == *pattern).unwrap_or(&counts[0]);
+        RecordedCall {
+            call,
+            path,
+            old_path,
+            pattern: Arc::clone(&own.pattern),
+            bytes: io.bytes.clone(),
+            needs_room: io.needs_room(volume),
+            can_fail: io.can_fail(volume),
+            nth: own.calls,
+            nth_of_all: counts[0].calls,
+            progress,
+        }
+    }
+}
+
+fn matches(wildcard: &Wildcard, path: &str, old_path: Option<&str>) -> bool {
+    wildcard.matches_file(path) || old_path.is_some_and(|old| wildcard.matches_file(old))
+}
