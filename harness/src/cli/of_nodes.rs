@@ -80,7 +80,7 @@ pub(super) fn is_election(new: &clap::ArgMatches) -> bool {
 fn with_system_flags(system: clap::Command) -> clap::Command {
     let help = "Write no adapter: this command makes the load, and its exit code judges";
     let test = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
-    let help = "The store is a library, so it has no command; in Python or Rust";
+    let help = "The store is a library, so it has no command";
     let library = clap::Arg::new("library").long("library").action(clap::ArgAction::SetTrue).help(help);
     let help = "Translate a compose file, or the JSON of `docker compose config`; --test may name a service";
     let from = clap::Arg::new("from").long("from").value_name("FILE").value_parser(clap::value_parser!(PathBuf));
@@ -91,9 +91,17 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let like = clap::Arg::new("like").long("like").value_name("SYSTEM").help(about);
     let like = like.conflicts_with_all(["library", "lang", "command", "from", "test"]);
     let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from", "like"]);
+    let shell = |name: &'static str, needs: &'static str, help: &'static str| {
+        let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);
+        arg.conflicts_with_all(["lang", "command", "from", "like", "test"])
+            .value_parser(clap::builder::NonEmptyStringValueParser::new())
+    };
     system
         .arg(test.value_parser(clap::builder::NonEmptyStringValueParser::new()))
         .arg(library.conflicts_with_all(["test", "command"]))
+        .arg(shell("init", "load", "With --load: this command creates the store"))
+        .arg(shell("load", "check", "With --library: write no adapter, and repeat this command in the data directory"))
+        .arg(shell("check", "load", "With --load: this command has to succeed after every crash"))
         .args([like, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
@@ -103,6 +111,8 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
 pub(super) struct SystemFlags {
     pub test: Option<String>,
     pub is_library: bool,
+    /// The commands that take the place of its adapter, by their flags.
+    pub commands: Vec<(&'static str, String)>,
     pub like: Option<String>,
     pub from: Option<PathBuf>,
     pub variables: Vec<String>,
@@ -113,6 +123,10 @@ impl SystemFlags {
         Self {
             test: flags.try_get_one("test").ok().flatten().cloned(),
             is_library: is_set(flags, "library"),
+            commands: ["init", "load", "check"]
+                .into_iter()
+                .filter_map(|name| Some((name, flags.try_get_one::<String>(name).ok()??.clone())))
+                .collect(),
             like: flags.try_get_one("like").ok().flatten().cloned(),
             from: flags.try_get_one("from").ok().flatten().cloned(),
             variables: flags.try_get_many::<String>("env").ok().flatten().into_iter().flatten().cloned().collect(),

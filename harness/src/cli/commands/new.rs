@@ -110,6 +110,7 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
             Deed::Broadcast => node(args, &broadcast(args.lang), next),
             Deed::LinKv => node(args, &lin_kv(args.lang), next_of_store),
         },
+        NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
         NewWhat::System(args) if flags.system.is_library => system::library(args),
         NewWhat::System(args) => match (&flags.system.like, &flags.system.from) {
             (Some(bundled), _) => system::like(args, bundled),

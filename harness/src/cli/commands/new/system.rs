@@ -104,7 +104,7 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
     let source = match lang {
         AdapterLanguage::Python => include_str!("../../templates/library/store.py"),
         AdapterLanguage::Rust => include_str!("../../templates/library/main.rs"),
-        AdapterLanguage::Go => return Err(usage("--library writes an adapter in python or rust".to_owned())),
+        AdapterLanguage::Go => include_str!("../../templates/library/main.go"),
     };
     let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
     let values =
@@ -131,6 +131,49 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
         "{source} has a small store that works. Put the calls of your library in its place.\n\n\
          Then reopen it in the states that crashes can leave:\n{build}\
          \x20 temblor explore {description}\n"
+    ))?;
+    Ok(Exit::Clean)
+}
+
+/// The same for a store that is loaded and checked by these shell commands.
+pub(super) fn of_commands(
+    NewSystemArgs { name, folder, .. }: &NewSystemArgs,
+    commands: &[(&str, String)],
+) -> Result<Exit> {
+    let folder = folder.clone().unwrap_or_else(|| PathBuf::from(format!("{name}-test")));
+    let (mut tests, mut files) = (String::new(), Vec::new());
+    for (step, command) in commands {
+        let when = match *step {
+            "init" => "before",
+            "load" => "during",
+            _ => "after",
+        };
+        tests += &format!(
+            "\n[[test]]\nname = \"{step}\"\nwhen = \"{when}\"\non = \"node.first\"\ncommand = [\"{{here}}/{step}.sh\"]\n"
+        );
+        // It runs in the data directory, where a path that was typed here means nothing.
+        let (program, project) =
+            (command.split_whitespace().next().unwrap_or_default(), argument(&seen_from(&folder, Path::new("."))?));
+        let is_local = program.contains('/') && Path::new(program).is_relative() && Path::new(program).is_file();
+        let command = format!("{}{}", if is_local { "\"$PROJECT\"/" } else { "" }, command.trim_start());
+        let script =
+            format!("#!/bin/sh\nset -e\nexport PROJECT=\"${{0%/*}}\"/{project}\ncd \"$TEMBLOR_DATA_DIR\"\n{command}\n");
+        files.push((format!("{step}.sh"), script, true));
+    }
+    let regressions = list(&[seen_from(&folder, Path::new("regressions"))?.display().to_string()]);
+    let values = [("%NAME%", name.clone()), ("%REGRESSIONS%", regressions)];
+    let texts = [
+        include_str!("../../templates/library/commands.toml").to_owned() + &tests,
+        include_str!("../../templates/library/campaign.toml").to_owned(),
+        FILES[2].1.to_owned(),
+    ];
+    files.extend(
+        FILES.iter().zip(texts).map(|((file, ..), text)| (filled(file, &values), filled(&text, &values), false)),
+    );
+    write_all(&folder, files)?;
+    let description = argument(&folder.join(format!("{name}.toml")));
+    answer(&format!(
+        "Record the load, and run the check in the states that crashes can leave:\n  temblor explore {description}\n"
     ))?;
     Ok(Exit::Clean)
 }

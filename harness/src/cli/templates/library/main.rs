@@ -41,6 +41,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         "scan" => Ok(json!({ "entries": *store.lock()? })),
         _ => Err(Failure::Refused(10, format!("{kind} is not supported"))),
     };
-    adapter::serve(|_nodes| true, answer);
+    // Close the store here. Many write a checkpoint then, and crashes hit that too.
+    let close = || drop(store.lock());
+    adapter::serve_and_close(|_nodes| true, answer, close);
     Ok(())
 }

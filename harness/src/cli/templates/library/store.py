@@ -7,7 +7,9 @@ import os
 import sqlite3
 import threading
 
-from adapter import serve
+from adapter import fork_here, serve
+
+fork_here()  # after the imports: each crash state starts from a fork of this process, which is much faster
 
 # Open the store here, so that an error ends the node and is quoted. Small buffers and segments bring compactions within reach.
 db = sqlite3.connect(os.path.join(os.environ["TEMBLOR_DATA_DIR"], "store.db"), check_same_thread=False)
@@ -29,4 +31,4 @@ def scan() -> dict[str, dict[str, str]]:
         return {"entries": dict(db.execute("select key, value from entries"))}
 
 
-serve(lambda nodes: True, {"batch writes": batch, "scan": scan})
+serve(lambda nodes: True, {"batch writes": batch, "scan": scan}, close=db.close)
