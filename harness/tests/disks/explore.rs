@@ -70,12 +70,12 @@ fn summary(temblor: &Temblor) -> Value {
     serde_json::from_str(&temblor.read("results/latest/campaign.json")).unwrap()
 }
 
-fn counts(temblor: &Temblor) -> Value {
+pub fn counts(temblor: &Temblor) -> Value {
     summary(temblor)["matrix"][0]["reached"]["explored"].clone()
 }
 
 /// The folder of the first failure.
-fn example(temblor: &Temblor) -> String {
+pub fn example(temblor: &Temblor) -> String {
     format!("results/latest/runs/{:06}", summary(temblor)["failures"][0]["runs"][0].as_u64().unwrap())
 }
 

@@ -1,6 +1,7 @@
 //! Disks that temblor serves: small stores with one mistake each are caught by written plans, and their correct twins pass.
 
 mod explore;
+mod explore_causes;
 mod faults;
 mod limits;
 mod recovery;
@@ -45,7 +46,7 @@ pub fn trials() -> Vec<Trial> {
     let passing = TWINS.map(|(way, flags)| trial(format!("{way} passes {flags}"), move || passes(way, flags)));
     let others =
         faults::CASES.into_iter().chain(limits::CASES).chain(recovery::CASES).map(|(name, case)| trial(name, case));
-    caught.into_iter().chain(passing).chain(others).chain(explore::trials()).collect()
+    caught.into_iter().chain(passing).chain(others).chain(explore::trials()).chain(explore_causes::trials()).collect()
 }
 
 fn trial(name: impl Into<String>, case: impl FnOnce() + Send + 'static) -> Trial {

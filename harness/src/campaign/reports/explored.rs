@@ -92,6 +92,14 @@ fn coverage(explored: &Explored) -> Vec<String> {
             ),
         ),
         (!missed.is_empty(), format!("not tried: {}; no call that they could hit had its turn", missed.join(", "))),
+        (
+            explored.kinds_tried < explored.kinds,
+            format!(
+                "not tried: {} of the {} kinds of crash point",
+                explored.kinds.saturating_sub(explored.kinds_tried),
+                explored.kinds
+            ),
+        ),
         (explored.closed == 0 && explored.most_requests > 0, "not tried: closing the store".to_owned()),
         (
             explored.thinned > 0,
@@ -109,7 +117,7 @@ fn lines(explored: &Explored) -> Vec<String> {
     let faults = explored.faults.iter().map(|(name, count)| format!("{name} {count}"));
     let mut lines = vec![
         format!(
-            "{}: {with_loss} with lost data, {in_first_start} in the first start, {deeper} after an earlier crash or error",
+            "{}: {with_loss} without some unsynced bytes, {in_first_start} in the first start, {deeper} after an earlier crash or error",
             counted(states, "distinct state", "distinct states")
         ),
         format!(

@@ -39,13 +39,15 @@ pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause
     let ((disk, calls, is_crash), ops) = (crash(suspect, trial), trial.ops()?);
     let prevented =
         if let Suspect::State(state) = suspect { Some(format!("(not made: {})", call(state.call()))) } else { None };
+    let failed_syncs = calls.iter().filter(|of| of.has_failed && of.call == Call::Sync);
+    let dropped = failed_syncs.map(|of| format!("but the failed sync of {} dropped what it had to write", of.path));
     let (title, when) = if is_crash {
         ("The last calls before the crash", "as the crash left it")
     } else {
         ("The last calls of the run", "at the end of the run")
     };
-    section(&mut text, title, calls[calls.len().saturating_sub(CALLS)..].iter().map(call).chain(prevented));
-    section(&mut text, "What each file kept", losses(&ops).into_iter());
+    section(&mut text, title, last_calls(calls).into_iter().chain(prevented));
+    section(&mut text, "What each file kept", losses(&ops).into_iter().chain(dropped));
     let (count, writes) = acknowledged(&ops);
     let some = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
     section(
@@ -90,6 +92,28 @@ fn crash<'a>(suspect: &'a Suspect, trial: &'a Trial<'_>) -> (&'a DiskState, &'a 
     })
 }
 
+/// The last calls, after the one that failed. A series of writes to one file is one line.
+fn last_calls(calls: &[RecordedCall]) -> Vec<String> {
+    let is_plain = |of: &RecordedCall| of.call == Call::Write && !of.has_failed;
+    let all = Vec::from_iter(calls.chunk_by(|one, next| is_plain(one) && is_plain(next) && one.path == next.path));
+    let line = |series: &&[RecordedCall]| match series {
+        [one] if one.has_failed => format!("{} (FAILED)", call(one)),
+        [one] => call(one),
+        _ => format!(
+            "{}, after {} to it",
+            call(&series[series.len() - 1]),
+            counted(series.len() - 1, "other write", "other writes")
+        ),
+    };
+    let (earlier, last) = all.split_at(all.len().saturating_sub(CALLS));
+    earlier
+        .iter()
+        .filter(|series| series[0].has_failed)
+        .flat_map(|series| [line(series), "...".to_owned()])
+        .chain(last.iter().map(line))
+        .collect()
+}
+
 /// What each crash in a history has taken from the files.
 fn losses(ops: &[Value]) -> Vec<String> {
     let is_crash = |op: &&Value| {
@@ -114,6 +138,11 @@ fn lost_writes(trial: &Trial<'_>) -> Vec<String> {
             lines.push(witness.sentence.clone());
         }
     }
+    let properties = trial.execution.verdict.properties.iter();
+    let more: u64 = properties.map(|of| of.violations.saturating_sub(of.witnesses.len() as u64)).sum();
+    lines.extend(
+        (more > 0 && !lines.is_empty()).then(|| format!("and {more} more; history.jsonl has all that was read")),
+    );
     lines
 }
 
@@ -162,7 +191,7 @@ fn file(lost: &Value) -> String {
     match (lost["name"].as_str(), lost["more"].as_u64()) {
         (_, Some(more)) => format!("{more} more files lost something"),
         (Some("lost"), _) => format!("{name}: nothing, not even its name"),
-        (Some("back"), _) => format!("{name}: it is back, with {after} bytes, though it was removed"),
+        (Some("back"), _) => format!("{name}: it is back, with {after} bytes, though it was removed or renamed"),
         (Some(_), _) => format!("{name}: the name leads to the older file, with {after} bytes"),
         (None, _) if before == after => format!("{name}: its {after} bytes, but {differ} missing"),
         (None, _) => format!("{name}: {after} of {before} bytes; {differ} missing"),

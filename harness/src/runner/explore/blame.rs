@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Result;
-use temblor_workloads::faults::name_of;
+
 use temblor_workloads::plan::{Crash, Kind, Plan};
 
 use super::Worker;
@@ -117,8 +117,7 @@ impl Worker<'_, '_> {
     }
 }
 
+/// One mistake in handling errors usually shows at many files, so their names are left out.
 fn error_of(lineage: &Lineage) -> Option<String> {
-    let error = lineage.error()?;
-    let at = error.on.as_ref()?.at.as_ref()?;
-    Some(format!("after {} at {} {}", name_of(&error.fault), at.call.name(), at.file.as_deref().unwrap_or("*")))
+    Some(format!("after a failed {}", lineage.error()?.on.as_ref()?.at.as_ref()?.call.name()))
 }

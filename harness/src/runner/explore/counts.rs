@@ -27,6 +27,8 @@ pub(crate) struct Explored {
     /// The crash points, and their kinds.
     pub points: u64,
     pub kinds: u64,
+    /// The kinds that had a turn. Each shard counts its own.
+    pub kinds_tried: u64,
     /// Hashes of these kinds, so that each counts once over all shards.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub kind_hashes: BTreeSet<u32>,
@@ -111,6 +113,7 @@ impl Explored {
             (&mut self.deeper, other.deeper),
             (&mut self.reopened, other.reopened),
             (&mut self.points, other.points),
+            (&mut self.kinds_tried, other.kinds_tried),
             (&mut self.kinds, other.kinds.saturating_sub(known)),
             (&mut self.recordings, other.recordings),
             (&mut self.exhausted, other.exhausted),

@@ -22,6 +22,8 @@ pub(super) struct Frontier {
     kinds: BTreeMap<Arc<str>, Kind>,
     /// What the states of each period have cost.
     spent: BTreeMap<Period, u64>,
+    /// The same for the kinds that end with the same call, or with a reply. A store with many files has thousands of kinds.
+    groups: Vec<(String, u64)>,
 }
 
 #[derive(Debug)]
@@ -37,6 +39,8 @@ struct Open {
 #[derive(Debug)]
 struct Kind {
     period: Period,
+    group: usize,
+    is_tried: bool,
     spent: u64,
     recordings: BTreeMap<u64, Queue>,
 }
@@ -62,6 +66,7 @@ pub(super) struct Draw {
 pub(super) struct Drawn {
     /// Whether its state has to be tried.
     pub is_new: bool,
+    pub is_first_of_kind: bool,
     /// Whether it was the last of a recording that lacks no point.
     pub has_exhausted: bool,
 }
@@ -74,7 +79,19 @@ impl Frontier {
         let hashes = unknown.map(|point| temblor_workloads::chance::of_bytes(point.kind.as_bytes()) as u32).collect();
         for (at, point) in points.iter().enumerate() {
             let period = recording.recorded.points.calls[point.call].progress.period.expect("a point has one");
-            let new = || Kind { period, spent: 0, recordings: BTreeMap::new() };
+            let new = || {
+                let label = if point.follows_reply {
+                    String::new()
+                } else {
+                    recording.recorded.points.calls[point.call].label()
+                };
+                let name = format!("{period:?} {label}");
+                let group = self.groups.iter().position(|(its, _)| *its == name).unwrap_or_else(|| {
+                    self.groups.push((name, u64::from(!point.follows_reply)));
+                    self.groups.len() - 1
+                });
+                Kind { period, group, is_tried: false, spent: 0, recordings: BTreeMap::new() }
+            };
             let kind = self.kinds.entry(Arc::clone(&point.kind)).or_insert_with(new);
             kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
         }
@@ -105,7 +122,13 @@ impl Frontier {
     pub fn next(&mut self) -> Option<Draw> {
         let kinds =
             self.kinds.values_mut().filter(|kind| kind.recordings.values().any(|queue| !queue.points.is_empty()));
-        let kind = kinds.min_by_key(|kind| (self.spent.get(&kind.period).copied().unwrap_or(0), kind.spent))?;
+        let kind = kinds.min_by_key(|kind| {
+            (
+                self.spent.get(&kind.period).copied().unwrap_or(0),
+                self.groups[kind.group].1 / 4 + kind.spent,
+                self.groups[kind.group].1,
+            )
+        })?;
         let (recording, queue) =
             kind.recordings.iter_mut().filter(|(_, of)| !of.points.is_empty()).min_by_key(|(_, of)| of.spent)?;
         let (number, Reverse(point)) = queue.points.pop_first()?;
@@ -131,17 +154,19 @@ impl Frontier {
         let (queue, cost) =
             (kind.recordings.entry(*number).or_default(), if is_new { cost } else { state.cost() / 16 });
         (kind.spent, queue.spent) = (kind.spent + cost, queue.spent + cost);
+        self.groups[kind.group].1 += cost;
+        let is_first_of_kind = !std::mem::replace(&mut kind.is_tried, true);
         // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
         let weight = if kind.period == Period::Service { 1 } else { 4 };
         *self.spent.entry(kind.period).or_default() += weight * cost;
         if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
-            return Drawn { is_new, has_exhausted: false };
+            return Drawn { is_new, is_first_of_kind, has_exhausted: false };
         }
         open.left -= 1;
         let is_over = open.left == 0;
         is_over.then(|| self.remove(*number));
-        Drawn { is_new, has_exhausted: is_over && !recorded.points.is_thinned }
+        Drawn { is_new, is_first_of_kind, has_exhausted: is_over && !recorded.points.is_thinned }
     }
 
     /// The recording that has to go, if any: the oldest of its sort.

@@ -225,8 +225,10 @@ impl<'a> Explorer<'a> {
 
 impl<'w> Worker<'w, '_> {
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
-        let ways = self.explorer.ways;
-        let state = State::new(recording, *point, ways.crash(*point, *number), *number);
+        // After a reply, the first crash takes all that is unsynced.
+        let (ways, turn) =
+            (self.explorer.ways, if recording.recorded.points.points[*point].follows_reply { 0 } else { *point });
+        let state = State::new(recording, *point, ways.crash(turn, *number), *number);
         let (digest, mut counts) = (state.disk.digest(), Explored::default());
         let cost = state.cost() + if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
         let mut agenda = self.explorer.agenda();
@@ -234,10 +236,14 @@ impl<'w> Worker<'w, '_> {
         let is_new = drawn.is_new && !agenda.is_known(&state, digest);
         is_new.then(|| agenda.count(&state, digest, cost, &mut counts));
         drop(agenda);
-        if ways.is_first_of_its_kind(*point, *number) {
+        if ways.is_first_of_its_kind(turn, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
         }
-        self.count(&Explored { exhausted: drawn.has_exhausted.into(), ..counts });
+        self.count(&Explored {
+            exhausted: drawn.has_exhausted.into(),
+            kinds_tried: drawn.is_first_of_kind.into(),
+            ..counts
+        });
         if is_new { self.reopen(state) } else { Ok(()) }
     }
 

@@ -28,6 +28,7 @@ pub(crate) struct RecordedCall {
     /// Whether a full disk would refuse it, and whether it could get an error at all.
     pub needs_room: bool,
     pub can_fail: bool,
+    pub has_failed: bool,
     /// Which such call it is, from 1: on files with its pattern, and on any file.
     nth: u32,
     pub nth_of_all: u32,
@@ -108,6 +109,7 @@ impl Counter {
             bytes: io.bytes.clone(),
             needs_room: io.needs_room(volume),
             can_fail: io.can_fail(volume),
+            has_failed: false,
             nth: own.calls,
             nth_of_all: counts[0].calls,
             progress,

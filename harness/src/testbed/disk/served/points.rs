@@ -58,6 +58,8 @@ pub(crate) struct CrashPoint {
     pub call: usize,
     /// What is the same at similar points: the period, and the last three calls that differ.
     pub kind: Arc<str>,
+    /// Whether it is the first point since a reply. Whatever is unsynced then is most at stake.
+    pub follows_reply: bool,
     cost: u64,
 }
 
@@ -112,6 +114,12 @@ impl CrashPoints {
         self.calls.clear();
     }
 
+    /// The latest call has got an error.
+    pub(super) fn fail(&mut self) {
+        self.has_failed = true;
+        self.calls.last_mut().into_iter().for_each(|call| call.has_failed = true);
+    }
+
     /// Takes the disk with which a life begins.
     pub(super) fn restart(&mut self, disk: DiskState) {
         self.restarts.extend((!self.calls.is_empty()).then_some(Restart {
@@ -138,6 +146,7 @@ impl CrashPoints {
         progress.period.take_if(|period| self.preparing.is_some() || self.has_failed && *period != Period::AfterError);
         let recorded = self.counter.next(&self.calls, (call, io), volume, progress);
         let label = recorded.label();
+        let follows_reply = self.calls.last().is_some_and(|last| last.progress.ended < progress.ended);
         self.calls.push(recorded);
         self.repeats += 1;
         if label != self.recent[2] {
@@ -146,14 +155,20 @@ impl CrashPoints {
         }
         let Some(period) = progress.period else { return };
         // The many points within a long series must not crowd out those at its beginning.
-        let series = if self.repeats < 2 { "" } else { " again" };
+        let series = if follows_reply {
+            " after a reply"
+        } else if self.repeats < 2 {
+            ""
+        } else {
+            " again"
+        };
         let kind: Arc<str> = format!("{period:?}: {}{series}", self.recent.join(", ")).into();
         let (seen, stride) = self.strides.entry(Arc::clone(&kind)).or_insert((0, 1));
         *seen += 1;
         if seen.is_multiple_of(*stride) {
             let cost = volume.cost_of_copy(if let Subject::Inode(ino) = io.subject { Some(ino) } else { None });
             self.cost += cost;
-            self.points.push(CrashPoint { disk: copy(), call: self.calls.len() - 1, kind, cost });
+            self.points.push(CrashPoint { disk: copy(), call: self.calls.len() - 1, kind, follows_reply, cost });
         }
         if self.points.len() > POINTS_MAX {
             self.thin();

@@ -341,7 +341,7 @@ impl State {
 
     /// The harness has to know of an error before the node can exit because of it.
     fn failed(&mut self, fault: u32) {
-        self.points.iter_mut().for_each(|points| points.has_failed = true);
+        self.points.iter_mut().for_each(CrashPoints::fail);
         if self.faults.get(&fault).is_some_and(|fault| fault.calls == 1) {
             self.notify(Notice::Failed(fault));
         }

@@ -1,0 +1,88 @@
+//! `temblor explore` reaches errors and closes, dismisses no real failure, and tells lost writes apart.
+
+use std::collections::BTreeSet;
+
+use super::explore::{counts, example};
+use super::{assert_says, trial};
+use crate::command::{Ended, Temblor};
+use crate::runner::Trial;
+
+/// Flaws of `ledger.py`, the fault that shows them, and their cause.
+const FLAWS: [(&str, &str, &str); 7] = [
+    ("ignores-full", "disk-full", "after a failed write"),
+    ("later-error", "fsync-error", "after a failed sync"),
+    ("error-in-recovery", "fsync-error", "after a failed sync"),
+    ("closes", "kill", "a crash after unlink log"),
+    ("sigterm", "kill", "a crash after unlink log"),
+    ("rewrites links", "kill", "a crash after unlink log"),
+    ("rewrites maps", "kill", "a crash after unlink log"),
+];
+
+pub fn trials() -> Vec<Trial> {
+    let found = FLAWS.map(|(flaws, fault, cause)| {
+        trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
+    });
+    let others: [(&str, fn()); 3] = [
+        ("exploring finds the same causes with and without shortcuts", shortcuts),
+        ("exploring lets real kills refute missing mapped pages, and says what it did not try", refuted),
+        ("exploring takes a load and a check in place of an adapter", commands),
+    ];
+    found.into_iter().chain(others.map(|(name, case)| trial(name, case))).collect()
+}
+
+fn explore(flaws: &str, flags: &str, code: i32) -> (Temblor, Ended) {
+    let (temblor, flaws) = (Temblor::new(), flaws.replace(' ', "', '"));
+    temblor.write("ledger.py", include_str!("../stores/ledger.py"));
+    temblor.write("adapter.py", include_str!("../../systems/adapter.py"));
+    let adapter =
+        format!("adapter = {{ command = ['python3', '-S', '{{here}}/ledger.py', '{flaws}'], asks = ['batches'] }}");
+    let model = "model = { settle = '2s', patience = '200ms' }\npromises.batches = ['batches-survive']";
+    temblor.write("store.toml", format!("format = 1\nabout = 'a log'\nnodes = 1\n{model}\n{adapter}"));
+    let ended = temblor.run_in_time(&format!("explore store.toml --jobs 1 --for 4m --seed 1 {flags}"), code);
+    (temblor, ended)
+}
+
+fn finds(flaws: &str, fault: &str, cause: &str) {
+    let (temblor, ended) = explore(flaws, &format!("--nemesis {fault} --fail-fast --states 59"), 1);
+    assert_says(&ended, cause);
+    let folder = example(&temblor);
+    let account = temblor.read(&format!("{folder}/crash.txt"));
+    for title in ["The last calls before the crash", "What each file kept", "The lost or damaged writes"] {
+        assert!(account.contains(title), "{account}");
+    }
+    let log = std::fs::read_to_string(temblor.file(&format!("{folder}/crash/log"))).unwrap_or_default();
+    assert!(!log.contains("probe"), "these are the files after the recovery");
+    temblor.run_in_time(&format!("run store.toml --plan {folder}/plan.json --out again"), 1);
+}
+
+fn shortcuts() {
+    for (flaws, flag) in [("forks unsynced rewrites", ""), ("unsynced rewrites", "--no-shortcuts")] {
+        let (temblor, _) = explore(flaws, &format!("--nemesis kill,power-failure --states 20 {flag}"), 1);
+        let counts = counts(&temblor);
+        let causes = counts["failures"].as_object().unwrap().keys().map(|name| name.rsplit(": ").next().unwrap());
+        assert_eq!(BTreeSet::from_iter(causes), ["a crash after unlink log", "log was not synced"].into(), "{counts}");
+        assert_eq!(counts["shortcuts"].as_u64() > Some(0), flag.is_empty(), "{counts}");
+        temblor.nothing_is_left();
+    }
+}
+
+fn refuted() {
+    let (_, ended) = explore("maps needs-map", "--states 5", 0);
+    for text in [
+        "real kills at such a call held",
+        "not tried: power-failure, disk-full, fsync-error",
+        "log (create, sync, write)",
+    ] {
+        assert_says(&ended, text);
+    }
+}
+
+fn commands() {
+    let temblor = Temblor::new();
+    temblor.write("load", "#!/bin/sh\nrm note; ln -s /dev/null note; sleep 0.3");
+    temblor.write("check", "#!/bin/sh\nls note");
+    temblor.shell("chmod +x load check").expect(0);
+    temblor.run("new system mine --library --init :>note --load ./load --check ./check").expect(0);
+    temblor.run_in_time("explore mine-test/mine.toml --nemesis kill --fail-fast --jobs 1 --for 4m", 1);
+    assert!(temblor.read(&format!("{}/crash.txt", example(&temblor))).contains("(not made: symlink note)"));
+}
