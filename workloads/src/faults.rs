@@ -13,7 +13,7 @@ use traits::{
     Traits,
 };
 
-pub use added::{Effect, SilentDrop, View};
+pub use added::{Call, Delivery, Effect, Hold, Response, SilentDrop, View};
 pub use table::FAULTS;
 
 #[doc(hidden)]

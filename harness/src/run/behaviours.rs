@@ -49,6 +49,8 @@ pub(crate) struct Observed {
     /// The steps of each node in each scene, and how many scenes have begun, if the plan waits for conditions.
     pub steps: Vec<SeenStep>,
     pub scenes: usize,
+    /// The remote calls of a run that records them: the scene, the step and its count.
+    pub calls: Vec<(usize, String, u32)>,
     pub awaited: Option<Awaited>,
 }
 
@@ -81,6 +83,8 @@ pub(super) struct Sightings {
     steps: BTreeMap<(usize, usize, String), (u64, u64)>,
     /// The time of each node's latest packet, in ns.
     packets_ns: BTreeMap<usize, u64>,
+    /// The faults of which only a part came about.
+    pub incomplete: Vec<u32>,
     pub crashes: Vec<u64>,
     pub awaited: Option<Awaited>,
 }
@@ -198,13 +202,21 @@ impl Conductor<'_> {
         };
         json!(Observed {
             sightings: sightings.into_values().collect(),
-            effective: self.recorder.effective.iter().flatten().copied().collect(),
+            effective: self
+                .recorder
+                .effective
+                .iter()
+                .flatten()
+                .copied()
+                .filter(|id| !self.sightings.incomplete.contains(id))
+                .collect(),
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.is_in_first_start(),
             has_mistake: self.turns.has_mistake,
             crashes: self.sightings.crashes.clone(),
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.scenes.begun,
+            calls: self.calls.steps(),
             awaited: self.sightings.awaited.clone(),
         })
     }

@@ -6,6 +6,7 @@ use temblor_workloads::plan::Aim;
 use super::conductor::Conductor;
 use super::inputs::Input;
 use super::order::{Admin, Order};
+use crate::testbed::machines::calls::CallOrder;
 use crate::testbed::machines::control::JobId;
 
 /// Something for the ground to do.
@@ -17,6 +18,8 @@ pub(crate) enum Command {
     Job { job: JobId, node: usize, admin: Admin },
     /// Answer a script, once all orders and their consequences are carried out.
     Reply { connection: u64, line: Value },
+    /// An order for the fault of a remote call with this id.
+    Call(u32, CallOrder),
     /// Tell the person who follows the run.
     News(String),
 }

@@ -33,6 +33,7 @@ impl Conductor<'_> {
             Condition::Fault(id) => {
                 self.scenes.faults.lifted.contains(id) || self.scenes.faults.begun.contains(id) && self.has_struck(*id)
             }
+            Condition::Tested => self.has_run_its_load(),
             _ => {
                 !self.is_in_first_start()
                     && !self.is_rebooting()

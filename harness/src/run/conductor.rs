@@ -23,7 +23,7 @@ use super::first_start::FirstStart;
 use super::inputs::InputLog;
 use super::jobs::JobTimers;
 use super::lateness::Samples;
-use super::nemesis::{Active, Rollout};
+use super::nemesis::{Active, Calls, Rollout};
 use super::node::{ClusterNode, Stage};
 use super::obligations::Obligations;
 use super::offers::Offers;
@@ -93,6 +93,7 @@ pub struct Conductor<'a> {
     pub(super) executions: Executions,
     pub(super) turns: Turns,
     pub(super) contact: Contact,
+    pub(super) calls: Calls,
     pub(super) readiness: Readiness,
     pub(super) scripts: Scripts,
     pub(super) assertions: Assertions,
@@ -186,6 +187,7 @@ impl<'a> Conductor<'a> {
             executions: Executions::default(),
             turns: Turns::default(),
             contact: Contact::default(),
+            calls: Calls::default(),
             readiness: Readiness::default(),
             scripts: Scripts::default(),
             assertions: Assertions::default(),

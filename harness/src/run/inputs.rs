@@ -7,6 +7,7 @@ use super::order::{Event, Order, Outcome};
 use super::schedule::ScheduleEntry;
 use crate::store::test_cases::Junit;
 use crate::systems::daemons::Hit;
+use crate::testbed::machines::calls::CallNotice;
 use crate::testbed::machines::control::JobId;
 use crate::testbed::machines::traffic::Exchange;
 
@@ -51,6 +52,7 @@ pub(crate) enum Input {
         has_torn_assertion: bool,
     },
     Traffic(Vec<Exchange>),
+    Call(CallNotice),
     /// A server listens on a Unix socket that tests can reach.
     SharedSocket,
     LogLine {
@@ -201,6 +203,7 @@ impl Conductor<'_> {
                 self.add_files(execution, junit, has_torn_assertion)
             }
             Input::Traffic(exchanges) => self.exchanged(&exchanges),
+            Input::Call(notice) => self.noticed_call(now_ns, notice),
             Input::SharedSocket => self.contact.has_bypass = true,
             Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
             Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),

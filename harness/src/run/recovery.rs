@@ -216,12 +216,22 @@ impl Conductor<'_> {
 
     /// Sends a node one more request that changes something, and that is not in the plan.
     pub(super) fn probe(&mut self, node: usize) {
+        self.probe_key(node, self.probed_key());
+    }
+
+    /// The same for the first key of the plan, so that it can conflict with an open request.
+    pub(super) fn write_beside(&mut self, node: usize) {
+        self.probe_key(node, self.extent.keys.first().copied().unwrap_or(0));
+        self.probe_rounds += 1;
+    }
+
+    fn probe_key(&mut self, node: usize, key: u64) {
         if !self.takes_requests(node) {
             return;
         }
         let number = self.extent.last_number + 1 + node as u64 + self.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
-        let (plan, turn) = (self.task.plan, Turn::probe(client, node, self.workload.asks, number, self.probed_key()));
+        let (plan, turn) = (self.task.plan, Turn::probe(client, node, self.workload.asks, number, key));
         let asked = self.workload_clients().request(plan, turn);
         self.ask_as(client, node, asked);
     }

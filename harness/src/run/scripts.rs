@@ -253,7 +253,12 @@ impl Conductor<'_> {
                     Err(Ok(json!({ "id": id, "effect": has_effect })))
                 }
                 Wait::InForce(id) if self.is_in_force(id) => Err(Ok(json!({ "id": id }))),
-                Wait::Lifted(ids, _) if self.are_lifted(&ids) => Err(Ok(json!({ "lifted": ids }))),
+                Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
+                    Err(Ok(match ids.first().and_then(|id| self.calls.hits.get(id)).filter(|_| ids.len() == 1) {
+                        Some(hit) => json!({ "lifted": ids, "hit": hit }),
+                        None => json!({ "lifted": ids }),
+                    }))
+                }
                 Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
                     Err(Err("the faults are lifted, but a restarted node has not got ready".to_owned()))
                 }

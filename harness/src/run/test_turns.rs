@@ -22,6 +22,8 @@ const PAUSES_NS: [u64; 2] = [50_000_000, 200_000_000];
 
 /// Load may take so many times as long as it has taken to pass, and the time to settle.
 const SLOWDOWN: u64 = 3;
+/// After this time, load without an end has shown what it does, in ns.
+const ENDLESS_NS: u64 = 5_000_000_000;
 
 /// One copy of a test on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -176,6 +178,16 @@ impl Conductor<'_> {
                 && of.ends_by_itself(self.now_ns)
                 && took_ns.is_some_and(|took_ns| self.now_ns < of.begun_ns + took_ns)
         })
+    }
+
+    /// Whether every test of the load has ended once. Those that run for ever, or by chance, get a few seconds.
+    pub(super) fn has_run_its_load(&self) -> bool {
+        let is_late = self.now_ns > self.report.main_phase_ns + ENDLESS_NS;
+        let mut load = self.layout.tests.iter().enumerate().filter(|(_, test)| test.when == When::During);
+        self.turns.is_closed
+            || load.all(|(at, test)| {
+                self.turns.repeated.contains(&at) || is_late && (test.until_end || test.manner != Manner::Free)
+            })
     }
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.

@@ -1,5 +1,6 @@
 //! The faults that have no variant of [`Kind`], which is closed. Each is a file in `added/` with a [`Definition`].
 
+mod call;
 mod silent_drop;
 mod storage;
 #[cfg(test)]
@@ -11,6 +12,7 @@ use super::FaultEntry;
 use super::traits::{Row, Traits};
 use crate::plan::{Kind, Link, Number, PartitionMode};
 
+pub use call::{Call, Delivery, Hold, Response};
 pub use silent_drop::SilentDrop;
 
 /// What a [`Kind`] stands for. Match on this wherever the kind may be any fault.
@@ -92,9 +94,14 @@ macro_rules! effects {
     };
 }
 
-effects!(SilentDrop);
+effects!(SilentDrop, Call);
 
 impl Kind {
+    /// Its parameters, if it is the fault of a remote call.
+    pub fn remote_call(&self) -> Option<Call> {
+        if let View::Added { effect: Effect::Call(call), .. } = self.view() { Some(call) } else { None }
+    }
+
     /// The disturbance with this name in the table of faults. `choose` gives it its numbers.
     ///
     /// # Panics

@@ -1,6 +1,6 @@
 //! The table of faults: what each does, the evidence that it had an effect, and the models that allow it.
 
-use super::added::{Definition as _, SilentDrop};
+use super::added::{Call, Definition as _, SilentDrop};
 use super::{ACTION, ADMIN, BITES, FaultEntry, MEMBERSHIP, VERSION};
 use crate::setting::{Crashes, Links, Setting};
 
@@ -216,6 +216,7 @@ pub const FAULTS: &[FaultEntry] = &[
         within: fair_loss,
     },
     SilentDrop::ENTRY,
+    Call::ENTRY,
     FaultEntry {
         name: BITES,
         class: "link",

@@ -40,6 +40,8 @@ pub enum Condition {
     Answered(Vec<String>),
     /// The fault with this id has struck. An action, a restart or a change of the members has ended.
     Fault(u32),
+    /// Every test of the load has ended once.
+    Tested,
 }
 
 impl Scene {
@@ -52,7 +54,7 @@ impl Scene {
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &String> {
         let named = self.until.iter().flatten().flat_map(|condition| match condition {
             Condition::Served(nodes) | Condition::Answered(nodes) => &nodes[..],
-            Condition::Ready | Condition::Fault(_) => &[],
+            Condition::Tested | Condition::Ready | Condition::Fault(_) => &[],
         });
         named.chain(&self.leader)
     }
@@ -67,7 +69,7 @@ impl Scene {
                 !named.is_empty()
             }
             Condition::Fault(id) => faults.contains(id),
-            Condition::Ready => true,
+            Condition::Tested | Condition::Ready => true,
         });
         if until.is_empty() {
             self.wait_us = 0;

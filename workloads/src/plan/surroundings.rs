@@ -37,6 +37,9 @@ pub struct Surroundings {
     /// How `shutdown` closes a store that lives in its adapter. Absent: the adapter is killed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub close_by: Option<CloseBy>,
+    /// Whether all TCP connections between machines pass through the proxy for `call`, even without such a fault.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub proxy_calls: bool,
 }
 
 /// What tells an adapter to close its store.

@@ -1,6 +1,7 @@
 //! Checks that a plan names only actions and events that its system has. No model lets it do more.
 
 use super::{Flaw, Place};
+use crate::faults::Hold;
 use crate::plan::{Behaviour, EVENTS, Kind, OPERATIONS_DONE, Plan, STARTS, When};
 use crate::setting::Setting;
 
@@ -48,6 +49,15 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
 }
 
 fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
+    match kind.remote_call().map(|call| call.hold) {
+        Some(_) if !setting.is_real() => {
+            return Err(format!("call needs a real system, and {} is none", setting.algorithm));
+        }
+        Some(Some(Hold::Action(name))) => {
+            return check_fault(&Kind::Action { name, node: String::new(), peer: None }, setting);
+        }
+        _ => {}
+    }
     match kind {
         Kind::Action { name, .. } if setting.features.action(name).is_none() => {
             Err(unknown("action", name, setting.features.actions.iter().map(|action| action.name.as_str()), setting))

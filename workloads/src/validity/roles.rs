@@ -2,9 +2,9 @@
 
 use super::{Flaw, Place};
 use crate::faults::traits::{AT_FILE, ON_LINKS};
-use crate::faults::{find, name_of};
+use crate::faults::{Response, find, name_of};
 use crate::plan::{Aim, Call, Fault, IoPoint, Kind, LEADER, Plan, check_pattern};
-use crate::setting::{RoleSetting, Setting};
+use crate::setting::{Crashes, RoleSetting, Setting};
 
 /// Checks every entry.
 pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
@@ -101,6 +101,16 @@ fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
 
 fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), String> {
     let (kind, roles) = (&fault.fault, &setting.features.roles);
+    let stays_up = |(caller, _): &&(String, String)| {
+        setting.crashes != Crashes::Recover
+            || roles.iter().any(|role| role.nodes.contains(caller) && role.faulty_max == 0)
+    };
+    let kills = kind.remote_call().is_some_and(|call| call.caller == Response::Kill) && !plan.beyond_model;
+    if let Some((caller, _)) = kind.links().iter().filter(|_| kills).find(stays_up) {
+        return Err(format!(
+            "the model does not let {caller} crash and come back; change `faulty`, or set beyond_model"
+        ));
+    }
     let by_aim = || roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));
     let by_node = roles.iter().find(|role| role.nodes.iter().any(|node| Some(&**node) == kind.target()));
     let role = by_node.or_else(by_aim).or(roles.first());

@@ -106,13 +106,16 @@ impl Worklist {
         let part = (owners.iter().filter(|number| **number < shard.number).count() as u64, owners.len() as u64);
         let mut planner = planner(cell)?;
         planner.has_disks = can_serve_disks();
+        // Each workload makes other calls, so none shares its list.
+        let is_apart = planner.has_only_calls();
+        let name = if is_apart { format!("{name}, {}", cell.workloads[0]) } else { name };
         Ok(Some(Self {
             name,
             context: Context {
                 workload: cell.workloads[0].to_owned(),
                 build,
                 search: search.to_owned(),
-                is_first_workload: definition.workloads_beside(at, shard).first() == Some(&at),
+                is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
             },
             planner,
             part,
@@ -143,15 +146,20 @@ impl Worklist {
         let recordings =
             self.progress(known).recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
         let entry = |item: &Item| {
-            let expiry = if item.is_recording() {
+            // Tests and clients change more often than their build shows.
+            let expiry = if item.is_recording() && !item.is_of_calls() {
                 Expiry::NewBuild
-            } else if item.is_sweep() {
+            } else if item.is_sweep() || item.is_recording() {
                 Expiry::NewSearch
             } else {
                 Expiry::Never
             };
-            let rank =
-                item.rank + if item.is_recording() && !self.context.is_first_workload { OTHER_WORKLOAD } else { 0 };
+            let rank = item.rank
+                + if item.is_recording() && !item.is_of_calls() && !self.context.is_first_workload {
+                    OTHER_WORKLOAD
+                } else {
+                    0
+                };
             // Every shard needs the recordings.
             Entry { key: key(item), rank, expiry, is_own: item.is_recording() || self.is_own(&key(item)) }
         };
@@ -219,7 +227,11 @@ impl Worklist {
     /// Keeps the steps of a recording. Returns whether its situation has come about.
     fn keep_steps(&self, known: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
         let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
-        let steps = Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times)));
+        let calls = observed.calls.iter().filter(|(scene, ..)| drawn.scenes.contains(scene));
+        let steps = match item.is_of_calls() {
+            true => Step::of_events(calls.map(|(_, event, times)| (0, &**event, *times))),
+            false => Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times))),
+        };
         let is_met = observed.scenes >= drawn.scenes.end
             && drawn.proof.is_none_or(|proof| steps.iter().any(|step| step.event == proof));
         if is_met {
@@ -239,7 +251,7 @@ impl Source for Worklist {
 
     fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
         // A short random plan gives the first verdict.
-        if turn.is_first {
+        if turn.is_first && !self.planner.has_only_calls() {
             return Ok(None);
         }
         if let Some(chosen) = self.unfinished(known, turn) {
@@ -249,7 +261,8 @@ impl Source for Worklist {
         known.taken.entry(self.name.clone()).or_default();
         let queue = self.queue(known);
         for &(urgency, at) in queue.iter().take(BATCH) {
-            let has_had_its_share = self.spent.0 > self.spent.1 * if urgency < Urgency::Repeated { SHARE } else { 1 };
+            let has_had_its_share = (urgency >= Urgency::Repeated || !self.planner.has_only_calls())
+                && self.spent.0 > self.spent.1 * if urgency < Urgency::Repeated { SHARE } else { 1 };
             let (entry, first) = &self.items[at];
             // Near the end a random plan may be too long.
             if has_had_its_share
@@ -276,7 +289,7 @@ impl Source for Worklist {
             let mut plan = std::mem::take(&mut drawn.plan);
             plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
             let chosen = Chosen::new(Choice::new(finished(turn.cell, plan), Vec::new()), self.shortest(turn.cell));
-            if chosen.expected * 5 / 4 <= turn.left {
+            if chosen.expected * 5 / 4 <= turn.left || turn.is_first {
                 let taken = items.iter().map(|item| (key(item), item.is_recording().then_some(entry.rank)));
                 known.taken.entry(self.name.clone()).or_default().extend(taken);
                 self.turns += 1;
@@ -284,6 +297,11 @@ impl Source for Worklist {
             }
         }
         Ok(None)
+    }
+
+    fn holds_back(&self, known: &Knowledge) -> bool {
+        self.planner.has_only_calls()
+            && known.taken.get(&self.name).is_some_and(|taken| taken.values().any(Option::is_some))
     }
 
     fn begin(&mut self, chosen: &Chosen) {
@@ -318,6 +336,7 @@ impl Source for Worklist {
                         && (outcome != Outcome::NotMet || line.mark == RunMark::Idle && faults.is_empty()) =>
                 {
                     let is_met = self.keep_steps(known, item, drawn, observed);
+                    outcome = if item.is_of_calls() { outcome.max(Outcome::Held) } else { outcome };
                     outcome = if outcome == Outcome::Held && !is_met { Outcome::NotMet } else { outcome };
                 }
                 _ => {}

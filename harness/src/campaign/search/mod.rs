@@ -98,7 +98,8 @@ impl Searcher {
     pub(super) fn choose(&self, turn: &Turn<'_>) -> Result<Option<Chosen>> {
         let State { known, sources, .. } = &mut *self.state();
         let sources = sources.get_mut(&turn.at).expect("the combination is searched");
-        let chosen = sources.iter_mut().find_map(|source| source.next(known, turn).transpose()).transpose()?;
+        let asked = sources.iter().position(|source| source.holds_back(known)).map_or(sources.len(), |at| at + 1);
+        let chosen = sources[..asked].iter_mut().find_map(|source| source.next(known, turn).transpose()).transpose()?;
         if let Some(chosen) = &chosen {
             sources.iter_mut().for_each(|source| source.begin(chosen));
         }

@@ -188,6 +188,14 @@ impl Exploration {
         if self.worklist.total != Counts::default() {
             lines.push(format!("all items: {}; {ITEMS} lists them", self.worklist.total.in_words()));
         }
+        lines.extend(self.worklist.mentions("HTTP/2 turn").then(|| {
+            "HTTP/2 has no statuses yet, so its calls were tried as turns of the whole connection".to_owned()
+        }));
+        lines.extend(
+            self.worklist
+                .mentions("TLS turn")
+                .then(|| "calls within TLS were tried as turns, without statuses".to_owned()),
+        );
         let lists = [
             ("workloads that were not tried", self.workloads_not_run.clone()),
             ("faults that never had an effect", self.without_effect.iter().cloned().collect()),

@@ -23,6 +23,11 @@ pub(super) trait Source: Send {
     /// Its next plan; `None` leaves the turn to the next source.
     fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>>;
 
+    /// Whether the sources after it should leave the machine to a recording.
+    fn holds_back(&self, _known: &Knowledge) -> bool {
+        false
+    }
+
     /// A run begins.
     fn begin(&mut self, _chosen: &Chosen) {}
 

@@ -84,6 +84,7 @@ impl Machine<'_> {
         let output = if test.judges && test.when == When::Script { last_lines(&log, LINES).join("\n") } else { output };
         self.read_sdk(node, Extent::All);
         self.read_traffic();
+        self.read_remote_calls();
         let (has_torn_assertion, path) = (self.forget_sdk(node, id), junit(&logs, id));
         let junit = Junit::read(&path).map(Box::new);
         if junit.as_ref().is_some_and(|junit| junit.failed().next().is_none() && junit.damage.is_none()) {

@@ -33,6 +33,8 @@ impl Machine<'_> {
     pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {
             ControllerEvent::Output { node, lines } => {
+                // The calls behind a reply come before it.
+                self.read_remote_calls();
                 lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.handle_line(node, line));
             }
             // After a kill, an incomplete line is normal.

@@ -29,6 +29,7 @@ impl Machine<'_> {
     /// Tells the conductor what the logs of all nodes show.
     pub(super) fn read_all_logs(&mut self, extent: Extent) {
         self.read_traffic();
+        self.read_remote_calls();
         (0..self.seats.len()).for_each(|node| self.read_logs(node, extent));
     }
 

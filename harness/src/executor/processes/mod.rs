@@ -5,6 +5,7 @@
 
 mod admin;
 mod berth;
+mod calls;
 mod child;
 mod clocks;
 mod contact;
@@ -235,6 +236,7 @@ pub(crate) async fn run_in(
         recording,
         twin,
     };
+    machine.divert_links()?;
     continuation.iter().for_each(|continuation| machine.continue_from(continuation));
     let log_times = tokio::task::spawn_local(log_times::record(setup.folder.file("nodes"), clock));
     machine.go_through().await;

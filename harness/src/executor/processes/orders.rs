@@ -40,6 +40,7 @@ impl<'a> Machine<'a> {
             Command::Order(order, aim) => self.carry_out(order, aim.as_deref()),
             Command::Job { job, node, admin } => self.administer(job, node, admin),
             Command::Reply { connection, line } => self.replies.push((connection, line)),
+            Command::Call(id, order) => self.order_call(id, order),
             Command::News(text) => news(&text),
         }
     }
@@ -187,6 +188,9 @@ impl<'a> Machine<'a> {
     }
 
     fn ask(&mut self, node: usize, request: OutgoingRequest) {
+        if let Network::Packets(network) = &self.network {
+            network.begin_operation(request.asked.f());
+        }
         let client = request.client;
         if !self.seats[node].send(request_line(self.setup.plan, node, request)) {
             self.notify(order::Event::Unsent { client, why: "the node does not read its input" });

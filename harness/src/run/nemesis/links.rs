@@ -51,6 +51,10 @@ impl Conductor<'_> {
             value["ports"] = json!(aim.ports);
         }
         self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
+        if let Some(call) = kind.remote_call() {
+            self.await_remote_call(id, call, links, value);
+            return Ok(());
+        }
         let what = match kind {
             Kind::Flap { up_us, down_us, .. } => What::Flap(Flap::new(kind, &links, *up_us, *down_us)),
             _ => What::Links(links.clone()),

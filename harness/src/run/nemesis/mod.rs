@@ -5,6 +5,7 @@
 //! the node is down) is `fail` with the reason.
 
 mod actions;
+mod calls;
 mod daemons;
 mod links;
 mod machines;
@@ -20,13 +21,17 @@ use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{FaultEntry, class_of, find, name_of};
 use temblor_workloads::plan::{Aim, Fault, Kind, LEADER, When};
 
+use super::commands::Command;
 use super::conductor::Conductor;
 use super::node::MemberState;
 use super::order::Outcome;
 use super::recorder::Type;
 use super::schedule::ScheduleEntry;
 use crate::host::text::counted;
+use crate::testbed::machines::calls::CallOrder;
 use actions::Action;
+use calls::CallFault;
+pub(super) use calls::Calls;
 use daemons::DaemonFault;
 use links::Flap;
 use machines::Degradation;
@@ -54,6 +59,7 @@ enum What {
     Stutter(Stutter),
     Links(super::order::Places),
     Flap(Flap),
+    Call(CallFault),
     Reboot(Reboot),
     Action(Action),
     Machine(Degradation),
@@ -253,6 +259,7 @@ impl Conductor<'_> {
             Some(What::Stutter(_)) => self.lift_stutter(id),
             Some(What::Links(_)) => self.undisturb(id),
             Some(What::Flap(_)) => self.lift_flap(id),
+            Some(What::Call(_)) => self.orders.push(Command::Call(id, CallOrder::Lift)),
             Some(What::Reboot(_)) => self.lift_reboot(id),
             Some(What::Action(_)) => self.lift_action(id),
             Some(What::Machine(_)) => self.lift_degradation(id),
@@ -278,6 +285,7 @@ impl Conductor<'_> {
     pub(super) fn turn(&mut self, id: u32) {
         match self.faults.get(&id).map(|active| &active.what) {
             Some(What::Flap(_)) => self.turn_flap(id),
+            Some(What::Call(_)) => self.turn_call(id),
             Some(What::Stutter(_)) => self.turn_stutter(id),
             Some(What::Reboot(_)) => self.turn_reboot(id),
             Some(What::Change(_)) => self.turn_change(id),

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use temblor_workloads::faults::{FAULTS, FaultEntry, find};
+use temblor_workloads::faults::{Call, FAULTS, FaultEntry, find};
 use temblor_workloads::plan::{Aim, Fault, Kind, Number, When};
 
 use crate::host::text::suggested;
@@ -83,11 +83,13 @@ impl Conductor<'_> {
     }
 }
 
-/// A fault of the links between some nodes and the others of `to`, in both directions.
+/// A fault of the links between some nodes and the others of `to`, in both directions unless it is for a call.
 fn of_links(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, String> {
     let pairs =
         nodes.iter().flat_map(|node| to.iter().filter(|other| !nodes.contains(other)).map(move |other| (node, other)));
-    let both = pairs.flat_map(|(one, other)| [(one, other), (other, one)]);
+    let both = pairs.flat_map(|(one, other)| {
+        [(one, other), (other, one)].into_iter().take(if entry.name == Call::NAME { 1 } else { 2 })
+    });
     let links = Vec::from_iter(both.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
     let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { USUAL_US };
     match entry.name {

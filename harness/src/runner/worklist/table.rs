@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
+use temblor_workloads::draw::items::RemoteCall;
 
 use super::Outcome;
-use crate::host::text::{clipped, harmless, wrap};
+use crate::host::text::{harmless, wrap};
 use crate::report::html::safe_text;
 
 /// The width of a row's name in the terminal.
@@ -90,6 +91,10 @@ impl Table {
         Self { total: Counts::default(), systems: [(system, cells)].into() }
     }
 
+    pub fn mentions(&self, text: &str) -> bool {
+        self.systems.values().flat_map(Cells::keys).any(|situation| situation.contains(text))
+    }
+
     /// The sums for each situation, whatever its prelude, and for each fault. A terminal is too narrow for all pairs.
     pub fn text(&self) -> String {
         let mut text = String::new();
@@ -103,7 +108,11 @@ impl Table {
                 faults.entry(fault).or_default().push(*counts);
             }
             text += &format!("\n{}\n", wrap(&format!("worklist of {}:", harmless(system)), 2));
-            text += &(self.block("the node", &situations) + &self.block("the fault", &faults));
+            let (calls, situations) = situations.into_iter().partition(|(name, _)| name.contains(RemoteCall::ARROW));
+            let blocks = [("the node", situations), ("the call", calls), ("the fault", faults)];
+            text.extend(
+                blocks.iter().filter(|(_, rows)| !rows.is_empty()).map(|(title, rows)| self.block(title, rows)),
+            );
         }
         text
     }
@@ -114,7 +123,12 @@ impl Table {
         let line = |name: &str, cell: &dyn Fn(usize) -> String| {
             let cells =
                 columns.iter().enumerate().map(|(at, (title, _))| format!(" {:>1$}", cell(at), title.len().max(4) + 1));
-            format!("  {:width$}{}\n", clipped(&harmless(name), width), String::from_iter(cells))
+            let (name, cells) = (harmless(name), String::from_iter(cells));
+            if name.chars().count() > width {
+                format!("    {}\n  {:width$}{cells}\n", wrap(name.trim_start(), 6), "")
+            } else {
+                format!("  {name:width$}{cells}\n")
+            }
         };
         let sum = |all: &[Counts], at: usize| {
             all.iter().map(|counts| counts.named()[at].1).fold(0, u64::saturating_add).to_string()
@@ -130,7 +144,7 @@ impl Table {
                 h3 { "Worklist of " (safe_text(system)) }
                 div class="scroll" tabindex="0" role="region" aria-label={ "Worklist of " (safe_text(system)) } {
                     table {
-                        thead { tr { th scope="col" { "The node" } @for fault in &faults { th scope="col" { (safe_text(fault)) } } } }
+                        thead { tr { th scope="col" { @if cells.keys().any(|name| name.contains(RemoteCall::ARROW)) { "The call or node" } @else { "The node" } } @for fault in &faults { th scope="col" { (safe_text(fault)) } } } }
                         tbody {
                             @for (situation, row) in cells {
                                 tr {

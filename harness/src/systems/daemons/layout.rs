@@ -62,6 +62,7 @@ pub(crate) struct RoleLayout {
     pub promotes: bool,
     /// How long its actions may take, in us, if they say so.
     pub action_limits: BTreeMap<String, u64>,
+    pub actions: Vec<String>,
 }
 
 /// A set-up step on one node.
@@ -166,6 +167,12 @@ impl Description {
             min_members: role.membership.as_ref().map_or(0, |commands| commands.min_members),
             adds: role.membership.as_ref().is_some_and(|commands| !commands.add.is_empty()),
             promotes: role.membership.as_ref().is_some_and(|commands| !commands.promote.is_empty()),
+            actions: self
+                .action
+                .iter()
+                .filter(|action| action.role == role.name)
+                .map(|action| action.name.get_ref().clone())
+                .collect(),
             action_limits: (self.action.iter().filter(|action| action.role == role.name))
                 .filter_map(|action| Some((action.name.get_ref().clone(), action.limit?)))
                 .collect(),

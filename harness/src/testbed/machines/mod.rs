@@ -15,6 +15,7 @@
 mod actions;
 mod blueprint;
 mod cable;
+pub(crate) mod calls;
 mod connections;
 pub(crate) mod control;
 mod daemons;

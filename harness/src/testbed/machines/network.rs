@@ -2,18 +2,20 @@
 //!
 //! It does for packets what [`Proxy`](crate::testbed::proxy::Proxy) does for frames.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::io;
 
 use serde_json::{Value, json};
 use temblor_workloads::plan::Kind;
 
 use super::cable::{Cable, Namespace};
+use super::calls::{CallNotice, CallOrder, CallProxy};
 use super::refusal::Refusal;
 use super::router::Router;
 use super::switchboard::{Losses, Switchboard, SwitchboardSettings};
 use super::tap::NetworkServices;
 use super::traffic::Exchange;
+use crate::host::clock::RunClock;
 use crate::testbed::proxy::{Awaited, Bites, LinkCounters};
 
 /// The network between machines. It ends when this is dropped.
@@ -24,6 +26,8 @@ pub struct MachineNetwork {
     services: NetworkServices,
     /// Where the machines are.
     places: RefCell<Vec<Option<Place>>>,
+    clock: RunClock,
+    calls: OnceCell<CallProxy>,
 }
 
 /// The network of one machine. It outlives the processes: a machine with a crashed daemon refuses connections, but is not
@@ -51,7 +55,7 @@ impl MachineNetwork {
         let (clock, machines) = (settings.clock, settings.names.len());
         let router = Router::start(Switchboard::new(settings), clock).map_err(refused)?;
         let places = RefCell::new((0..machines).map(|_| None).collect());
-        let network = Self { router, center, services, places };
+        let network = Self { router, center, services, places, clock, calls: OnceCell::new() };
         (0..machines).try_for_each(|machine| network.plug_in(machine)).map_err(refused)?;
         Ok(network)
     }
@@ -125,6 +129,38 @@ impl MachineNetwork {
             let link = board.place(from, to);
             board.lookout.watch(link, key, nth, Box::new(call));
         });
+    }
+
+    /// Passes new connections on these links through the proxy, which may report all their calls.
+    pub(crate) fn divert(&self, links: &[(usize, usize)], records: bool) -> io::Result<()> {
+        if self.calls.get().is_none() {
+            let cables = (0..self.places.borrow().len())
+                .map(|machine| Cable::lay(machine, &self.center, &NetworkServices::default()));
+            let (proxy, diversion) = CallProxy::start(cables.collect::<io::Result<_>>()?, self.clock)?;
+            self.calls.get_or_init(|| proxy).registry().records = records;
+            self.router.with(|board| board.diversion = Some(diversion));
+        }
+        self.router.with(|board| board.diversion.as_mut().expect("it was started").links.extend(links));
+        Ok(())
+    }
+
+    /// Carries out an order for the fault of a call.
+    pub(crate) fn order_call(&self, id: u32, order: CallOrder) -> io::Result<()> {
+        if let CallOrder::Arm { links, .. } = &order {
+            self.divert(links, false)?;
+        }
+        self.calls.get().inspect(|proxy| proxy.registry().obey(id, order));
+        Ok(())
+    }
+
+    /// Tells the proxy, if there is one, that an adapter gets a request of this type.
+    pub(crate) fn begin_operation(&self, kind: &str) {
+        self.calls.get().inspect(|proxy| proxy.registry().begin_operation(kind));
+    }
+
+    /// What the proxy has seen since the last time.
+    pub(crate) fn call_notices(&self) -> Vec<CallNotice> {
+        self.calls.get().map(|proxy| proxy.registry().take_notices()).unwrap_or_default()
     }
 
     /// The use of each link since the last call.

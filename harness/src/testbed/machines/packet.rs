@@ -162,11 +162,16 @@ impl Segment {
 /// A frame that resets a connection, as if `from` had sent it. The receiver accepts it if `sequence` is the number that it
 /// expects next, or if it has just opened the connection and the frame acknowledges that.
 pub fn reset(from: Endpoint, to: Endpoint, sequence: u32, acknowledged: u32) -> Vec<u8> {
-    let [from, to] = [from, to].map(|end| match end.version {
-        IpVersion::V4 => SocketAddr::from((address(end.machine), end.port)),
-        IpVersion::V6 => SocketAddr::from((address6(end.machine), end.port)),
-    });
-    reset_between(from, to, sequence, acknowledged)
+    reset_between(from.address(), to.address(), sequence, acknowledged)
+}
+
+impl Endpoint {
+    pub(super) fn address(self) -> SocketAddr {
+        match self.version {
+            IpVersion::V4 => (address(self.machine), self.port).into(),
+            IpVersion::V6 => (address6(self.machine), self.port).into(),
+        }
+    }
 }
 
 /// The same between any addresses of one version.

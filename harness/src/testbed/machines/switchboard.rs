@@ -9,6 +9,7 @@ use temblor_workloads::faults::{Effect, View};
 use temblor_workloads::link::{ActiveFault, FaultEffect, Frame};
 use temblor_workloads::plan::{Kind, PartitionMode};
 
+use super::calls::Diversion;
 use super::connections::{Connections, ResetTarget, RouterFrame};
 use super::journal::{PacketJournal, PacketOutcome};
 use super::link::{Forwarding, MachineLink};
@@ -50,6 +51,8 @@ pub struct Switchboard {
     journal: PacketJournal,
     /// Absent until somebody asks for it.
     pub(super) traffic: Option<Traffic>,
+    /// Absent until a run needs the proxy for calls.
+    pub(super) diversion: Option<Diversion>,
     /// The watched frames.
     pub lookout: Lookout,
     /// Packets that temblor itself lost.
@@ -82,20 +85,29 @@ impl Switchboard {
             ports: BTreeMap::new(),
             lookout: Lookout::default(),
             traffic: None,
+            diversion: None,
             journal: PacketJournal::new(Trace::new(trace), &names),
             losses: Losses::default(),
             names,
         }
     }
 
-    /// The connected machines, by position.
+    /// The connected machines, by position. Their twins follow them.
     pub fn taps(&self) -> Vec<(usize, Arc<Tap>)> {
-        self.taps.iter().enumerate().filter_map(|(at, tap)| Some((at, Arc::clone(tap.as_ref()?)))).collect()
+        let twins =
+            (self.taps.len()..).zip(self.diversion.iter().flat_map(|diversion| diversion.twins.iter().cloned()));
+        self.taps
+            .iter()
+            .enumerate()
+            .filter_map(|(at, tap)| Some((at, Arc::clone(tap.as_ref()?))))
+            .chain(twins)
+            .collect()
     }
 
     /// Connects or disconnects a machine, and forgets its old connections.
     pub fn plug(&mut self, machine: usize, tap: Option<Tap>) {
         self.connections.forget(machine);
+        self.diversion.iter_mut().filter(|_| tap.is_none()).for_each(|diversion| diversion.forget(machine));
         if let Some(before) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {
             self.losses.overrun += before.overrun();
         }
@@ -103,13 +115,16 @@ impl Switchboard {
 
     /// Whether this is the current cable of a machine.
     pub fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
-        self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
+        machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
 
     /// Handles a frame from a machine.
     pub fn carry(&mut self, machine: usize, frame: &[u8]) {
         let in_ns = self.clock.now_ns();
+        let (is_twin, machine) = (machine >= self.taps.len(), machine % self.taps.len());
         match PacketHeaders::read(frame).filter(|packet| packet.from.machine == machine) {
+            Some(packet) if self.bypasses_link(&packet, is_twin, frame) => {}
+            None if is_twin => {}
             // Each kernel drops what is not for its groups, and the sender's makes its own copy.
             Some(mut packet) if packet.to.machine == EVERYONE => {
                 for to in (0..self.taps.len()).filter(|to| *to != machine) {
@@ -120,6 +135,23 @@ impl Switchboard {
             Some(packet) if packet.to.machine < self.taps.len() => self.forward(packet, in_ns, frame),
             _ => self.losses.strangers += 1,
         }
+    }
+
+    /// Passes a frame between the proxy and a server, where no fault applies, or drops a stray one of a twin. Returns whether it did.
+    fn bypasses_link(
+        &self,
+        &PacketHeaders { from, to, segment, .. }: &PacketHeaders,
+        is_twin: bool,
+        frame: &[u8],
+    ) -> bool {
+        let Some(diversion) = self.diversion.as_ref().filter(|_| segment.is_some()) else { return is_twin };
+        match (is_twin, diversion.has(to, from)) {
+            (true, true) | (false, false) => return false,
+            (false, true) => _ = diversion.twins[to.machine].write(frame),
+            (true, false) if diversion.has(from, to) => _ = self.taps[to.machine].as_ref().map(|tap| tap.write(frame)),
+            (true, false) => {}
+        }
+        true
     }
 
     /// Puts a frame on the link to one receiver.
@@ -170,10 +202,10 @@ impl Switchboard {
             return None;
         }
         let (now_ns, count) = (self.clock.now_ns(), self.taps.len());
-        let Self { taps, links, waiting, losses, .. } = self;
+        let Self { taps, links, waiting, losses, diversion, .. } = self;
         let mut next_ns = None;
         waiting.retain(|at| {
-            let due_ns = links[*at].release(now_ns, |frame| write(&taps[at % count], frame, losses));
+            let due_ns = links[*at].release(now_ns, |frame| write(&taps[at % count], frame, diversion, losses));
             next_ns = next_ns.into_iter().chain(due_ns).min();
             links[*at].is_waiting()
         });
@@ -287,10 +319,13 @@ impl Switchboard {
     }
 
     fn send(&mut self, to: usize, frame: &[u8]) {
-        write(&self.taps[to], frame, &mut self.losses);
+        write(&self.taps[to], frame, &mut self.diversion, &mut self.losses);
     }
 }
 
-fn write(tap: &Option<Arc<Tap>>, frame: &[u8], losses: &mut Losses) {
-    losses.refused += u64::from(!tap.as_ref().is_some_and(|tap| tap.write(frame)));
+fn write(tap: &Option<Arc<Tap>>, frame: &[u8], diversion: &mut Option<Diversion>, losses: &mut Losses) {
+    losses.refused += u64::from(
+        !tap.as_ref()
+            .is_some_and(|tap| diversion.as_mut().is_some_and(|of| of.intercept(frame, tap)) || tap.write(frame)),
+    );
 }

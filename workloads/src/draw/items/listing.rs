@@ -14,6 +14,8 @@ use crate::faults::traits::ON_ALL;
 use crate::plan::{Behaviour, Call, LEADER};
 use crate::setting::Role;
 
+/// This fault has items of its own.
+const CALL: &str = crate::faults::Call::NAME;
 /// The longest time for the writes of a prelude, in seconds.
 const WRITING_MAX: u64 = 60;
 /// What a second of such writes adds to the rank of an item.
@@ -60,8 +62,10 @@ struct Listing<'a> {
 impl ItemPlanner {
     /// All items that these recordings allow, by their ranks.
     pub fn list(&self, recordings: &Recordings) -> Vec<Item> {
-        let mut items = Vec::new();
-        for role in (0..self.roles.len()).filter(|role| self.targets.iter().any(|target| target.role == *role)) {
+        let mut items = self.call_items(recordings);
+        for role in (0..self.roles.len())
+            .filter(|role| self.targets.iter().any(|target| target.role == *role && target.fault.name != CALL))
+        {
             let mut listing = Listing { planner: self, role, situations: Vec::new(), items: Vec::new() };
             listing.add_sweep();
             let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
@@ -91,7 +95,11 @@ impl<'a> Listing<'a> {
                 let fault = target.fault;
                 let text = target.aim.as_ref().map_or(fault.name.to_owned(), |aim| format!("{}:{aim}", fault.name));
                 let is_repeated = place.is_of_leader() && (fault.has(ON_ALL) || fault.name == "join");
-                if script.is_possible() && fault.name != ACTION && !is_repeated && seen.insert(text.clone()) {
+                if script.is_possible()
+                    && ![ACTION, CALL].contains(&fault.name)
+                    && !is_repeated
+                    && seen.insert(text.clone())
+                {
                     let rank = if fault.name == fault.class || fault.is_of_machines() { 0 } else { 2 };
                     self.add(
                         &place,

@@ -7,6 +7,7 @@
 //! A *recording* brings one node, the victim, into a situation and shows its steps there. Each further item repeats that with one
 //! fault at one step. Nothing here knows a system, a file or a bug by name.
 
+mod calls;
 mod ending;
 mod injection;
 mod listing;
@@ -23,10 +24,11 @@ use super::requested::selection;
 use super::requested::targets::Target;
 use super::{DrawError, Wishes};
 use crate::faults::VERSION;
-use crate::plan::Plan;
+use crate::plan::{Kind, Plan};
 use crate::setting::Setting;
 use crate::validity;
 use crate::workloads::Workload;
+pub use calls::RemoteCall;
 use injection::Injection;
 use script::Script;
 use situations::Situation;
@@ -69,6 +71,8 @@ pub struct Item {
 enum Task {
     Record,
     Inject(Injection),
+    /// The fault of a remote call, or the recording of all such calls.
+    Call(Option<Kind>),
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
@@ -95,7 +99,12 @@ pub struct ItemPlan {
 impl Item {
     /// Whether its run shows the steps of its situation.
     pub fn is_recording(&self) -> bool {
-        matches!(self.task, Task::Record)
+        matches!(self.task, Task::Record | Task::Call(None))
+    }
+
+    /// Whether it is about remote calls.
+    pub fn is_of_calls(&self) -> bool {
+        matches!(self.task, Task::Call(_))
     }
 
     /// Whether it is a plain fault at no particular step, which every search should try.
@@ -148,9 +157,14 @@ impl ItemPlanner {
         let (faults, scenes) = match &first.task {
             Task::Record => script.play(None),
             Task::Inject(injection) => script.play(Some(injection)),
+            Task::Call(fault) => script.play_calls(fault.as_ref()),
             Task::Sweep { .. } => (script.sweep(items), 0..0),
         };
-        let (victim, plan) = (script.victim.clone(), script.finish());
+        let (victim, mut plan) = (script.victim.clone(), script.finish());
+        if first.is_of_calls() {
+            plan.surroundings.disk = None;
+            calls::add_each_request(&mut plan);
+        }
         validity::check(&plan).and_then(|()| validity::check_against(&plan, &self.setting)).ok()?;
         Some(ItemPlan { plan, faults, victim, scenes, proof: first.place.proof().filter(|_| first.is_recording()) })
     }

@@ -207,7 +207,7 @@ impl<'a> Script<'a> {
             Condition::Served(nodes) => (Some(Condition::Served(self.addressees(&nodes))), election_us),
             Condition::Answered(nodes) => (Some(Condition::Answered(self.addressees(&nodes))), election_us),
             Condition::Ready if !self.absences.is_empty() => (Some(condition), election_us),
-            Condition::Ready | Condition::Fault(_) => (Some(condition), self.settle_us()),
+            Condition::Tested | Condition::Ready | Condition::Fault(_) => (Some(condition), self.settle_us()),
         };
         self.wait_for(condition.into_iter().chain(or_fault.map(Condition::Fault)).collect(), wait_us);
     }

@@ -91,6 +91,9 @@ pub(in crate::draw) fn meant(
     if meant.is_empty() {
         return Err(unknown("fault", name, &nameable(setting)));
     }
+    if name == crate::faults::Call::NAME && !setting.is_real() {
+        return Err(DrawError(format!("{name} needs a real system, and {} is none", setting.algorithm)));
+    }
     let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
     if meant.is_empty() {
         let system = &setting.algorithm;

@@ -1,0 +1,222 @@
+//! Faults of single remote calls. The proxy hits the call; here is what happens meanwhile, and the record.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use temblor_workloads::draw::items::RemoteCall;
+use temblor_workloads::faults::{Call, Hold, Response};
+use temblor_workloads::plan::{Fault, Kind, When};
+
+use super::{AWAITED_NS, Active, What};
+use crate::host::pattern::folded;
+use crate::run::commands::Command;
+use crate::run::conductor::Conductor;
+use crate::run::fault_ids;
+use crate::run::order::Places;
+use crate::run::schedule::{ScheduleEntry, position};
+use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit, Route};
+
+/// The longest wait for another client's write, in ns. Its adapter may make it wait for the very call that is held.
+const WRITE_NS: u64 = 3_000_000_000;
+/// The ids of the actions begin so far above those of the plan, beyond those of scripts.
+const ID_GAP: usize = 10_000;
+/// The most kinds of call in all scenes of a recording.
+const SEEN_MAX: usize = 20_000;
+
+/// The remote calls of a run.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Calls {
+    /// How often each came in each scene.
+    seen: BTreeMap<(usize, RemoteCall), u32>,
+    /// The evidence of the faults that have ended, by their ids.
+    pub hits: BTreeMap<u32, Value>,
+    actions: usize,
+}
+
+/// Such a fault in force.
+#[derive(Clone, Debug)]
+pub(super) struct CallFault {
+    fault: Call,
+    wait: Option<Wait>,
+    /// What has really happened while its caller waited.
+    held_for: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Wait {
+    /// For a write at this node after the request with this number, or one that the proxy sees.
+    Write {
+        node: Option<usize>,
+        since: u64,
+        until_ns: u64,
+    },
+    Action(u32),
+}
+
+impl Calls {
+    /// The scene, the event and the count of each step. Many siblings among paths count once.
+    pub fn steps(&self) -> Vec<(usize, String, u32)> {
+        let path = |call: &'_ RemoteCall| {
+            call.name.split(' ').nth(1).filter(|path| path.starts_with('/')).unwrap_or_default().to_owned()
+        };
+        let paths = Vec::from_iter(self.seen.keys().map(|(_, call)| path(call)));
+        let steps = self.seen.iter().zip(&paths).zip(folded(&Vec::from_iter(paths.iter().map(String::as_str))));
+        steps
+            .map(|((((scene, call), times), path), folded)| {
+                let mut call = call.clone();
+                if folded.matches('/').count() == path.matches('/').count() {
+                    call.name = call.name.replacen(path, &folded, 1);
+                }
+                (*scene, call.event(), *times)
+            })
+            .collect()
+    }
+}
+
+impl Conductor<'_> {
+    /// All links, or those that a fault of the plan may mean: within a role, names can change places.
+    pub(crate) fn links_with_calls(&self, all: bool) -> Places {
+        let (plan, count) = (self.task.plan, self.nodes.len());
+        let role = |name: &String| self.layout.role_of(position(plan, name));
+        let links = plan.faults.iter().filter(|of| of.fault.remote_call().is_some()).flat_map(|of| of.fault.links());
+        let roles = Vec::from_iter(links.map(|(from, to)| (role(from), role(to))));
+        let pairs = (0..count).flat_map(|from| (0..count).map(move |to| (from, to)));
+        pairs
+            .filter(|(from, to)| all || roles.contains(&(self.layout.role_of(*from), self.layout.role_of(*to))))
+            .collect()
+    }
+
+    /// Lets a fault wait for its call. Its op has begun with this value.
+    pub(super) fn await_remote_call(&mut self, id: u32, fault: Call, links: Places, value: Value) {
+        let ports = self.aim.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
+        self.orders.push(Command::Call(id, CallOrder::Arm { fault: Box::new(fault.clone()), links, ports }));
+        self.faults.insert(
+            id,
+            Active { f: Call::NAME, value, what: What::Call(CallFault { fault, wait: None, held_for: None }) },
+        );
+    }
+
+    pub(in crate::run) fn noticed_call(&mut self, now_ns: u64, notice: CallNotice) {
+        self.set_time(now_ns);
+        match notice {
+            CallNotice::Seen { route: Route { from, to, port }, during, name, times }
+                if self.is_in_main_phase() && self.calls.seen.len() < SEEN_MAX =>
+            {
+                let (mut call, role) =
+                    (RemoteCall::default(), |node| self.layout.roles[self.layout.role_of(node)].name.clone());
+                (call.roles, call.port, call.during, call.name) = ((role(from), role(to)), port, during, name);
+                *self.calls.seen.entry((self.scenes.begun, call)).or_default() += times;
+            }
+            CallNotice::Held { id, caller } => self.begin_hold(id, caller),
+            CallNotice::Written(id)
+                if matches!(self.call_fault(id).and_then(|of| of.wait), Some(Wait::Write { node: None, .. })) =>
+            {
+                self.release(id, true)
+            }
+            CallNotice::Ended { id, hit } => self.conclude_call(id, hit),
+            _ => {}
+        }
+    }
+
+    fn call_fault(&mut self, id: u32) -> Option<&mut CallFault> {
+        if let What::Call(fault) = &mut self.faults.get_mut(&id)?.what { Some(fault) } else { None }
+    }
+
+    fn begin_hold(&mut self, id: u32, caller: usize) {
+        let wait = match self.call_fault(id).and_then(|of| of.fault.hold.clone()) {
+            Some(Hold::Write) => {
+                let nodes = (0..self.nodes.len())
+                    .filter(|node| self.takes_requests(*node) && !self.task.plan.operations.is_empty());
+                let (node, since) =
+                    (nodes.min_by_key(|node| (*node == caller, self.clients.busy_at(*node))), self.clients.latest());
+                node.inspect(|node| self.write_beside(*node));
+                Wait::Write { node, since, until_ns: self.now_ns + WRITE_NS }
+            }
+            Some(Hold::Action(name)) => {
+                let (id, node) = (
+                    fault_ids::unused(self.task.plan, ID_GAP + self.calls.actions),
+                    self.node_for_action(&name, caller),
+                );
+                self.calls.actions += 1;
+                self.inject(
+                    &Fault {
+                        id,
+                        when: When::AtUs(0),
+                        for_us: None,
+                        on: None,
+                        fault: Kind::Action {
+                            name,
+                            node: self.name(self.meant(self.name(node))).to_owned(),
+                            peer: None,
+                        },
+                    },
+                    None,
+                );
+                Wait::Action(id)
+            }
+            _ => return,
+        };
+        self.call_fault(id).expect("it has a hold").wait = Some(wait);
+        self.turn_call(id);
+    }
+
+    /// The leader of the role that has this action, or else a node of it other than the caller.
+    fn node_for_action(&self, name: &str, caller: usize) -> usize {
+        let role =
+            self.layout.roles.iter().position(|role| role.actions.iter().any(|action| action == name)).unwrap_or(0);
+        let nodes = self.layout.roles[role].nodes.iter().copied();
+        self.leader_of(role)
+            .or(nodes.min_by_key(|node| (!self.nodes[*node].is_up(), *node == caller)))
+            .unwrap_or(caller)
+    }
+
+    /// Ends a hold whose wait is over.
+    pub(super) fn turn_call(&mut self, id: u32) {
+        let has_happened = match self.call_fault(id).and_then(|of| of.wait) {
+            Some(Wait::Write { since, .. }) if self.recovery.last_write > since => true,
+            Some(Wait::Write { node, since, until_ns })
+                if self.now_ns >= until_ns || node.is_some_and(|node| !self.is_asked_since(node, since)) =>
+            {
+                false
+            }
+            Some(Wait::Action(action)) if !self.faults.contains_key(&action) => {
+                self.recorder.effective.as_ref().is_some_and(|ids| ids.contains(&action))
+            }
+            Some(_) => return self.schedule.push(self.now_ns + AWAITED_NS / 2, ScheduleEntry::Turn(id)),
+            None => return,
+        };
+        self.release(id, has_happened);
+    }
+
+    fn release(&mut self, id: u32, has_happened: bool) {
+        let state = self.call_fault(id).expect("it is held");
+        let what = if let Some(Hold::Action(name)) = &state.fault.hold { name } else { "a write" };
+        (state.held_for, state.wait) = (has_happened.then(|| what.to_owned()), None);
+        self.orders.push(Command::Call(id, CallOrder::Release));
+    }
+
+    fn conclude_call(&mut self, id: u32, hit: Result<Box<Hit>, &str>) {
+        let Some(CallFault { fault, held_for, .. }) = self.call_fault(id).cloned() else { return };
+        let mut evidence = Value::Null;
+        if let Ok(hit) = &hit {
+            evidence = json!(hit);
+            (evidence["from"], evidence["to"]) = (self.name(hit.route.from).into(), self.name(hit.route.to).into());
+            hit.retry.iter().for_each(|retry| evidence["retry"]["to"] = self.name(retry.to).into());
+            held_for.iter().for_each(|what| evidence["held_for"] = json!(what));
+        }
+        // The fault has struck, but a search must not count it as one with that write or action.
+        if held_for.is_none() && fault.hold.is_some_and(|hold| hold != Hold::Lift) {
+            self.sightings.incomplete.push(id);
+        }
+        let value = &mut self.faults.get_mut(&id).expect("it is in force").value;
+        match &hit {
+            Ok(_) => value["hit"] = evidence.clone(),
+            Err(why) => value["reason"] = json!(why),
+        }
+        self.calls.hits.insert(id, evidence);
+        self.conclude(id, hit.is_ok());
+        if let (Ok(hit), Response::Kill) = (hit, fault.caller) {
+            self.restart_running(id, Call::NAME, hit.route.from);
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! The thread of the proxy: it opens the two sockets of each connection, and moves bytes between them and a [`Relay`].
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::io::{AsyncWriteExt as _, Interest};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use super::diversion::{Diversion, Opening};
+use super::registry::{Registry, Route};
+use super::relay::{CALLER, End, Relay, SERVER};
+use crate::host::clock::RunClock;
+use crate::testbed::machines::cable::{Cable, Namespace};
+use crate::testbed::machines::packet::Endpoint;
+
+/// Linux gives up a handshake after about this time.
+const HANDSHAKE: Duration = Duration::from_secs(65);
+/// The interval at which a connection looks at its fault, and the time for its last bytes before a reset.
+const TICK: Duration = Duration::from_millis(2);
+/// The most bytes of one read.
+const PIECE: usize = 256 << 10;
+const BACKLOG: u32 = 4_096;
+
+/// The harness's handle. The thread ends with the [`Diversion`].
+#[derive(Clone)]
+pub(in crate::testbed::machines) struct CallProxy {
+    registry: Arc<Mutex<Registry>>,
+    clock: RunClock,
+}
+
+struct Twins {
+    proxy: CallProxy,
+    namespaces: Vec<Namespace>,
+    listening: RefCell<BTreeSet<SocketAddr>>,
+    /// The handshakes that are under way, by caller and server.
+    awaited: RefCell<BTreeMap<(SocketAddr, SocketAddr), oneshot::Sender<TcpStream>>>,
+    buffer: RefCell<Vec<u8>>,
+}
+
+impl CallProxy {
+    /// Starts it with a second cable for each machine.
+    pub fn start(cables: Vec<Cable>, clock: RunClock) -> io::Result<(Self, Diversion)> {
+        let (namespaces, taps): (Vec<_>, Vec<_>) =
+            cables.into_iter().map(|cable| (cable.namespace, Arc::new(cable.tap))).unzip();
+        let (proxy, (sender, mut openings)) = (Self { registry: Arc::default(), clock }, mpsc::unbounded_channel());
+        let (listening, awaited) = Default::default();
+        let twins = Twins { proxy: proxy.clone(), namespaces, listening, awaited, buffer: vec![0; PIECE].into() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        std::thread::Builder::new().name("calls".to_owned()).spawn(move || {
+            let twins = Rc::new(twins);
+            LocalSet::new().block_on(&runtime, async {
+                while let Some(opening) = openings.recv().await {
+                    spawn_local(Rc::clone(&twins).serve(opening));
+                }
+            });
+        })?;
+        Ok((proxy, Diversion::new(taps, sender)))
+    }
+
+    pub fn registry(&self) -> MutexGuard<'_, Registry> {
+        let mut registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
+        registry.now_ns = self.clock.now_ns();
+        registry
+    }
+}
+
+impl Twins {
+    async fn serve(self: Rc<Self>, opening: Opening) {
+        let Ok(server) = self.connect(&opening).await else { return opening.release(false) };
+        let (sender, accepted) = oneshot::channel();
+        self.awaited.borrow_mut().insert((opening.caller.address(), opening.server.address()), sender);
+        opening.release(true);
+        let Ok(Ok(caller)) = timeout(HANDSHAKE, accepted).await else { return reset(server) };
+        let route = Route { from: opening.caller.machine, to: opening.server.machine, port: opening.server.port };
+        // The programs have decided already how to pack their bytes.
+        let _ = caller.set_nodelay(true).and(server.set_nodelay(true));
+        let mut relay = Relay::new(route);
+        self.pump(&mut relay, [Some(caller), Some(server)]).await;
+        relay.finish(&mut self.proxy.registry());
+    }
+
+    /// Connects to the server as the caller, and listens as the server.
+    async fn connect(self: &Rc<Self>, &Opening { caller, server, .. }: &Opening) -> io::Result<TcpStream> {
+        let stream = self.bound(caller)?.connect(server.address()).await?;
+        if !self.listening.borrow().contains(&server.address()) {
+            let (listener, twins) = (self.bound(server)?.listen(BACKLOG)?, Rc::clone(self));
+            self.listening.borrow_mut().insert(server.address());
+            spawn_local(async move {
+                loop {
+                    let Ok((stream, peer)) = listener.accept().await else {
+                        sleep(TICK).await;
+                        continue;
+                    };
+                    match twins.awaited.borrow_mut().remove(&(peer, server.address())) {
+                        Some(awaited) => awaited.send(stream).unwrap_or_else(reset),
+                        None => reset(stream),
+                    }
+                }
+            });
+        }
+        Ok(stream)
+    }
+
+    fn bound(&self, end: Endpoint) -> io::Result<TcpSocket> {
+        let socket = self.namespaces[end.machine].within(if end.address().is_ipv4() {
+            TcpSocket::new_v4
+        } else {
+            TcpSocket::new_v6
+        })?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(end.address()).map(|()| socket)
+    }
+
+    async fn pump(&self, relay: &mut Relay, mut sockets: [Option<TcpStream>; 2]) {
+        let mut is_shut = [false; 2];
+        loop {
+            let is_waiting = relay.advance(&mut self.proxy.registry());
+            let mut has_changed = false;
+            for side in [CALLER, SERVER] {
+                match (relay.end_for(side), &mut sockets[side]) {
+                    (Some(End::Close), Some(socket)) if !is_shut[side] => {
+                        is_shut[side] = true;
+                        let _ = socket.shutdown().await;
+                    }
+                    (Some(End::Reset), socket @ Some(_)) => {
+                        sleep(TICK).await;
+                        socket.take().into_iter().for_each(reset);
+                        relay.abandon(side);
+                        has_changed = true;
+                    }
+                    _ => {}
+                }
+            }
+            if [CALLER, SERVER].iter().all(|&side| sockets[side].is_none() || relay.has_ended(side) && is_shut[side]) {
+                return;
+            }
+            if has_changed {
+                continue;
+            }
+            let side = tokio::select! {
+                () = ready(relay, CALLER, &sockets) => CALLER,
+                () = ready(relay, SERVER, &sockets) => SERVER,
+                () = sleep(TICK), if is_waiting => continue,
+            };
+            self.transfer(relay, side, sockets[side].as_ref().expect("it was ready"));
+            // Waiting for readiness takes nothing from a task's budget, so a long body would starve all other connections.
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    fn transfer(&self, relay: &mut Relay, side: usize, socket: &TcpStream) {
+        if !relay.output[side].is_empty() {
+            match socket.try_write(&relay.output[side]) {
+                Ok(count) => drop(relay.output[side].drain(..count)),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => relay.write_failed(side),
+            }
+        }
+        if relay.reads(side) {
+            let buffer = &mut self.buffer.borrow_mut()[..];
+            match socket.try_read(buffer) {
+                Ok(0) => relay.ended(side, End::Close, &mut self.proxy.registry()),
+                Ok(count) => relay.take(side, &buffer[..count], &mut self.proxy.registry()),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => relay.ended(side, End::Reset, &mut self.proxy.registry()),
+            }
+        }
+    }
+}
+
+/// Waits until a side can do what the relay wants of it.
+async fn ready(relay: &Relay, side: usize, sockets: &[Option<TcpStream>; 2]) {
+    let wanted = [
+        relay.reads(side).then_some(Interest::READABLE),
+        (!relay.output[side].is_empty()).then_some(Interest::WRITABLE),
+    ];
+    match sockets[side].as_ref().zip(wanted.into_iter().flatten().reduce(Interest::add)) {
+        Some((socket, interest)) => drop(socket.ready(interest).await),
+        None => std::future::pending().await,
+    }
+}
+
+fn reset(socket: TcpStream) {
+    let _ = rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO));
+    drop(socket);
+}

@@ -1,0 +1,204 @@
+//! The items of remote calls. One recording sends requests one at a time, or runs the tests once; each item repeats that with one fault.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::script::Script;
+use super::situations::{Situation, State};
+use super::{Item, ItemPlanner, Recordings, Step, Task};
+use crate::chance::mix;
+use crate::faults::{Call, Effect, Hold, Response};
+use crate::plan::{Condition, Kind, Link, Plan};
+use crate::setting::Crashes;
+
+/// The situation of the recording, and what its steps begin with.
+const SITUATION: &str = "makes calls";
+const PREFIX: &str = "call:";
+/// The fewest requests, and the longest wait for the tests, in us.
+const REQUESTS: u64 = 10;
+const TESTS_US: u64 = 600_000_000;
+/// What adds to a rank: a call that only reads, one of an unknown kind, and each later occurrence.
+const READING: u32 = 24;
+const UNKNOWN: u32 = 4;
+const DEEPER: u32 = 20;
+
+/// A kind of remote call, as a step of a recording.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemoteCall {
+    /// The roles of the caller and of the server.
+    pub roles: (String, String),
+    /// The server's port.
+    pub port: u16,
+    /// The type of the latest request to an adapter.
+    pub during: Option<String>,
+    /// Its name.
+    pub name: String,
+}
+
+impl RemoteCall {
+    /// What stands between the roles in the situation of its items.
+    pub const ARROW: &str = " -> ";
+
+    /// Its name as a step.
+    pub fn event(&self) -> String {
+        format!("{PREFIX}{}", serde_json::json!(self))
+    }
+
+    fn of(step: &Step) -> Option<Self> {
+        serde_json::from_str(step.event.strip_prefix(PREFIX)?).ok()
+    }
+
+    fn in_words(&self) -> String {
+        let during = self.during.as_ref().map_or(String::new(), |request| format!(", during {request}"));
+        format!("{}{}{}:{} {}{during}", self.roles.0, Self::ARROW, self.roles.1, self.port, self.name)
+    }
+}
+
+impl ItemPlanner {
+    /// Whether `call` is the only fault that the user allows.
+    pub fn has_only_calls(&self) -> bool {
+        self.faults() == [Call::NAME]
+    }
+
+    pub(super) fn call_items(&self, recordings: &Recordings) -> Vec<Item> {
+        if !self.faults().contains(&Call::NAME) {
+            return Vec::new();
+        }
+        let item = |situation: String, fault, text, rank, task| Item {
+            situation,
+            fault,
+            text,
+            rank,
+            place: Situation::plain(0, State::Follows),
+            task,
+        };
+        let mut items =
+            vec![item(SITUATION.to_owned(), "no fault", "record its calls".to_owned(), 0, Task::Call(None))];
+        for (step, call) in
+            recordings.get(SITUATION).into_iter().flatten().filter_map(|step| Some((step, RemoteCall::of(step)?)))
+        {
+            let Some(links) = self.links_of(&call) else { continue };
+            let (is_http, reads) = (call.name.contains(" /"), Call::only_reads(&call.name));
+            // A conditional write is how stores commit.
+            let base = if reads {
+                READING
+            } else {
+                UNKNOWN * u32::from(call.name.contains("turn "))
+                    + u32::from(!is_http)
+                    + u32::from(!call.name.contains(" if-"))
+            };
+            let mut occurrences = vec![1, step.times.div_ceil(2).max(1), step.times.max(1)];
+            occurrences.dedup();
+            let faults = self
+                .faults_for(&call, reads)
+                .into_iter()
+                .filter(|(_, of)| is_http || !matches!(of.caller, Response::Status(_)));
+            for ((name, fault), place) in faults.zip(0..) {
+                let text = if let Some(Hold::Action(action)) = &fault.hold {
+                    &name.replace("an action", action)
+                } else {
+                    name
+                };
+                // Later calls meet other data, which matters most for the faults that come first.
+                for (&nth, depth) in occurrences.iter().zip(0..).take(if place < 3 && !reads { 3 } else { 1 }) {
+                    let fault = Call {
+                        name: Some(call.name.clone()),
+                        port: Some(call.port),
+                        during: call.during.clone(),
+                        nth,
+                        ..fault.clone()
+                    };
+                    let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())));
+                    let text = if nth > 1 { format!("{text} at #{nth}") } else { text.to_owned() };
+                    items.push(item(call.in_words(), name, text, base + 2 * place + depth * DEEPER, task));
+                }
+            }
+        }
+        items
+    }
+
+    /// The links of a call; `None` if the user has aimed the fault elsewhere.
+    fn links_of(&self, RemoteCall { roles: (caller, server), .. }: &RemoteCall) -> Option<Vec<Link>> {
+        let mut aims =
+            self.targets.iter().filter(|target| target.fault.name == Call::NAME).map(|target| target.aim.as_ref());
+        let ends = [(caller, server), (server, caller)];
+        aims.find(|aim| {
+            aim.is_none_or(|aim| {
+                ends.iter().any(|(one, other)| aim.role == **one && aim.peer.as_ref().is_none_or(|peer| peer == *other))
+            })
+        })?;
+        let (callers, servers) = (&self.setting.role(caller).ok()?.nodes, &self.setting.role(server).ok()?.nodes);
+        let all = callers.iter().flat_map(|from| servers.iter().map(move |to| (from.clone(), to.clone())));
+        Some(all.filter(|(from, to)| from != to).collect())
+    }
+
+    /// The faults for a call, with their names, the most promising first.
+    fn faults_for(&self, call: &RemoteCall, reads: bool) -> Vec<(&'static str, Call)> {
+        let plain = Call::VARIANTS
+            .iter()
+            .filter(|(name, ..)| !reads || !name.starts_with("late") && !name.starts_with("lost, and 500"));
+        let mut all =
+            Vec::from_iter(plain.map(|&(name, server, caller)| (name, Call { server, caller, ..Call::default() })));
+        let held = |name, caller, hold: &Hold| (name, Call { caller, hold: Some(hold.clone()), ..Call::default() });
+        let mut more = vec![
+            held("500 after a write", Response::Status(500), &Hold::Write),
+            held("closed after a write", Response::Close, &Hold::Write),
+            held("reply after a write", Response::Reply, &Hold::Write),
+        ];
+        for hold in self.setting.features.actions.iter().map(|action| Hold::Action(action.name.clone())) {
+            more.extend([
+                held("500 after an action", Response::Status(500), &hold),
+                held("closed after an action", Response::Close, &hold),
+                held("reply after an action", Response::Reply, &hold),
+            ]);
+        }
+        let may_crash = self.setting.crashes == Crashes::Recover
+            && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
+        more.extend(may_crash.then(|| ("done, but killed", Call { caller: Response::Kill, ..Call::default() })));
+        more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
+        all.splice(3..3, more);
+        all
+    }
+}
+
+impl Script<'_> {
+    /// Writes the plan of the recording, or of this fault. Returns its id, and the scenes whose calls count.
+    pub fn play_calls(&mut self, fault: Option<&Kind>) -> (Vec<Vec<u32>>, Range<usize>) {
+        let (nodes, has_requests) = (self.planner.setting.serving(), !self.draft.has_no_requests());
+        let answered =
+            |script: &mut Self| script.wait_for(vec![Condition::Answered(nodes.clone())], 4 * script.settle_us());
+        if has_requests {
+            self.wait_until_it_works(false);
+            answered(self);
+        }
+        let (first, id) =
+            (self.draft.plan.scenes.len(), fault.map(|kind| self.draft.add(self.now(), None, kind.clone())));
+        self.draft.plan.surroundings.proxy_calls = fault.is_none();
+        self.now_us += 1;
+        let count =
+            if has_requests { REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64) } else { 0 };
+        for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
+            let ask = if nth < 2 { self.draft.setting.asks } else { self.draft.draw_ask(nth + 1).0 };
+            self.draft.add_request(self.now(), node.clone(), ask, nth % 2);
+            answered(self);
+        }
+        if !has_requests {
+            self.wait_for(vec![Condition::Tested], TESTS_US);
+        }
+        let scenes = first..self.draft.plan.scenes.len();
+        id.into_iter().for_each(|id| self.lift(id));
+        self.send_each_kind();
+        (vec![Vec::from_iter(id)], scenes)
+    }
+}
+
+/// Makes sure that a plan has each request of a description's own workload, however rare it is.
+pub(super) fn add_each_request(plan: &mut Plan) {
+    for (template, operation) in
+        plan.requests.iter().filter(|template| template.weight() > 0).zip(plan.operations.iter().skip(1).step_by(2))
+    {
+        plan.bodies.insert(operation.number, template.instance(operation.number, mix(0, &[operation.number])));
+    }
+}

@@ -1,0 +1,173 @@
+//! `call`: a fault of one remote call. What the server gets and what the caller gets are chosen separately.
+
+use serde::{Deserialize, Serialize};
+
+use super::Definition;
+use crate::faults::FaultEntry;
+use crate::faults::table::fair_loss;
+use crate::faults::traits::{LASTS, NEEDS_PACKETS, ON_LINKS, Traits};
+use crate::plan::{Number, PartitionMode};
+
+/// The longest pattern, in bytes.
+const NAME_MAX: usize = 1_000;
+
+/// It waits for one call on its links: `{"call":{"links":[["app1","db1"]],"name":"POST /orders","caller":{"status":500}}}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Call {
+    /// The name of the call, in which `*` is any text. Absent: any call.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The server's port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// The type of the latest request to an adapter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub during: Option<String>,
+    /// Which such call, from 1.
+    pub nth: u32,
+    /// When the server gets it.
+    pub server: Delivery,
+    /// What the caller gets.
+    pub caller: Response,
+    /// What has to happen before that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Hold>,
+}
+
+/// When the server gets a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Delivery {
+    /// As usual.
+    Now,
+    /// Not at all.
+    Never,
+    /// After its retry was answered, or else when the fault is lifted.
+    Late,
+}
+
+/// What a caller gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Response {
+    /// This HTTP status.
+    Status(u16),
+    /// The end of the connection.
+    Close,
+    /// A reset.
+    Reset,
+    /// Nothing, and a reset when the fault is lifted.
+    Silence,
+    /// So many bytes of the reply, but never its last one, and then a close.
+    Bytes(u64),
+    /// The reply in many small packets.
+    Slices,
+    /// SIGKILL for its node, and a restart.
+    Kill,
+    /// The true reply.
+    Reply,
+}
+
+/// What a caller has to wait for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Hold {
+    /// A write of another client.
+    Write,
+    /// This action.
+    Action(String),
+    /// The end of the fault.
+    Lift,
+}
+
+impl Default for Call {
+    fn default() -> Self {
+        Self {
+            name: None,
+            port: None,
+            during: None,
+            nth: 1,
+            server: Delivery::Now,
+            caller: Response::Close,
+            hold: None,
+        }
+    }
+}
+
+impl Call {
+    /// The name of the fault.
+    pub const NAME: &str = "call";
+
+    /// What generated faults do, with their names, the most promising first. A caller may take 429 and 503 for a definite refusal, so
+    /// they go only to calls that the server never gets.
+    pub(crate) const VARIANTS: [(&str, Delivery, Response); 13] = [
+        ("done, but 500", Delivery::Now, Response::Status(500)),
+        ("done, but closed", Delivery::Now, Response::Close),
+        ("done, but reset", Delivery::Now, Response::Reset),
+        ("late, and closed", Delivery::Late, Response::Close),
+        ("reply cut at its end", Delivery::Now, Response::Bytes(u32::MAX as u64)),
+        ("lost, and 503", Delivery::Never, Response::Status(503)),
+        ("late, and 500", Delivery::Late, Response::Status(500)),
+        ("lost, and closed", Delivery::Never, Response::Close),
+        ("lost, and 429", Delivery::Never, Response::Status(429)),
+        ("reply cut early", Delivery::Now, Response::Bytes(3)),
+        ("reply in slices", Delivery::Now, Response::Slices),
+        ("lost, and 500", Delivery::Never, Response::Status(500)),
+        ("done, but silence", Delivery::Now, Response::Silence),
+    ];
+
+    /// Whether a call with this name probably changes nothing.
+    pub fn only_reads(name: &str) -> bool {
+        let reads = "GET HEAD OPTIONS SELECT SHOW BEGIN FIND PING INFO HELLO CLIENT MGET HGET HGETALL LRANGE SMEMBERS EXISTS SCAN";
+        reads.split(' ').any(|read| name.split(' ').next() == Some(read))
+    }
+}
+
+impl Definition for Call {
+    const ENTRY: FaultEntry = FaultEntry {
+        name: Self::NAME,
+        class: "connection",
+        what: "one remote call is lost, late, or gets a wrong reply; chosen by name only",
+        parameters: "links, name, port, during, nth, server, caller, hold",
+        evidence: "the call, the true reply, what the caller got, and the retry",
+        within: fair_loss,
+    };
+    const TRAITS: Traits = ON_LINKS.or(LASTS).or(NEEDS_PACKETS);
+    const ODDS: [u32; 2] = [8, 8];
+
+    fn generate(choose: &mut dyn FnMut(Number) -> u64) -> Self {
+        let (_, server, caller) = Self::VARIANTS[(choose(Number::Between(1, Self::VARIANTS.len() as u64, 2)) as usize)
+            .saturating_sub(1)
+            % Self::VARIANTS.len()];
+        Self { server, caller, nth: choose(Number::Between(1, 12, 1)) as u32, ..Self::default() }
+    }
+
+    fn blocks(&self) -> Option<PartitionMode> {
+        None
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let mistake = match self.caller {
+            _ if self.nth == 0 => "nth counts from 1",
+            _ if self.name.as_ref().is_some_and(|name| name.is_empty() || name.len() > NAME_MAX) => {
+                "a name has 1 to 1000 bytes"
+            }
+            Response::Status(..400 | 600..) => "the status has to be an error, from 400 to 599",
+            Response::Bytes(_) | Response::Slices | Response::Reply if self.server != Delivery::Now => {
+                "there is only a reply if `server` is \"now\""
+            }
+            Response::Reply if self.hold.is_none() => "the true reply is no fault without `hold`",
+            _ => return Ok(()),
+        };
+        Err(mistake.to_owned())
+    }
+
+    fn simplify(&mut self) {
+        self.hold.take_if(|_| self.caller != Response::Reply);
+    }
+}
