@@ -6,6 +6,7 @@
 pub mod answers;
 pub mod attempts;
 pub mod bits;
+pub mod calls;
 pub mod calm;
 pub mod changes;
 pub mod contact;

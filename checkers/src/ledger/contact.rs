@@ -64,7 +64,7 @@ impl Contacts {
         };
         let overlaps = |span: &&Span| {
             !fault.is_idle
-                && fault.began.time <= span.until_ns
+                && fault.onset_ns() <= span.until_ns
                 && fault.ended.is_none_or(|ended| span.from_ns <= ended.time)
         };
         let met = |span: &Span| span.nodes.as_ref().map_or(Some(Met::InTime), |used| hits(used).then_some(Met::InUse));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::calls::{CALL, Hit};
 use super::calm::{Calm, Harm};
 use super::members::CHANGES;
 use super::nodes::VersionChange;
@@ -59,6 +60,15 @@ pub struct RecordedFault {
     pub has_killed: bool,
     /// Whether it has ended without any effect.
     pub is_idle: bool,
+    /// The remote call that it hit, once it has ended.
+    pub hit: Option<Hit>,
+}
+
+impl RecordedFault {
+    /// From when it could have an effect, in ns.
+    pub fn onset_ns(&self) -> u64 {
+        self.hit.as_ref().map_or(self.began.time, |hit| hit.at_ns)
+    }
 }
 
 /// Everything that the nemesis did.
@@ -190,9 +200,10 @@ impl FaultLedger {
             }
             (f, kind) => {
                 if kind == Kind::Ok {
-                    self.bit_now(f, &other.value)
+                    self.bit_now(f, &other.value);
+                    self.narrow_to_call(&other.value, names);
                 } else {
-                    self.missed(f, &other.value)
+                    self.missed(f, &other.value);
                 }
                 if f != "pause" {
                     self.end(op, &other.value, named);
@@ -241,8 +252,20 @@ impl FaultLedger {
             self.of_clocks.entry(shortened(&f)).or_insert((began, id));
         }
         let (nodes, has_killed, is_idle) = (nodes.collect(), f == "kill", false);
-        let fault =
-            RecordedFault { id, f, began, ended: None, node, nodes, links, process, is_change, has_killed, is_idle };
+        let fault = RecordedFault {
+            id,
+            f,
+            began,
+            ended: None,
+            node,
+            nodes,
+            links,
+            process,
+            is_change,
+            has_killed,
+            is_idle,
+            hit: None,
+        };
         self.open.insert(id, fault);
     }
 
@@ -268,6 +291,17 @@ impl FaultLedger {
             self.count(class, value);
         }
         self.bitten.extend(names_of(f, value));
+    }
+
+    /// A `call` waits on many links, and hits one.
+    fn narrow_to_call(&mut self, value: &Value, names: &Names) {
+        let fault = value["id"].as_u64().and_then(|id| self.open.get_mut(&id)).filter(|fault| fault.f == CALL);
+        if let Some((fault, hit)) = fault.zip(Hit::of(&value["hit"], names)) {
+            fault.links = vec![hit.link];
+            // The ops of that kill come after the fault's end.
+            fault.has_killed |= hit.kills;
+            fault.hit = Some(hit);
+        }
     }
 
     /// Counts a fault once, however many nodes it kills. If it has no other effect, it counts as a kill.

@@ -96,8 +96,8 @@ impl Span {
         let begin_ns = self.from.time + self.length_ns() / 10;
         let recently_ns = self.from.time.saturating_sub(self.length_ns().max(AFTERMATH_NS));
         let (earlier, later): (Vec<_>, Vec<_>) = (faults.iter())
-            .filter(|fault| !fault.is_idle && fault.began.time < self.until_ns)
-            .partition(|fault| fault.began.time <= begin_ns);
+            .filter(|fault| !fault.is_idle && fault.onset_ns() < self.until_ns)
+            .partition(|fault| fault.onset_ns() <= begin_ns);
         let at_work = |fault: &&RecordedFault| {
             fault.ended.is_none_or(|ended| ended.time >= recently_ns) || self.lacks_node && fault.has_killed
         };

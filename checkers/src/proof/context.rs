@@ -1,5 +1,6 @@
 //! The faults that a witness shows besides its own ops.
 
+use crate::ledger::calls::CALL;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::members::Members;
 use crate::op::{Names, Node};
@@ -23,17 +24,23 @@ pub(super) fn steps(
     let is_near = |node: Node| is_named(node) || !members.serves(node);
     let begun = || faults.iter().filter(|fault| fault.began.index <= last);
     let lasts = |fault: &&RecordedFault| fault.ended.is_none_or(|ended| ended.index >= first);
-    let others = begun().filter(|fault| !fault.is_change && fault.concerns(is_near)).filter(lasts);
+    let matters = |fault: &RecordedFault| match &fault.hit {
+        // A witness rarely names both the caller and the server.
+        Some(hit) => steps.iter().any(|step| hit.at_ns <= step.time),
+        None => fault.concerns(is_near) && !(fault.f == CALL && fault.is_idle),
+    };
+    let others = begun().filter(|fault| !fault.is_change && matters(fault)).filter(lasts);
     let mut shown: Vec<&RecordedFault> = others.collect();
+    let is_at_step = |fault: &RecordedFault| {
+        // Two steps of one process in a row are usually a request and its reply.
+        steps.iter().any(|step| fault.meets(step, step))
+            || steps.windows(2).any(|two| two[0].process == two[1].process && fault.meets(&two[0], &two[1]))
+    };
     if members.roles.iter().any(|role| !role.serves) {
         // Then most faults are near. Prefer those in force at a step, and then those among the nodes that keep the data.
-        let is_at_step = |fault: &RecordedFault| {
-            // Two steps of one process in a row are usually a request and its reply.
-            steps.iter().any(|step| fault.meets(step, step))
-                || steps.windows(2).any(|two| two[0].process == two[1].process && fault.meets(&two[0], &two[1]))
-        };
         shown.sort_by_key(|fault| (!is_at_step(fault), !fault.concerns(|node| !members.serves(node))));
     }
+    shown.sort_by_key(|fault| !(fault.hit.is_some() && is_at_step(fault)));
     shown.truncate(SHOWN);
     let changes = || begun().filter(|fault| fault.is_change);
     let here = || changes().filter(|fault| fault.concerns(is_named));
@@ -51,8 +58,11 @@ impl RecordedFault {
         hit || self.links.iter().any(|(from, to)| is_one(*from) && is_one(*to))
     }
 
-    /// Whether it was in force at some time between two steps.
+    /// Whether it was in force, or hit its call, at some time between two steps.
     fn meets(&self, from: &Step, to: &Step) -> bool {
+        if let Some(hit) = &self.hit {
+            return (from.time..=to.time).contains(&hit.at_ns);
+        }
         self.began.index <= to.index && self.ended.is_none_or(|ended| ended.index >= from.index)
     }
 
@@ -88,6 +98,7 @@ impl RecordedFault {
             Some(ended) => format!("in force until {} ms", ended.time / 1_000_000),
             None => "in force until the end".to_owned(),
         };
+        let fact = self.hit.as_ref().map_or(fact, |hit| hit.fact.clone());
         let Moment { index, time } = self.began;
         Step { index, time, process: "nemesis".to_owned(), what, fact }
     }
