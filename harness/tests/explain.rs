@@ -13,6 +13,7 @@ use std::process::Command;
 use expect_test::expect_file;
 use temblor::host::text::columns;
 
+mod calls;
 mod clusters;
 mod earlier;
 mod terminal;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use temblor_checkers::op::{Kind, Names, Op, Other};
 
+use super::calls::Hit;
 use crate::host::text::{clipped, counted, harmless, listed};
 
 /// The most links to name one by one.
@@ -29,7 +30,7 @@ pub struct FaultSpan {
     pub node: Option<usize>,
     /// The directed links that it hit.
     pub links: Vec<(usize, usize)>,
-    /// What a partition does to frames.
+    /// What a partition does to frames, or when the server gets the call of a `call`.
     pub mode: String,
     /// The number of frames that it blocked, as far as known.
     pub struck: u64,
@@ -49,8 +50,10 @@ pub struct FaultSpan {
     pub(crate) on: String,
     /// Whether it changed the members or a version.
     pub(crate) is_change: bool,
-    /// Whether it left connections half open, which may show much later.
+    /// Whether it left connections half open or hit a call, which may show much later.
     pub(crate) lingers: bool,
+    /// The remote call that it hit.
+    pub(crate) hit: Option<Hit>,
 }
 
 /// The faults that have been read so far.
@@ -96,7 +99,13 @@ impl Faults {
                 }
                 if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
                     fault.result = result(op.kind, other);
-                    fault.lingers = fault.f == "silent-drop" && other.value["closed"].get(0).is_some();
+                    fault.hit = Hit::of(&other.value["hit"]).filter(|_| fault.is_call() && op.kind == Kind::Ok);
+                    let end = |key: &str| Some(names.find(other.value["hit"][key].as_str()?)?.at());
+                    if let (Some(_), Some(link)) = (&fault.hit, end("from").zip(end("to"))) {
+                        fault.links = vec![link];
+                    }
+                    fault.lingers =
+                        fault.hit.is_some() || fault.f == "silent-drop" && other.value["closed"].get(0).is_some();
                     fault.evidence = (is_of_machine && op.kind == Kind::Ok).then(|| other.value.clone());
                 }
             }
@@ -135,7 +144,8 @@ impl Faults {
         let node = text("node").and_then(|name| names.find(name)).map(|node| node.at());
         let links = ["cut", "links"].iter().flat_map(|key| links(&other.value, key, names)).collect();
         let nodes = other.value["nodes"].as_array().into_iter().flatten().filter_map(|name| names.find(name.as_str()?));
-        let (f, mode) = (other.f.clone(), text("mode").unwrap_or_default().to_owned());
+        let (f, mode) =
+            (other.f.clone(), text(if other.f == "call" { "server" } else { "mode" }).unwrap_or_default().to_owned());
         self.all.push(FaultSpan {
             f,
             id,
@@ -151,6 +161,7 @@ impl Faults {
             nodes: nodes.map(|node| node.at()).collect(),
             evidence: None,
             lingers: false,
+            hit: None,
             process: text("process").filter(|_| matches!(&*other.f, "kill-process" | "pause-process")).map(shortened),
             on: text("on").map_or_else(String::new, shortened),
             is_change: matches!(
@@ -203,6 +214,11 @@ impl FaultSpan {
     /// Whether it is an operator's command.
     pub fn is_action(&self) -> bool {
         self.f == "action"
+    }
+
+    /// Whether it waits for one remote call.
+    pub(super) fn is_call(&self) -> bool {
+        self.f == "call" && !self.links.is_empty()
     }
 
     /// Its effect on frames, in a word.

@@ -14,6 +14,7 @@
 
 pub mod bars;
 mod body;
+pub(crate) mod calls;
 mod cause;
 mod changes;
 mod compat;

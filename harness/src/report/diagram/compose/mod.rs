@@ -16,7 +16,7 @@ use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
 use super::traffic::{Traffic, UNTOUCHED};
-use super::{Diagram, Fate, Row, lanes, machines};
+use super::{Diagram, Fate, Row, calls, lanes, machines};
 use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
@@ -103,7 +103,8 @@ pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> D
         let sentence = earlier::verdict_of_shrinking(&faults, is_minimal, material.evidence);
         if faults.len() < material.evidence.faults.len() {
             // The usual sentences would blame the others too.
-            let effects = machines::sentences(&Vec::from_iter(faults.iter().map(|at| &material.evidence.faults[*at])));
+            let needed = Vec::from_iter(faults.iter().map(|at| &material.evidence.faults[*at]));
+            let effects = [calls::sentences(&needed), machines::sentences(&needed)].concat();
             diagram.suspicion.get_or_insert([vec![sentence.clone()], effects].concat().join(". ") + ".");
         }
         diagram.cluster.necessary = Some(sentence);
@@ -141,7 +142,10 @@ fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -
         diagram.tables.extend(traffic.table(&evidence.nodes));
         (diagram.obstacles, diagram.advice) = (traffic.causes(evidence), traffic.advice());
     }
-    diagram.obstacles.splice(..0, machines::sentences(&suspects));
+    let of_calls = calls::sentences(&calls::shown(witness, evidence, blamed));
+    // The trace does not show what became of a call.
+    diagram.obstacles.retain(|sentence| of_calls.is_empty() || !sentence.ends_with(UNTOUCHED));
+    diagram.obstacles.splice(..0, [of_calls, machines::sentences(&suspects)].concat());
     diagram.tables.extend(machines::table(&suspects));
     diagram
 }
@@ -158,7 +162,10 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Scene<'a> {
     let Material { property, witness, evidence, frames, traffic, roster } = material;
     let concerned = lanes::concerned(witness, evidence);
     let of_traffic = traffic.map_or_else(Vec::new, |traffic| traffic.passages(evidence));
-    let hit = Vec::from_iter(blamed.iter().flat_map(|at| evidence.faults[*at].victims()));
+    let shown = calls::shown(witness, evidence, blamed);
+    let of_calls = Vec::from_iter(shown.into_iter().flat_map(|fault| calls::passages(fault, &evidence.nodes)));
+    let victims = blamed.iter().flat_map(|at| evidence.faults[*at].victims());
+    let hit = Vec::from_iter(of_calls.iter().flat_map(|way| [way.from, way.to]).chain(victims));
     let lanes = lanes::choose(witness, evidence, frames, (&of_traffic, &hit), roster);
     let (passages, entries, ways) = (passage::all(evidence, frames, &concerned), Vec::new(), Vec::new());
     let mut scene = Scene { property, witness, evidence, frames, roster, blamed, lanes, entries, passages, ways };
@@ -168,6 +175,7 @@ fn arrange<'a>(material: Material<'a>, blamed: &'a [usize]) -> Scene<'a> {
     scene.choose_passages();
     scene.passages.extend(of_traffic);
     scene.add_faults();
+    scene.passages.extend(of_calls);
     scene.add_joins();
     scene.sort();
     scene.add_passages();

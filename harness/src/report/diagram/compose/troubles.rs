@@ -64,7 +64,8 @@ impl Scene<'_> {
     /// Whether a fault that is not a step had no effect on the drawing. A long run has many of them.
     fn is_idle(&self, at: usize) -> bool {
         let fault = &self.evidence.faults[at];
-        if fault.f == "kill" || fault.degrades() && fault.ended.is_some() && fault.evidence.is_none() {
+        if fault.f == "kill" || fault.is_call() || fault.degrades() && fault.ended.is_some() && fault.evidence.is_none()
+        {
             return true;
         }
         if fault.is_change || fault.f == "kill-process" {
