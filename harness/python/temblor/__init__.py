@@ -4,9 +4,9 @@ import importlib
 import sys
 
 from . import adapter
-from .control import Cluster, ControlError, Node, Operation
+from .control import CallFault, Cluster, ControlError, Node, Operation
 
-__all__ = ["Cluster", "ControlError", "Node", "Operation", "adapter"]
+__all__ = ["CallFault", "Cluster", "ControlError", "Node", "Operation", "adapter"]
 
 
 def _import_parts() -> None:

@@ -43,6 +43,14 @@ class Operation:
         self.refusal = why
 
 
+@dataclass
+class CallFault:
+    """The fault of one remote call. After its `with` block, `hit` is its evidence, or None if no such call came."""
+
+    id: int
+    hit: dict[str, Any] | None = None
+
+
 class Cluster:
     """A running cluster. Each thread has a connection of its own, and is one process of the history."""
 
@@ -113,6 +121,21 @@ class Cluster:
             yield number
         finally:
             self.lift(number)
+
+    @contextmanager
+    def call_fault(
+        self, *callers: str, to: str | Sequence[str] | None = None, caller: int | str | dict[str, Any] = "close", **more: Any
+    ) -> Iterator[CallFault]:
+        """Hits one remote call of these nodes within a `with` block, with further fields as in a plan.
+
+        `caller` is what the caller gets; a number is an HTTP status.
+        """
+        gets = {"status": caller} if isinstance(caller, int) else caller
+        fault = CallFault(self.inject("call", *callers, to=[to] if isinstance(to, str) else to, caller=gets, **more))
+        try:
+            yield fault
+        finally:
+            fault.hit = self.request("lift", id=fault.id).get("hit")
 
     def lift(self, fault: int) -> None:
         """Ends a fault, and waits until the nodes that it restarts are ready."""

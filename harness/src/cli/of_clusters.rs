@@ -106,6 +106,7 @@ Examples:
   temblor ctl partition leader
   temblor ctl delay n1 --to n2 delay=300ms --for 5s
   temblor ctl kill n2
+  temblor ctl call client1 --to n1 name='POST /charges' caller=500
   temblor ctl lift 3
   temblor ctl heal
   temblor ctl exec n2 -- etcdctl endpoint status

@@ -13,6 +13,7 @@ use crate::config::durations::parse_us;
 use crate::host::exit::{Exit, UsageError, usage};
 use crate::host::files::by_short_path;
 use crate::host::relay::Relay;
+use crate::report::diagram::calls::Hit;
 use crate::testbed::images::beside;
 use crate::testbed::machines::control::{CONTROL_FOLDER, CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE, line};
 
@@ -92,6 +93,7 @@ fn request(args: &CtlArgs) -> Result<Value> {
         _ => {
             let nodes =
                 Vec::from_iter(words.iter().filter(|word| !word.contains('=')).flat_map(|word| word.split(',')));
+            let field = if what == "call" { field_of_call } else { field };
             let with = Map::from_iter(words.iter().filter_map(|word| word.split_once('=')).map(field));
             return Ok(
                 json!({ "op": "inject", "fault": what, "nodes": nodes, "to": to, "with": with, "for_us": length, "on": on }),
@@ -114,6 +116,19 @@ fn field((key, text): (&str, &str)) -> (String, Value) {
     }
 }
 
+/// A field of `call`, which has no times. `caller=500`, `caller=bytes:10` and `hold=action:NAME` stand for objects.
+fn field_of_call((key, text): (&str, &str)) -> (String, Value) {
+    let plain = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.into());
+    let value = match (key, text.split_once(':'), plain(text)) {
+        ("name" | "during", _, value) if !value.is_string() => text.into(),
+        ("caller", _, Value::Number(status)) => json!({ "status": status }),
+        ("caller", Some(("bytes", count)), _) => json!({ "bytes": plain(count) }),
+        ("hold", Some(("action", name)), _) => json!({ "action": name }),
+        (.., value) => value,
+    };
+    (key.to_owned(), value)
+}
+
 fn in_words(reply: &Value) -> String {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let node = |node: &Value| {
@@ -128,7 +143,7 @@ fn in_words(reply: &Value) -> String {
         (_, Some(id), None) => format!("fault {id} is in force\n"),
         (_, Some(id), Some(true)) => format!("fault {id} is over\n"),
         (_, Some(id), Some(false)) => format!("fault {id} is over, and had no effect\n"),
-        _ => String::new(),
+        _ => Hit::of(&reply["hit"]).map_or(String::new(), |hit| format!("It hit {}.\n", hit.in_words())),
     }
 }
 
@@ -138,4 +153,25 @@ fn exit_code(reply: &Value) -> u8 {
     let is_undecided = reply["status"].is_string() || reply["effect"] == false;
     let usual = if is_undecided { Exit::Inconclusive } else { Exit::Clean };
     number("code ").or(number("signal ").map(|signal| signal.saturating_add(128))).unwrap_or(usual.code())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fields_of_a_call_have_short_forms() {
+        for (key, text, value) in [
+            ("caller", "500", json!({ "status": 500 })),
+            ("caller", r#"{"status":503}"#, json!({ "status": 503 })),
+            ("caller", "bytes:10", json!({ "bytes": 10 })),
+            ("caller", "reset", json!("reset")),
+            ("hold", "action:compact", json!({ "action": "compact" })),
+            ("name", "3", json!("3")),
+            ("during", "5s", json!("5s")),
+            ("nth", "2", json!(2)),
+        ] {
+            assert_eq!(field_of_call((key, text)), (key.to_owned(), value));
+        }
+    }
 }
