@@ -203,7 +203,7 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             ignores-numbers, skips-gap, releases-newest-first
             $ temblor run fifo --nemesis partitions
             error: unknown fault partitions; did you mean partition? (known: all, bitflip,
-            clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io,
+            call, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io,
             crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, downgrade,
             duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link,
             lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error,

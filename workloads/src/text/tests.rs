@@ -84,7 +84,7 @@ fn what_is_no_plan_is_refused_with_its_line() {
         "\"partition\"",
         "\"partitoin\"",
         expect![
-            "line 10, column 73: unknown variant `partitoin`, expected one of `power-failure`, `lose-unsynced`, `torn-write`, `truncate-tail`, `bitflip`, `wipe`, `disk-full`, `disk-slow`, `fsync-error`, `read-error`, `crash-at-io`, `stall-at-io`, `clock-jump`, `clock-drift`, `clock-strobe`, `kill`, `kill-all`, `restart`, `rolling-restart`, `crash-loop`, `crash-during-recovery`, `pause`, `stutter`, `partition`, `half-open`, `reset-connections`, `silent-drop`, `bites`, `delay`, `duplicate`, `flap`, `jitter`, `loss`, `rate`, `reorder`, `action`, `shutdown`, `leave`, `join`, `replace`, `upgrade`, `downgrade`"
+            "line 10, column 73: unknown variant `partitoin`, expected one of `power-failure`, `lose-unsynced`, `torn-write`, `truncate-tail`, `bitflip`, `wipe`, `disk-full`, `disk-slow`, `fsync-error`, `read-error`, `crash-at-io`, `stall-at-io`, `clock-jump`, `clock-drift`, `clock-strobe`, `kill`, `kill-all`, `restart`, `rolling-restart`, `crash-loop`, `crash-during-recovery`, `pause`, `stutter`, `partition`, `half-open`, `reset-connections`, `silent-drop`, `call`, `bites`, `delay`, `duplicate`, `flap`, `jitter`, `loss`, `rate`, `reorder`, `action`, `shutdown`, `leave`, `join`, `replace`, `upgrade`, `downgrade`"
         ],
     );
     check(GOOD, "", expect!["line 1, column 1: the file is empty"]);
