@@ -8,7 +8,8 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_checkers::options::Options;
-use temblor_checkers::verdict::Witness;
+use temblor_checkers::steps::TypedSteps;
+use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::files::{RECORD_MAX, read_text};
 use crate::host::terminal::Paint;
@@ -17,7 +18,7 @@ use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
-use crate::report::diagram::{self, Diagram, Material, messages_of, served};
+use crate::report::diagram::{self, Diagram, Material, calls, messages_of, served};
 use crate::report::log_excerpt::Logged;
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
@@ -57,6 +58,16 @@ pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>
     let error = own_error(run, (property, witness))
         .map_or(String::new(), |error| format!("\n{}", explanation::lines(&harmless(&error), "", style, Paint::Plain)));
     Ok(explanation::in_full(&property.property, witness, &diagram, style) + &error + &logs)
+}
+
+/// What faults did to the remote calls in the first witness of a run, without the last full stops.
+pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
+    let first = violations(verdict).first().copied().filter(|_| verdict.counts.bites.contains_key("connection"));
+    let Some((_, witness)) = first else { return Ok(Vec::new()) };
+    let history = History::open(run)?;
+    // The types of the steps would cost a second judgement, and faults need none.
+    let evidence = evidence::read_typed(history.bytes()?, witness, TypedSteps::default())?;
+    Ok(calls::sentences(&calls::shown(witness, &evidence, &[])))
 }
 
 /// A sentence with the error of a node that has crashed, if the witness lacks it.

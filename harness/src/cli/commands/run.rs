@@ -32,7 +32,7 @@ use crate::host::info;
 use crate::host::terminal::follow_runs;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::html::run::REPORT;
-use crate::report::{outages, roster, summary};
+use crate::report::{outages, roster, summary, violations};
 use crate::runner::execution::{Execution, RunSpec, block_on, die_of_panics, execute, open};
 use crate::runner::generator;
 use crate::runner::trial::Trials;
@@ -382,6 +382,9 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;
     if is_violation {
+        for sentence in violations::hit_calls(path, verdict).unwrap_or_default() {
+            note(&wrap(&format!("{sentence}."), 0));
+        }
         note(&format!("page:  {}", folder.file(REPORT).display()));
     }
     note(&format!("files: {}", path.display()));
