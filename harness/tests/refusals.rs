@@ -214,7 +214,8 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             $ temblor run fifo --workload broadcasts
             error: unknown workload broadcasts; did you mean broadcast? (known: broadcast,
             burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter,
-            kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches)
+            kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches,
+            appends)
             $ temblor run fifo --require fifo
             error: unknown property `fifo`; did you mean fifo-order? (see `temblor list
             properties`)

@@ -4,6 +4,7 @@
 //! To add one: a file in `workloads/`, a line here, and a line for each of its requests in [`Ask`] and in [`Asked::of`].
 
 mod answers;
+mod appends;
 mod asked;
 mod bank;
 mod batches;
@@ -148,6 +149,7 @@ pub const WORKLOADS: &[Workload] = &[
     bank::BANK,
     queue::QUEUE,
     batches::BATCHES,
+    appends::APPENDS,
 ];
 
 /// The workloads for systems with this principal request. The first one is the default.

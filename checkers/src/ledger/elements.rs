@@ -75,6 +75,10 @@ pub struct Elements {
     pub has_dropped: bool,
     /// Further acknowledgements of an element by other nodes, with their lines.
     others: Vec<(Id, Node, u64)>,
+    /// How many adds of an element were refused, and the line of the last refusal.
+    refusals: BTreeMap<Id, (u64, u64)>,
+    /// How many adds of an element followed its first.
+    further_adds: BTreeMap<Id, u64>,
     /// When each read was requested, ns. The first entry means "no read".
     reads: Vec<u64>,
     /// Reads that were requested later than every read that completed after them, in order.
@@ -107,6 +111,15 @@ impl Elements {
     pub fn add(&mut self, request: &RecordedRequest, element: &Value) {
         let id = self.values.place(element);
         self.is_set = true;
+        self.know(id);
+        match request.kind {
+            Kind::Invoke if self.get(id).asked != NEVER => *self.further_adds.entry(id).or_default() += 1,
+            Kind::Fail => {
+                let (count, line) = self.refusals.entry(id).or_default();
+                (*count, *line) = (*count + 1, request.at.index);
+            }
+            _ => {}
+        }
         self.request(request.kind, id, request.at, request.node);
     }
 
@@ -192,6 +205,14 @@ impl Elements {
     /// Every further acknowledgement of an element by another node: element, node and line.
     pub fn other_acknowledgements(&self) -> &[(Id, Node, u64)] {
         &self.others
+    }
+
+    /// The elements whose every add was refused, each with the line of the last refusal.
+    pub(crate) fn refused(&self) -> impl Iterator<Item = (Id, u64)> {
+        self.refusals.iter().filter_map(|(id, (count, line))| {
+            let are_all = *count > self.further_adds.get(id).copied().unwrap_or(0);
+            (are_all && self.get(*id).acknowledged == NEVER).then_some((*id, *line))
+        })
     }
 
     fn know(&mut self, id: Id) {

@@ -9,6 +9,7 @@
 //! - Nothing invented: every read only returns elements that a client had added by then.
 //! - Nothing repeated: no read returns an element twice.
 //! - Nothing lost: a read that returns an element acknowledges it too. Few systems promise that, so it is only judged if one does.
+//! - Nothing refused: no read returns an element whose every add was refused. This too is only judged if it is promised.
 //!
 //! **Why is `broadcast` judged by reads when deliveries are there?** Such a node reports no deliveries, so we judge what its
 //! clients can see: the final read of each node after the drain. A message that one node lacks is lost to the clients of that
@@ -42,6 +43,9 @@ struct Repeated;
 
 /// Judges that what was read stays.
 struct Kept;
+
+/// Judges that a refused add has no effect.
+struct Refused;
 
 /// A final read and its elements.
 struct Holding<'a> {
@@ -78,6 +82,28 @@ pub fn repeated() -> Box<dyn Property> {
 /// A checker of elements that were only seen in reads.
 pub fn kept() -> Box<dyn Property> {
     Box::new(Kept)
+}
+
+/// A checker of elements whose adds were refused.
+pub(crate) fn refused() -> Box<dyn Property> {
+    Box::new(Refused)
+}
+
+impl Property for Refused {
+    fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
+        let (elements, mut tally, mut exercised) = (&end.ledger.reads.elements, Tally::new(), 0);
+        if !end.promises.contains_key("reads-omit-refused") {
+            return Finding::of_safety(tally, 0);
+        }
+        for (id, line) in elements.refused() {
+            let shown = elements.get(id).shown;
+            exercised += u64::from(shown != NEVER || elements.sight(id).absent_ns.is_some());
+            if shown != NEVER {
+                tally.add(None, Rank::First, shown, || applied(id, line, end));
+            }
+        }
+        Finding { unknown: unread("reads-omit-refused", &end.correct(), end), ..Finding::of_safety(tally, exercised) }
+    }
 }
 
 impl Property for Kept {
@@ -252,6 +278,17 @@ fn vanished(id: Id, read: &Read, end: &Ending<'_>) -> Proof {
         shape: "vanished",
         consequence_of: None,
     }
+}
+
+fn applied(id: Id, refusal: u64, end: &Ending<'_>) -> Proof {
+    let elements = &end.ledger.reads.elements;
+    let (name, Element { node, shown, .. }) = (elements.name(id), *elements.get(id));
+    let mut facts = [(refusal, format!("so {name} must never be there")), (shown, format!("{name} is there"))];
+    facts.sort();
+    let mut points = begins(id, elements);
+    points.extend(facts.map(|(line, fact)| Point::find(OpRef::Line(line), fact)));
+    let sentence = format!("{} refused to add {name}, but a read returned it", end.name(node));
+    Proof { sentence, points, nodes: vec![node], messages: Vec::new(), shape: "refused-but-read", consequence_of: None }
 }
 
 fn invented_element(id: Id, answer: &RecordedReply, elements: &Elements, end: &Ending<'_>) -> Proof {

@@ -83,7 +83,7 @@ impl super::Checker {
         match self.feed {
             Feed::Requests(kinds) => Some(kinds),
             Feed::Registers => Some(&["lin-kv"]),
-            Feed::Elements => Some(&["g-set", "broadcast"]),
+            Feed::Elements => Some(&["g-set", "broadcast", "appends"]),
             Feed::Sums => Some(&["g-counter", "pn-counter"]),
             feed => feed.is_of_messages().then_some(&["broadcast"]),
         }

@@ -101,6 +101,15 @@ pub(super) const OF_CLIENTS: &[Checker] = &[
         start: |_| reads::kept(),
     },
     Checker {
+        name: "reads-omit-refused",
+        kind: PropertyKind::Safety,
+        feed: Feed::Elements,
+        definition: "no read returns an element whose every add was refused",
+        source: "Adya 1999 (G1a, aborted reads)",
+        exercise: "refused adds that a read could have shown, if this is promised",
+        start: |_| reads::refused(),
+    },
+    Checker {
         name: "counter-bounds",
         kind: PropertyKind::Safety,
         feed: Feed::Sums,

@@ -1,6 +1,7 @@
 //! The judge: correct and broken histories, mutations of correct runs, and random histories compared with naive twins.
 
 mod answers;
+mod appends;
 mod bank;
 mod batches;
 pub mod cases;

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod answers;
+mod appends;
 mod bank;
 mod batches;
 mod causal_order;
@@ -91,6 +92,9 @@ pub const OF_STORES: [(&str, Proven); 3] = [
 
 /// Whether a past violates a property.
 pub type Violated = fn(&Past) -> bool;
+
+/// The twin of the property that appends have beyond sets.
+pub const OF_APPENDS: [(&str, Violated); 1] = [("reads-omit-refused", appends::refused)];
 
 /// The twins of a bank's properties.
 pub const OF_BANKS: [(&str, Violated); 3] =

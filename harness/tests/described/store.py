@@ -30,7 +30,7 @@ def read(key):
     items = state["items"] + [STRANGE] * invents
     if workload.endswith("counter"):
         return {"value": sum(items)}
-    return {"value" if workload == "g-set" else "messages": items}
+    return {"value" if workload in ("g-set", "appends") else "messages": items}
 
 
 def change(key: int, value: object) -> dict[str, object]:

@@ -161,7 +161,15 @@ fn columns_are_all() -> Result<(), Failed> {
         ["tests-pass", "assertions-hold", "batches-survive", "batches-atomic", "deletes-stay", "one-leader-in-the-end"];
     let judged = judged.filter(|name| !of_descriptions.contains(name));
     let judged = judged.filter(|name| {
-        !["counter-bounds", "sends-in-order", "reads-lose-nothing", "lease-kept", "majority-serves"].contains(name)
+        ![
+            "counter-bounds",
+            "sends-in-order",
+            "reads-lose-nothing",
+            "reads-omit-refused",
+            "lease-kept",
+            "majority-serves",
+        ]
+        .contains(name)
     });
     let judged = judged
         .filter(|name| of_broadcast(name) || !elsewhere(name) && !asked.contains(name) && !name.starts_with("watch-"));

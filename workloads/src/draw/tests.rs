@@ -442,7 +442,7 @@ fn what_is_unknown_is_refused_with_what_was_meant() {
         .assert_eq(&refused(wishes(&["partitions"])));
     expect!["unknown fault meteor (known: all, bitflip, call, clock, clock-drift, clock-jump, clock-strobe, connection, crash-at-io, crash-during-recovery, crash-loop, delay, disk, disk-full, disk-slow, downgrade, duplicate, flap, fsync-error, half-open, io, jitter, kill, kill-all, link, lose-unsynced, loss, none, partition, pause, power-failure, rate, read-error, reorder, reset-connections, restart, rolling-restart, silent-drop, stall-at-io, stutter, torn-write, truncate-tail, upgrade, version, wipe)"]
         .assert_eq(&refused(wishes(&["meteor"])));
-    expect!["unknown workload brodcast; did you mean broadcast? (known: broadcast, burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter, kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches)"]
+    expect!["unknown workload brodcast; did you mean broadcast? (known: broadcast, burst, chat, payments, echo, unique-ids, lin-kv, g-set, g-counter, pn-counter, kafka, lock, watch, txn-list-append, txn-rw-register, bank, queue, batches, appends)"]
         .assert_eq(&refused(Wishes { workload: "brodcast".to_owned(), ..wishes(&[]) }));
     assert!(
         refused(Wishes { rate: 100_000, length_us: 3_600_000_000, ..wishes(&[]) })

@@ -55,8 +55,13 @@ impl Lineage {
         let (workload, nemesis) = (system.workloads()[0].to_owned(), vec!["none".to_owned()]);
         let wishes = Wishes { workload, nemesis, length_us: 12_000 * count, rate: 100, ..Wishes::default() };
         let mut plan = draw_for(Executor::Processes, system, system.node_names(1), &wishes, seed)?;
-        let reads_all =
-            |ask: Ask, number| ask == Ask::Look || plan.bodies.get(&number).is_some_and(|of| of["type"] == "scan");
+        let reads_all = |ask: Ask, number| {
+            ask == Ask::Look
+                || plan
+                    .bodies
+                    .get(&number)
+                    .is_some_and(|of| of["type"] == "scan" || of["type"] == "read" && plan.requests.is_empty())
+        };
         let all = std::mem::take(&mut plan.operations).into_iter().enumerate();
         plan.operations =
             all.filter(|(at, of)| *at < READERS_MAX || !reads_all(of.ask, of.number)).map(|(_, of)| of).collect();

@@ -52,13 +52,17 @@ pub(crate) enum Support {
     Update,
 }
 
+/// The requests a second for a slow store.
+const SLOW_RATE: u32 = 5;
+
 impl Description {
     /// The default rate of a workload, if it has one.
     pub(crate) fn rate_of(&self, workload: &str) -> Option<u32> {
-        match self.rate.as_ref()?.get_ref() {
+        let given = self.rate.as_ref().and_then(|rate| match rate.get_ref() {
             Rate::All(rate) => Some(*rate),
             Rate::ByWorkload(rates) => rates.get(workload).copied(),
-        }
+        });
+        given.or(self.is_slow(workload).then_some(SLOW_RATE))
     }
 
     /// What the planner may use.

@@ -27,6 +27,8 @@ use request::Request;
 const READS: &str = "TEMBLOR_READS";
 /// The most requests of a workload.
 const REQUESTS_MAX: usize = 64;
+/// How long a client of a slow store waits for a reply, in us.
+const SLOW_TIMEOUT_US: u64 = 30_000_000;
 /// The bundled properties that need not know what the requests mean.
 const GENERAL: [&str; 5] = ["availability", "recovers", "survives", "one-leader-per-term", "eventual-leadership"];
 
@@ -128,9 +130,19 @@ impl Description {
         }
     }
 
+    /// Whether this is the bundled workload for slow stores.
+    pub(super) fn is_slow(&self, workload: &str) -> bool {
+        workload == "appends" && self.own_workload(workload).is_none()
+    }
+
     /// The roles and time-outs of the requests of this workload.
     pub(super) fn request_layouts(&self, workload: &str) -> BTreeMap<String, RequestLayout> {
         let mut all: BTreeMap<String, RequestLayout> = BTreeMap::new();
+        if self.is_slow(workload) {
+            for name in ["add", "read"] {
+                all.entry(name.to_owned()).or_default().timeout_us = Some(SLOW_TIMEOUT_US);
+            }
+        }
         let Some(own) = self.own_workload(workload) else { return all };
         for (name, role) in &own.on {
             all.entry(name.get_ref().clone()).or_default().role = self.find_role(role.get_ref()).ok();

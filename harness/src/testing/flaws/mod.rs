@@ -62,6 +62,9 @@ fn a_store_that_loses_or_invents_data_or_stays_away_is_a_violation() {
         if ["lin-kv", "kafka", "lock", "watch", "txn-list-append", "txn-rw-register"].contains(&workload) {
             flaws.extend(["dead-key", "frozen-key"]);
         }
+        if workload == "appends" {
+            flaws.extend(["adds-twice", "adds-refused"]);
+        }
         let codes = flaws.into_iter().map(|flaw| (workload, flaw, run(&store, &kill(1_700_000), flaw).0));
         wrong.extend(codes.filter(|(_, flaw, code)| *code != u8::from(*flaw != "none")));
     }
@@ -95,6 +98,7 @@ fn a_store_that_refuses_requests_is_inconclusive_or_has_nothing_to_judge() {
         bank: all 4, transfer 3, balances 3
         queue: all 4, enqueue 3, dequeue 3
         batches: all 4, batch 3, scan 3
+        appends: all 4, read 3, add 4
     "#]]
     .assert_eq(&String::from_iter(WORKLOADS.iter().map(|workload| line(workload.name))));
 }

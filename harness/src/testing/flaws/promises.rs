@@ -17,6 +17,7 @@ pub fn row(workload: &str) -> (&'static str, &'static [&'static str]) {
         "bank" => ("total-constant,no-overdraft,transfers-survive", &["transfer", "balances"]),
         "queue" => ("acknowledged-survives,nothing-invented,dequeued-once,dequeued-in-order", &["enqueue", "dequeue"]),
         "batches" => ("batches-survive,batches-atomic,deletes-stay", &["batch", "scan"]),
+        "appends" => ("reads-complete,reads-repeat-nothing,reads-invent-nothing,reads-omit-refused", &["read", "add"]),
         other => panic!("the workload {other} needs a row"),
     }
 }

@@ -66,6 +66,7 @@ impl<'a> Store<'a> {
             "watch" => Ok(self.watch(kind, body)),
             "txn-list-append" | "txn-rw-register" => Ok(self.transact(body)),
             "bank" => self.bank(kind, body),
+            "appends" if kind == "add" => self.append(body),
             "batches" => Ok(self.batch(kind, body)),
             _ => Ok(self.collection(kind, body)),
         }
@@ -117,6 +118,16 @@ impl<'a> Store<'a> {
         json!({})
     }
 
+    /// The flaws are those of a retry that takes its own first attempt for another writer's.
+    fn append(&mut self, body: &Value) -> Served {
+        let reply = self.collection("add", body);
+        match (self.flaw, self.data.count % 10) {
+            ("adds-twice", 0) => Ok(self.collection("add", body)),
+            ("adds-refused", 0) => Err(MISMATCH),
+            _ => Ok(reply),
+        }
+    }
+
     fn contents(&self) -> Value {
         let strange = if self.workload == "payments" {
             json!({ "key": "x", "card": "1", "amount": STRANGE })
@@ -126,7 +137,7 @@ impl<'a> Store<'a> {
         let items = Vec::from_iter(self.data.items.iter().chain(self.invents().then_some(&strange)));
         match self.workload {
             "payments" => json!({ "ledger": items }),
-            "g-set" => json!({ "value": items }),
+            "g-set" | "appends" => json!({ "value": items }),
             "g-counter" | "pn-counter" => json!({ "value": items.into_iter().filter_map(Value::as_i64).sum::<i64>() }),
             _ => json!({ "messages": items }),
         }

@@ -1,0 +1,59 @@
+//! Appends, for any store that can add a record and list them all. It has the requests of a set, at the pace of a slow store.
+
+use serde_json::{Value, json};
+
+use super::clients::{Clients, Completion, Reaction, RunState, Turn};
+use super::sets::{ADD, Contents, READ};
+use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
+use crate::generator::Generator;
+use crate::plan::{Ask, Plan};
+use crate::setting::Setting;
+
+/// One request in so many is a read.
+const READS: u32 = 8;
+
+pub(super) const APPENDS: Workload = Workload {
+    name: "appends",
+    what: "a few clients append numbers to a store that may be slow, and list them now and then and at the end",
+    asks: Ask::Own,
+    requests: &[&ADD, &READ],
+    finals: Finals::Content(Asked::Content),
+    clients: |_| Box::new(Appenders),
+    pattern: Pattern::Contended,
+    bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller: |_| Vec::new() }),
+    ..BASE
+};
+
+#[derive(Debug)]
+struct Appenders;
+
+impl Clients for Appenders {
+    fn request(&mut self, plan: &Plan, turn: Turn) -> Asked {
+        match turn.is_planned && plan.bodies.get(&turn.number) == Some(&body(READ.name)) {
+            true => Asked::Content,
+            false => Asked::Add(turn.number),
+        }
+    }
+
+    fn completed(&mut self, completion: &Completion<'_>, run: &RunState<'_>) -> Reaction {
+        Contents(Ask::Add).completed(completion, run)
+    }
+}
+
+fn body(kind: &str) -> Value {
+    json!({ "type": kind })
+}
+
+fn draw(plan: &mut Plan, _: &Setting, chance: &mut Generator) {
+    // A late reply is usual here, and further clients would only pile up behind it.
+    plan.overdue_us = None;
+    for operation in &plan.operations {
+        let reads = operation.number > 1 && chance.random_range(0..READS) == 0;
+        plan.bodies.insert(operation.number, body(if reads { READ.name } else { ADD.name }));
+    }
+}
+
+fn check(_: &Plan, _: Ask, found: Option<&Value>) -> Result<(), String> {
+    let (add, read) = (body(ADD.name), body(READ.name));
+    if found == Some(&add) || found == Some(&read) { Ok(()) } else { Err(format!("needs the body {add} or {read}")) }
+}
