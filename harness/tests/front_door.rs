@@ -47,6 +47,23 @@ fn a_campaign_names_its_systems_in_either_way() {
 }
 
 #[apply(trial!)]
+fn a_new_system_on_s3_gives_every_client_the_dummy_keys() {
+    let temblor = Temblor::new();
+    for (name, flags, program, clients) in [("a", "", "minio", 1), ("b", " seaweedfs --test pytest", "weed", 3)] {
+        temblor.run(&format!("new system {name} --s3{flags}")).expect(0);
+        let file = format!("{name}-test/{name}.toml");
+        assert!(temblor.run(&format!("plan {file} --nemesis none")).expect(0).out.contains("client2"));
+        let description = temblor.read(&file);
+        assert!(description.contains(&format!("programs = [\"{program}\"]")));
+        assert_eq!(description.matches("\nAWS_ACCESS_KEY_ID = \"dummykey\"").count(), clients);
+    }
+    assert!(temblor.file("a-test/a-adapter.py").exists() && !temblor.file("b-test/adapter.py").exists());
+    temblor.run("new system c --s3 --library").expect(2);
+    let server = include_str!("../src/cli/templates/s3/minio.toml");
+    assert!(include_str!("../benches/calls/stores.toml").contains(server), "the benchmark has another server");
+}
+
+#[apply(trial!)]
 fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
     let temblor = Temblor::new();
     for (system, description) in temblor::systems::daemons::bundled() {

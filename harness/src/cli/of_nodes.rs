@@ -90,7 +90,11 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let about = "Write out a bundled system for editing (see `temblor list`)";
     let like = clap::Arg::new("like").long("like").value_name("SYSTEM").help(about);
     let like = like.conflicts_with_all(["library", "lang", "command", "from", "test"]);
-    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from", "like"]);
+    let about = "The store keeps its data in S3: run this server for it, by default minio";
+    let s3 = clap::Arg::new("s3").long("s3").value_name("SERVER").value_parser(["minio", "seaweedfs"]).help(about);
+    let s3 = s3.num_args(0..=1).default_missing_value("minio");
+    let s3 = s3.conflicts_with_all(["library", "lang", "command", "from", "env", "like", "init", "load", "check"]);
+    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from", "like", "s3"]);
     let shell = |name: &'static str, needs: &'static str, help: &'static str| {
         let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);
         arg.conflicts_with_all(["lang", "command", "from", "like", "test"])
@@ -102,7 +106,7 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
         .arg(shell("init", "load", "With --load: this command creates the store"))
         .arg(shell("load", "check", "With --library: write no adapter, and repeat this command in the data directory"))
         .arg(shell("check", "load", "With --load: this command has to succeed after every crash"))
-        .args([like, from, env.requires("from").help(help)])
+        .args([like, s3, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
 
@@ -114,6 +118,7 @@ pub(super) struct SystemFlags {
     /// The commands that take the place of its adapter, by their flags.
     pub commands: Vec<(&'static str, String)>,
     pub like: Option<String>,
+    pub s3: Option<String>,
     pub from: Option<PathBuf>,
     pub variables: Vec<String>,
 }
@@ -128,6 +133,7 @@ impl SystemFlags {
                 .filter_map(|name| Some((name, flags.try_get_one::<String>(name).ok()??.clone())))
                 .collect(),
             like: flags.try_get_one("like").ok().flatten().cloned(),
+            s3: flags.try_get_one("s3").ok().flatten().cloned(),
             from: flags.try_get_one("from").ok().flatten().cloned(),
             variables: flags.try_get_many::<String>("env").ok().flatten().into_iter().flatten().cloned().collect(),
         }

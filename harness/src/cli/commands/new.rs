@@ -1,6 +1,7 @@
 //! `temblor new`: creates a node, or the description of a system, to start from.
 
 pub(crate) mod compose;
+mod s3;
 mod system;
 
 use std::fs;
@@ -112,9 +113,10 @@ pub(super) fn new(args: &NewArgs, flags: &Flags) -> Result<Exit> {
         },
         NewWhat::System(args) if !flags.system.commands.is_empty() => system::of_commands(args, &flags.system.commands),
         NewWhat::System(args) if flags.system.is_library => system::library(args),
-        NewWhat::System(args) => match (&flags.system.like, &flags.system.from) {
-            (Some(bundled), _) => system::like(args, bundled),
-            (_, Some(from)) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
+        NewWhat::System(args) => match (&flags.system.like, &flags.system.from, &flags.system.s3) {
+            (Some(bundled), ..) => system::like(args, bundled),
+            (_, Some(from), _) => compose::system(args, from, flags.system.test.as_deref(), &flags.system.variables),
+            (.., Some(server)) => s3::system(args, server, flags.system.test.as_deref()),
             _ => system::system(args, flags.system.test.as_deref()),
         },
     }

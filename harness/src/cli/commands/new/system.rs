@@ -250,19 +250,22 @@ fn with_test(
 
 /// The keys of a `[[test]]` that runs a command which was typed here, for a description in `folder`.
 pub(super) fn test_keys(folder: &Path, test: &str) -> Result<String> {
+    let (keys, variable) = test_keys_and_variable(folder, test)?;
+    Ok(keys + &variable.map(|variable| format!("\nenvironment = {{ {variable} }}")).unwrap_or_default())
+}
+
+/// The same without `environment`, and the entry that this needs.
+pub(super) fn test_keys_and_variable(folder: &Path, test: &str) -> Result<(String, Option<&'static str>)> {
     let is_plain = |c: char| c.is_alphanumeric() || " -_./:=,@+{}".contains(c);
     let words = Vec::from_iter(test.split_whitespace().map(str::to_owned));
     let needs_shell = !test.chars().all(is_plain) || words.first().is_none_or(|word| word.contains('='));
     let words = if needs_shell { ["sh", "-c", test].map(str::to_owned).into() } else { words };
-    let mut keys = format!(
+    let keys = format!(
         "name = \"suite\"\ncommand = [{}]\nfolder = {}\nlimit = \"5m\"",
         list(&words),
         list(&[placed_in(folder, ".")?])
     );
-    if test.contains("pytest") {
-        keys += "\nenvironment = { PYTEST_ADDOPTS = \"--junitxml={junit}\" }";
-    }
-    Ok(keys)
+    Ok((keys, test.contains("pytest").then_some("PYTEST_ADDOPTS = \"--junitxml={junit}\"")))
 }
 
 /// Replaces the placeholders of a template. The values are the user's text, so they are not searched again.
