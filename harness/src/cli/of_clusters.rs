@@ -16,7 +16,7 @@ pub(crate) enum ClusterVerb {
     /// Inject faults into a running cluster, or look at it
     #[command(after_help = CTL_EXAMPLES)]
     Ctl(CtlArgs),
-    /// Reopen a store in every state that a crash could leave
+    /// Reopen a store in the states that crashes can leave
     #[command(after_help = of_explorations::EXAMPLES)]
     Explore(of_explorations::ExploreArgs),
 }

@@ -11,7 +11,6 @@ use super::client_op::Asked;
 
 /// The longest text of no number that a history keeps, in bytes.
 const UNKNOWN_MAX: usize = 1_000;
-const LETTERS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// The body of a request in a run of this plan, with large values in place of their numbers.
 pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
@@ -64,13 +63,22 @@ fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
     };
 }
 
+/// Turns each byte into one of `a` to `z` and `2` to `7`, by its low five bits. All eight at once is several times faster.
+fn letters(bits: u64) -> u64 {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    let positions = bits & (31 * EACH);
+    let are_digits = ((positions + 6 * EACH) >> 5) & EACH;
+    positions + u64::from(b'a') * EACH - are_digits * u64::from(b'a' + 26 - b'2')
+}
+
 /// The text of a number: at least the number and a colon.
 fn padded(number: u64, size: u32) -> String {
     let mut text = format!("{number}:").into_bytes();
     let size = text.len().max(size as usize);
-    while text.len() < size {
-        let block = mix(number, &[text.len() as u64]).to_le_bytes();
-        text.extend_from_slice(&block.map(|byte| LETTERS[usize::from(byte % 32)]));
+    let begin = text.len();
+    text.resize(size + 8, 0);
+    for (block, at) in text[begin..].chunks_exact_mut(8).zip((begin as u64..).step_by(8)) {
+        block.copy_from_slice(&letters(mix(number, &[at])).to_le_bytes());
     }
     text.truncate(size);
     String::from_utf8(text).expect("it is ASCII")

@@ -3,6 +3,7 @@
 mod admin;
 mod application;
 mod archives;
+mod calls;
 mod crashes;
 mod keys;
 mod membership;
@@ -41,7 +42,7 @@ pub fn trials() -> Vec<Trial> {
             restarts::trials(),
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
-        .chain([worklists::trials()])
+        .chain([worklists::trials(), calls::trials()])
         .flatten()
         .collect()
 }

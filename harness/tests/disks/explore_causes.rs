@@ -56,11 +56,15 @@ fn finds(flaws: &str, fault: &str, cause: &str) {
 }
 
 fn shortcuts() {
-    for (flaws, flag) in [("forks unsynced rewrites", ""), ("unsynced rewrites", "--no-shortcuts")] {
-        let (temblor, _) = explore(flaws, &format!("--nemesis kill,power-failure --states 20 {flag}"), 1);
+    for (flaws, flag) in [("forks unsynced truncates", ""), ("unsynced truncates", "--no-shortcuts")] {
+        let (temblor, _) = explore(flaws, &format!("--nemesis kill,power-failure --states 12 {flag}"), 1);
         let counts = counts(&temblor);
         let causes = counts["failures"].as_object().unwrap().keys().map(|name| name.rsplit(": ").next().unwrap());
-        assert_eq!(BTreeSet::from_iter(causes), ["a crash after unlink log", "log was not synced"].into(), "{counts}");
+        assert_eq!(
+            BTreeSet::from_iter(causes),
+            ["a crash after truncate log", "log was not synced"].into(),
+            "{counts}"
+        );
         assert_eq!(counts["shortcuts"].as_u64() > Some(0), flag.is_empty(), "{counts}");
         temblor.nothing_is_left();
     }

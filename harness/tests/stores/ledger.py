@@ -15,7 +15,7 @@ os.chdir(os.environ["TEMBLOR_DATA_DIR"])
 
 
 def append(file, writes):
-    data = json.dumps(writes).encode().rjust(5000) + b"\n"  # so the kernel splits it
+    data = b" " + json.dumps(writes).encode().rjust(5000) + b"\n"  # so the kernel splits it
     while data:
         data = data[os.write(file, data):]
 
@@ -66,10 +66,13 @@ for count, line in enumerate(sys.stdin):
             if "ignores-full" not in FLAWS:
                 raise
         if "unsynced" not in FLAWS:
-            sync("later-error" if count == 3 else None)
+            sync("later-error" if count == 2 else None)
         entries.update(body["writes"])
         if "rewrites" in FLAWS and count == 4:
             log = rewrite()
+        if "truncates" in FLAWS and count == 2:
+            os.ftruncate(log, 0)
+            append(log, list(entries.items()))
     reply = {"type": body["type"] + "_ok", "in_reply_to": body["msg_id"]}
     reply["entries"] = {key: value for key, value in entries.items() if value is not None}
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}), flush=True)

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::campaign::records::reached::FailedItems;
+use crate::campaign::records::reached::occasion;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 
 /// Ends what a triage says if its failure had no plan for the situation of its run.
@@ -51,6 +52,6 @@ impl FailedItems {
         let mut items = Vec::from_iter(self.items.iter().take(most).cloned());
         items.extend((self.items.len() > most).then(|| format!("{} more in FAILURES.md", self.items.len() - most)));
         let news = if self.is_new { "in a new situation, " } else { "" };
-        format!("{news}when a node {} (run {}): {}", self.situation, self.run, items.join("; "))
+        format!("{news}{} (run {}): {}", occasion(&self.situation), self.run, items.join("; "))
     }
 }

@@ -294,12 +294,14 @@ impl<'a> Crew<'a> {
         while !self.is_over() {
             let mut board = self.board();
             let Some(k) = self.upcoming(&board) else { break };
-            if board.slots.busy() >= board.slots.limit(self.pace.now()) {
+            let at = schedule::cell(k, board.tallies.len());
+            if board.slots.busy() >= board.slots.limit(self.pace.now())
+                || self.searcher.is_some_and(|of| of.awaits_recording(at))
+            {
                 drop(board);
                 thread::sleep(5 * PATIENCE);
                 continue;
             }
-            let at = schedule::cell(k, board.tallies.len());
             let is_first = board.is_first(at);
             board.slots.take(k, is_first);
             (board.next, board.tallies[at].begun) = (k + 1, board.tallies[at].begun + 1);

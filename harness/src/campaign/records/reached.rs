@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use temblor_workloads::draw::items::RemoteCall;
 
 use crate::host::text::counted;
 use crate::runner::cause::Cause;
@@ -170,6 +171,11 @@ pub(crate) fn expected(reached: Option<&Reached>) -> Vec<String> {
         _ => format!("expected, in {}: {label}", counted(runs, one, many)),
     };
     reached.iter().flat_map(|reached| &reached.expected).map(line).collect()
+}
+
+/// `when a node joins`, or `at the call app -> db:80 GET /`
+pub(crate) fn occasion(situation: &str) -> String {
+    format!("{} {situation}", if situation.contains(RemoteCall::ARROW) { "at the call" } else { "when a node" })
 }
 
 /// `compact 2, defragment 0`

@@ -94,6 +94,12 @@ impl Searcher {
         self.state().sources[&at].iter().any(|source| source.shortest(cell) < left)
     }
 
+    /// Whether the combination at this position has nothing to run until a recording has ended.
+    pub(super) fn awaits_recording(&self, at: usize) -> bool {
+        let state = self.state();
+        state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.known))
+    }
+
     /// The next plan; `None` if none fits the time.
     pub(super) fn choose(&self, turn: &Turn<'_>) -> Result<Option<Chosen>> {
         let State { known, sources, .. } = &mut *self.state();

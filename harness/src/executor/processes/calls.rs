@@ -13,8 +13,9 @@ impl Machine<'_> {
     /// Diverts the links that may get such a fault. Clients keep their connections, so that has to come before the first start.
     pub(super) fn divert_links(&self) -> Result<()> {
         let (Network::Packets(network), Some(real)) = (&self.network, &self.setup.launch.real) else { return Ok(()) };
-        let is_named =
-            self.socket.is_some() && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
+        let is_named = self.socket.is_some()
+            && real.description.features().actions.iter().all(|action| action.name != Call::NAME)
+            && real.description.nemesis.iter().any(|name| Aim::split(name).0 == Call::NAME);
         let records = self.setup.plan.surroundings.proxy_calls;
         let links = self.conductor.links_with_calls(records || is_named);
         if links.is_empty() {

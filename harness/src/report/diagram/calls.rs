@@ -134,14 +134,14 @@ impl Hit {
 }
 
 /// The faults to draw call by call: the steps of the witness, and those at the `blamed` positions.
-pub(super) fn shown<'e>(witness: &Witness, evidence: &'e Evidence, blamed: &[usize]) -> Vec<&'e FaultSpan> {
+pub(in crate::report) fn shown<'e>(witness: &Witness, evidence: &'e Evidence, blamed: &[usize]) -> Vec<&'e FaultSpan> {
     let is_step = |fault: &FaultSpan| witness.steps.iter().any(|step| step.index == fault.began.0);
     let all = evidence.faults.iter().enumerate().filter(|(_, fault)| fault.hit.is_some());
     all.filter(|(at, fault)| blamed.contains(at) || is_step(fault)).map(|(_, fault)| fault).collect()
 }
 
 /// What these faults did to calls, without the last full stops.
-pub(super) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
+pub(in crate::report) fn sentences(faults: &[&FaultSpan]) -> Vec<String> {
     faults
         .iter()
         .filter_map(|fault| Some(format!("Call #{} hit {}", fault.id, fault.hit.as_ref()?.in_words())))

@@ -16,7 +16,7 @@ use crate::testbed::disk::served::{Digest, Period};
 pub(super) const START_MS: u64 = 100;
 pub(super) const SHORTCUT_MS: u64 = 5;
 /// While states are left, they get about this time between two recordings of the first start, from a state, and with an error, in ms.
-const PAUSES: [u64; 3] = [20_000, 2_500, 400];
+const PAUSES: [u64; 3] = [25_000, 4_000, 400];
 /// The same before the long recording, and before the first few from a state.
 const FIRST_PAUSES: [u64; 2] = [3_000, 600];
 /// So many states count as ordinary starts, so that even a short exploration has recordings of each sort.
@@ -127,9 +127,15 @@ impl Agenda {
     pub fn offer(&mut self, state: &State) {
         let is_torn = !state.lost.is_empty() && state.crash != Crash::PowerFailure { keep_ppm: 0 };
         let is_better = is_torn || state.is_kill() && self.total.reopened.is_multiple_of(2);
+        // The first ones should have data to lose.
+        let has_data = |of: &State| of.call().progress.ended > 0 || self.total.reopened > EARLY / 2;
+        let is_better = self.base.as_ref().is_none_or(|base| (has_data(state), is_better) > (has_data(base), false));
+        // A recording gets only one error, so these would keep errors from the first recoveries.
+        let is_premature = state.recording.lineage.error().is_some() && self.total.reopened < EARLY / 4;
         if state.recording.lineage.faults.len() < DEPTH_MAX
+            && !is_premature
             && state.period() != Period::Closing
-            && (self.base.is_none() || is_better)
+            && is_better
         {
             self.base = Some(state.clone());
         }

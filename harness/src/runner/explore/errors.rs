@@ -68,7 +68,9 @@ impl Errors {
                 recent = [std::mem::take(&mut recent[1]), label.clone()];
             }
             let Some(period) = call.progress.period.filter(|_| call.can_fail) else { continue };
-            let kind = format!("{period:?}: {label} after {}", recent[0]);
+            // An error in the recovery of an empty store must not stand for all others.
+            let data = if base.is_some() && call.progress.ended > 0 { " with data" } else { "" };
+            let kind = format!("{period:?}{data}: {label} after {}", recent[0]);
             let [of_label, of_kind] = [format!("{period:?}: {label}"), kind.clone()]
                 .map(|key| *seen.entry(key).and_modify(|nth| *nth += 1).or_default());
             if of_kind >= LISTED

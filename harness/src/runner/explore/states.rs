@@ -81,7 +81,7 @@ impl State {
 
     /// About how long it takes to recover and to judge, without the start of its program, in ms.
     pub fn cost(&self) -> u64 {
-        self.call().progress.sent as u64 / 20 + self.disk.data_bytes() / 50_000
+        self.call().progress.sent as u64 / 8 + self.disk.data_bytes() / 15_000
     }
 
     /// The same loss of power, had the store synced its directories and the files with such a path just before.

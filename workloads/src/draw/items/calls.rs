@@ -194,8 +194,11 @@ impl Script<'_> {
     }
 }
 
-/// Makes sure that a plan has each request of a description's own workload, however rare it is.
+/// Makes sure that a plan has each request of `appends` or of a description's own workload, however rare it is.
 pub(super) fn add_each_request(plan: &mut Plan) {
+    if let Some(last) = plan.operations.last().filter(|_| plan.workload == "appends" && plan.requests.is_empty()) {
+        plan.bodies.insert(last.number, serde_json::json!({ "type": "read" }));
+    }
     for (template, operation) in
         plan.requests.iter().filter(|template| template.weight() > 0).zip(plan.operations.iter().skip(1).step_by(2))
     {

@@ -11,6 +11,7 @@ use crate::campaign::failures::triage::{Triaged, of_cause};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::reached::RunItem;
+use crate::campaign::records::reached::occasion;
 use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
 use crate::campaign::settings::cells::Cell;
 use crate::host::terminal::{is_followed, progress};
@@ -63,7 +64,7 @@ impl Crew<'_> {
                 format!("{}, {}", counted(operations, "operation", "operations"), counted(faults, "fault", "faults"));
             progress(&format!("run {k}: {} ({}; {size}): {sentence}", regression.property, split_error(shape).0));
         } else if let Some(item) = item.filter(|_| is_first) {
-            progress(&format!("run {k}: {name} also appears when a node {}", item.situation));
+            progress(&format!("run {k}: {name} also appears {}", occasion(&item.situation)));
         }
         Ok(())
     }

@@ -81,13 +81,10 @@ impl Counter {
     ) -> RecordedCall {
         let mut paths = io.paths(volume);
         let (path, old_path): (Arc<str>, _) = (paths.pop().expect("a call has a file").into(), paths.pop());
-        let pattern = self.templates.entry(Arc::clone(&path)).or_insert_with(|| {
-            Some(template(&path))
-                .filter(|pattern| Wildcard::new(pattern).matches_file(&path))
-                .as_deref()
-                .unwrap_or("*")
-                .into()
-        });
+        let pattern = self
+            .templates
+            .entry(Arc::clone(&path))
+            .or_insert_with(|| pattern_of(&path, self.counts.values().flatten()));
         let new = |pattern: &str| Count {
             pattern: pattern.into(),
             wildcard: Wildcard::new(pattern),
@@ -119,4 +116,20 @@ impl Counter {
 
 fn matches(wildcard: &Wildcard, path: &str, old_path: Option<&str>) -> bool {
     wildcard.matches_file(path) || old_path.is_some_and(|old| wildcard.matches_file(old))
+}
+
+/// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its siblings.
+fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
+    let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let own = template(&Vec::from_iter(path.split('/').map(|part| if is_hash(part) { "0" } else { part })).join("/"));
+    match known.find(|of| of.pattern.contains("tmp_") && of.pattern.ends_with("_*") && of.wildcard.matches(path)) {
+        Some(sibling) => Arc::clone(&sibling.pattern),
+        None => {
+            if Wildcard::new(&own).matches_file(path) {
+                own.into()
+            } else {
+                "*".into()
+            }
+        }
+    }
 }

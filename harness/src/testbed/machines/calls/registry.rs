@@ -88,6 +88,7 @@ pub(super) struct OpenCall {
     pub name: String,
     pub at_ns: u64,
     pub operation: u64,
+    pub during: Option<String>,
     /// Its path and the beginning of its payload, by which its retry is known.
     pub content: Vec<u8>,
 }
@@ -97,7 +98,7 @@ pub(in crate::testbed::machines) struct Registry {
     pub(super) now_ns: u64,
     /// How many requests adapters have got, and the type of the last one.
     pub(super) operation: u64,
-    during: Option<String>,
+    pub(super) during: Option<String>,
     pub(super) faults: BTreeMap<u32, Armed>,
     pub records: bool,
     seen: BTreeMap<(Route, Option<String>, String), u32>,
@@ -168,9 +169,6 @@ impl Registry {
 
     /// Counts a call. Returns the fault that hits it, if its connection is free for one.
     pub(super) fn begin(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
-        if self.records && self.seen.len() < SEEN_MAX {
-            *self.seen.entry((route, self.during.clone(), head.name.clone())).or_default() += 1;
-        }
         let mut chosen = None;
         for (id, armed) in self.faults.iter_mut().filter(|(_, of)| {
             of.hit.is_none() && of.lifted_ns.is_none() && of.is_for(route, head, self.during.as_ref())
@@ -195,6 +193,10 @@ impl Registry {
 
     /// Takes the server's reply to any call.
     pub(super) fn answered(&mut self, call: &OpenCall, reply: &str) {
+        // A last word that gets no reply is no call.
+        if self.records && self.seen.len() < SEEN_MAX {
+            *self.seen.entry((call.route, call.during.clone(), call.name.clone())).or_default() += 1;
+        }
         for (id, Armed { fault, hit, call: first, is_held, .. }) in &mut self.faults {
             let (Some(hit), Some(first)) = (hit, first) else { continue };
             if *is_held

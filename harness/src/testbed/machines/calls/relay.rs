@@ -251,6 +251,7 @@ impl Relay {
             name: head.name,
             at_ns: registry.now_ns,
             operation: registry.operation,
+            during: registry.during.clone(),
             content,
         });
     }
