@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use temblor_workloads::draw::items::RemoteCall;
-use temblor_workloads::faults::{Call, Hold, Response};
+use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 use temblor_workloads::plan::{Fault, Kind, When};
 
 use super::{AWAITED_NS, Active, What};
@@ -204,9 +204,9 @@ impl Conductor<'_> {
             hit.retry.iter().for_each(|retry| evidence["retry"]["to"] = self.name(retry.to).into());
             held_for.iter().for_each(|what| evidence["held_for"] = json!(what));
         }
-        // The fault has struck, but a search must not count it as one with that write or action.
-        if held_for.is_none() && fault.hold.is_some_and(|hold| hold != Hold::Lift) {
+        if let Some(what) = hit.as_ref().ok().and_then(|hit| shortfall(&fault, hit, held_for.is_some())) {
             self.sightings.incomplete.push(id);
+            self.report.notes.push(format!("call #{id} took effect only in part: {what}"));
         }
         let value = &mut self.faults.get_mut(&id).expect("it is in force").value;
         match &hit {
@@ -219,4 +219,20 @@ impl Conductor<'_> {
             self.restart_running(id, Call::NAME, hit.route.from);
         }
     }
+}
+
+/// What did not come about of a fault that has struck. A search does not count it then.
+fn shortfall(fault: &Call, hit: &Hit, has_waited: bool) -> Option<&'static str> {
+    let (is_late, waits) =
+        (fault.server == Delivery::Late, fault.hold.as_ref().is_some_and(|hold| *hold != Hold::Lift));
+    let all = [
+        (is_late && hit.late_ns.is_none(), "the server closed the connection before the late call was due"),
+        (is_late && hit.reply.is_none(), "the server did not answer the late call in time"),
+        (waits && !has_waited, "the write or action that it waited for did not succeed"),
+        (
+            waits && fault.caller != Response::Silence && hit.got.as_deref() == Some("no reply"),
+            "the caller gave up while its reply was held",
+        ),
+    ];
+    all.into_iter().find_map(|(applies, what)| applies.then_some(what))
 }

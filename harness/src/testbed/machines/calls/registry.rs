@@ -204,6 +204,8 @@ impl Registry {
                 && call.at_ns > first.at_ns
                 && call.route.port == first.route.port
                 && !Call::only_reads(&call.name)
+                && call.content != first.content
+                && (reply.starts_with('2') || !call.name.contains(" /"))
             {
                 self.notices.push(CallNotice::Written(*id));
             }

@@ -45,6 +45,8 @@ pub(super) struct Relay {
     /// When the caller sent its latest bytes, in ns.
     spoke_ns: u64,
     target: Option<Target>,
+    /// Whether calls behind that one were dropped, so that the connection must not go on.
+    has_dropped: bool,
 }
 
 /// The call that a fault hits.
@@ -91,7 +93,9 @@ impl Relay {
         let mut pieces = Vec::new();
         if side == SERVER {
             self.parser.reply(bytes, &mut pieces);
-        } else if !self.is_cut_off() {
+        } else if self.is_cut_off() {
+            self.has_dropped = true;
+        } else {
             self.spoke_ns = registry.now_ns;
             self.parser.request(bytes, registry.operation, &mut pieces);
         }
@@ -187,7 +191,7 @@ impl Relay {
     fn handle(&mut self, piece: Piece<'_>, registry: &mut Registry) {
         let (is_cut_off, replies) = (self.is_cut_off(), self.replies);
         match (piece, self.target.as_mut()) {
-            (Piece::Call(_) | Piece::Request(..), _) if is_cut_off => {}
+            (Piece::Call(_) | Piece::Request(..), _) if is_cut_off => self.has_dropped = true,
             (Piece::Call(head), _) => self.begin(head, registry),
             (Piece::Request(bytes, is_payload), target) => {
                 if let Some(OpenCall { content, .. }) = self.open.back_mut().filter(|_| is_payload) {
@@ -261,7 +265,7 @@ impl Relay {
         let (is_now, is_gone) = (target.fault.server == Delivery::Now, self.has_ended(SERVER));
         let Some(armed @ Armed { hit: Some(_), .. }) = faults.get_mut(&target.id) else {
             // The fault is over. A call that is still withheld is lost, and a caller that is being killed must not learn of it.
-            let is_lost = target.has_struck || !is_now;
+            let is_lost = target.has_struck || !is_now || self.has_dropped;
             (target.has_struck, target.is_answered) = (is_lost, true);
             target.end =
                 target.end.or((target.fault.caller != Response::Kill || self.has_ended(CALLER)).then_some(End::Reset));

@@ -136,3 +136,12 @@ fn other_protocols_go_by_turns_and_get_no_status() {
         }
     }
 }
+
+#[test]
+fn a_connection_that_lost_a_pipelined_call_ends_even_if_its_fault_is_lifted_early() {
+    let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({})));
+    send(&mut relay, CALLER, [POST, GET].concat(), &mut registry);
+    assert_eq!(evidence(&mut registry), "the call was still under way");
+    relay.advance(&mut registry);
+    assert_eq!(relay.end_for(CALLER), Some(End::Reset));
+}
