@@ -11,7 +11,8 @@ use super::failures::Suspect;
 use super::states::State;
 use super::trials::{Finding, Trial};
 use crate::executor::processes::Continuation;
-use crate::testbed::disk::served::is_meant;
+use crate::host::pattern::template;
+use crate::testbed::disk::served::{RecordedCall, is_meant};
 
 /// So many real kills at one kind of call have to hold to refute a failure.
 pub(super) const REFUTATIONS: u32 = 3;
@@ -89,7 +90,7 @@ impl<'w> Worker<'w, '_> {
     }
 }
 
-/// Whether each fault of a suspect has struck in this run, and its last crash at the same kind of file.
+/// Whether each fault of a suspect has struck in this run, and its last crash at the same kind of file, in the same period.
 fn has_met_its_calls(suspect: &Suspect, trial: &Trial<'_>) -> Result<bool> {
     let ops = trial.ops()?;
     let struck = Vec::from_iter(
@@ -99,11 +100,19 @@ fn has_met_its_calls(suspect: &Suspect, trial: &Trial<'_>) -> Result<bool> {
         let (at, call) = (&op["value"]["at"], suspect.state().map(State::call));
         let path = at["to"].as_str().or(at["file"].as_str()).unwrap_or_default();
         // A random name has the same length and form each time.
-        let form = |path: &str| (path.matches('/').count(), Path::new(path).extension().map(|end| end.len()));
+        let form = |path: &str| {
+            (path.matches('/').count(), Path::new(path).extension().and_then(|end| Some(template(end.to_str()?))))
+        };
         call.is_some_and(|call| {
             is_meant(&call.pattern, path) || form(path) == form(&call.path) && path.len() == call.path.len()
         })
     };
-    Ok(struck.len() == suspect.lineage().faults.len()
+    let period = |calls: &[RecordedCall]| calls.iter().rev().find_map(|call| call.progress.period);
+    let points = &trial.recorded.as_ref().expect("it has recorded").points;
+    let real = points.restarts.last().and_then(|restart| period(points.calls.get(..restart.calls)?));
+    let is_in_time =
+        !matches!(suspect, Suspect::State(state) if real != Some(state.period()) && real != period(state.calls()));
+    Ok(is_in_time
+        && struck.len() == suspect.lineage().faults.len()
         && struck.iter().rfind(|op| op["f"] == "crash-at-io").is_some_and(is_alike))
 }
