@@ -1,106 +1,83 @@
-//! Real stores in their crash states, against generated plans: `cargo bench -p temblor --bench crash_states [-- NAME]`.
+//! Distinct crash states for a CPU minute: `cargo bench -p temblor --bench crash_states [-- NAME SECONDS]`.
 //!
-//! Each store is explored until it has passed its number of states beyond its first start. Then generated plans with power failures run
-//! for a minute, one after the other. CPU time is that of the whole machine, so it has to be idle. NAME chooses some stores.
+//! Each store is explored with power failures, once as usual and once with `--no-shortcuts`. If `TEMBLOR_BASELINE` names another temblor,
+//! such as a release, that one makes the second run. `TEMBLOR_PROGRAM` does the same for the first. CPU time is that of the whole
+//! machine, so it has to be idle.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
 #[path = "../figures/mod.rs"]
 mod figures;
 
-use std::fs;
+use std::ffi::OsString;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/crash_states");
-const SYSTEMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/systems");
-const PLANS_TIME: Duration = Duration::from_secs(60);
-/// How often a store is started alone.
-const STARTS: u32 = 50;
 
-/// A name, the words for its system, its states, and its adapter if it is a library.
-type Store = (&'static str, &'static [&'static str], u64, &'static [&'static str]);
-
-const STORES: [Store; 5] = [
-    ("SQLite", &["sqlite"], 2_000, &["../../systems/sqlite.py", "wal", "full"]),
-    ("LMDB", &["stores.toml"], 2_000, &["stores.py", "lmdb"]),
-    ("RocksDB", &["stores.toml", "--variant", "rocksdb"], 2_000, &["stores.py", "rocksdb"]),
-    ("PostgreSQL", &["postgresql"], 200, &[]),
-    ("etcd", &["etcd"], 200, &[]),
+/// A name, and the words for its system.
+const STORES: [(&str, &[&str]); 6] = [
+    ("SQLite", &["sqlite"]),
+    ("redb", &["redb/redb.toml"]),
+    ("LMDB", &["stores.toml"]),
+    ("RocksDB", &["stores.toml", "--variant", "rocksdb"]),
+    ("PostgreSQL", &["postgresql"]),
+    ("etcd", &["etcd"]),
 ];
 
 fn main() -> Result<()> {
     figures::heading("cargo bench -p temblor --bench crash_states");
-    let part = std::env::args().skip(1).find(|word| word != "--bench").unwrap_or_default().to_lowercase();
-    println!(
-        "| store | states beyond the first start | failures | with lost data, each minute | by plans | ratio | CPU for a state | its own start |\n|{}",
-        " --- |".repeat(8)
+    let mut words = env::args().skip(1).filter(|word| word != "--bench");
+    let (part, seconds) = (words.next().unwrap_or_default().to_lowercase(), words.next().unwrap_or("60".to_owned()));
+    let (program, baseline) = (
+        env::var_os("TEMBLOR_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_temblor").into()),
+        env::var_os("TEMBLOR_BASELINE"),
     );
-    for (name, system, states, adapter) in STORES.iter().filter(|store| store.0.to_lowercase().contains(&part)) {
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let (begun, busy) = (Instant::now(), busy_ms()?);
-        // The first start has a part of the states.
-        let summary = explore(system, states + (states / 6).max(80), folder.path())?;
-        let (minutes, cpu_ms) = (begun.elapsed().as_secs_f64() / 60.0, busy_ms()? - busy);
-        let counts = &summary["matrix"][0]["reached"]["explored"];
-        let count = |key: &str| counts[key].as_f64().unwrap_or_default();
-        let (later, rate) = (count("states") - count("in_first_start"), count("with_loss") / minutes);
-        ensure!(later >= *states as f64, "{name} had only {later} states beyond its first start");
-        let failures = counts["failures"].as_object().into_iter().flatten();
-        let failures = Vec::from_iter(failures.map(|(cause, count)| format!("{count} of {cause}"))).join("; ");
-        let by_plans = losses_by_plans(system, folder.path())?;
-        let own =
-            if adapter.is_empty() { String::new() } else { format!("{:.0} ms", start_ms(adapter, folder.path())?) };
+    println!("| store | states a CPU minute | of the baseline | ratio | failures |\n|{}", " --- |".repeat(5));
+    for (name, system) in STORES.iter().filter(|store| store.0.to_lowercase().contains(&part)) {
+        if *name == "redb" {
+            let built = Command::new(env!("CARGO"))
+                .args(["build", "-q", "--release", "--target-dir", "target"])
+                .current_dir(Path::new(HERE).join(name))
+                .status()?;
+            ensure!(built.success(), "failed to build the adapter of {name}");
+        }
+        let words = [system, &["--for", &seconds][..]].concat();
+        let (rate, failures) = explore(&program, &words)?;
+        let (slow, _) = match &baseline {
+            Some(baseline) => explore(baseline, &words)?,
+            None => explore(&program, &[&words[..], &["--no-shortcuts"]].concat())?,
+        };
         println!(
-            "| {name} | {later} | {} | {rate:.0} | {by_plans:.1} | {:.0} | {:.0} ms | {own} |",
-            if failures.is_empty() { "none" } else { &failures },
-            rate / by_plans,
-            cpu_ms / count("reopened"),
+            "| {name} | {rate:.0} | {slow:.0} | {:.1} | {} |",
+            rate / slow,
+            if failures.is_empty() { "none" } else { &failures }
         );
     }
     Ok(())
 }
 
-fn temblor(command: &str, system: &[&str], results: &Path) -> Command {
-    let mut temblor = Command::new(env!("CARGO_BIN_EXE_temblor"));
-    temblor.arg(command).args(system).args(["--nemesis", "power-failure", "--json", "--out"]).arg(results);
-    temblor.current_dir(HERE).env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", results.join("python"));
+/// Returns the states for a CPU minute, and the failures.
+fn explore(program: &OsString, words: &[&str]) -> Result<(f64, String)> {
+    let (results, mut temblor) = (tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?, Command::new(program));
     temblor
-}
-
-fn explore(system: &[&str], states: u64, results: &Path) -> Result<Value> {
-    let flags = ["--for", "1h", "--seed", "1", "--states", &states.to_string()];
-    let output = temblor("explore", system, results).args(flags).output()?;
-    serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
-/// The power failures of generated plans that lose something, for each minute.
-fn losses_by_plans(system: &[&str], results: &Path) -> Result<f64> {
-    let (begun, mut losses) = (Instant::now(), 0);
-    for seed in (1..).take_while(|_| begun.elapsed() < PLANS_TIME) {
-        let output = temblor("run", system, results).args(["--nodes", "1", "--seed", &seed.to_string()]).output()?;
-        ensure!(output.status.code() != Some(2), "{}", String::from_utf8_lossy(&output.stderr));
-        let history = fs::read_to_string(results.join("latest/history.jsonl"))?;
-        let ops = history.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        losses += ops.filter(|op| op["process"] == "nemesis" && !op["value"]["files"][0].is_null()).count();
-    }
-    Ok(losses as f64 * 60.0 / begun.elapsed().as_secs_f64())
-}
-
-/// The CPU time that an adapter takes to open an empty store in an ordinary folder, and to end.
-fn start_ms(adapter: &[&str], folder: &Path) -> Result<f64> {
-    let mut command = Command::new("/usr/bin/python3");
-    command.args(adapter).current_dir(HERE).env("TEMBLOR_DATA_DIR", folder).env("PYTHONPATH", SYSTEMS);
-    command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", folder.join("python"));
-    let busy = busy_ms()?;
-    for _ in 0..STARTS {
-        ensure!(command.stdin(Stdio::null()).status()?.success(), "{adapter:?} failed");
-    }
-    Ok((busy_ms()? - busy) / f64::from(STARTS))
+        .arg("explore")
+        .args(words)
+        .args(["--nemesis", "power-failure", "--seed", "1", "--json", "--out"])
+        .arg(results.path());
+    temblor.current_dir(HERE).env_remove("PYTHONDONTWRITEBYTECODE");
+    let (busy, output) = (busy_ms()?, temblor.output()?);
+    let minutes = (busy_ms()? - busy) / 60_000.0;
+    let summary: Value =
+        serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+    let counts = &summary["matrix"][0]["reached"]["explored"];
+    let failures =
+        counts["failures"].as_object().into_iter().flatten().map(|(cause, count)| format!("{count} of {cause}"));
+    Ok((counts["states"].as_f64().unwrap_or_default() / minutes, Vec::from_iter(failures).join("; ")))
 }
 
 /// How long all processors have worked. A process that ends with its namespace is in no parent's account.
