@@ -13,12 +13,12 @@ permissions:
 
 env:
   # Set these variables in the repository's settings, or write their values here.
-  # Either the URL of a release's temblor-x86_64-linux.tar.gz, with its checksum ...
+  # Either the URL and checksum of an archive that you built with package.sh and host yourself ...
   TEMBLOR_ARCHIVE: ${{ vars.TEMBLOR_ARCHIVE }}
   TEMBLOR_SHA256: ${{ vars.TEMBLOR_SHA256 }}
-  # ... or the git URL of temblor, which is then built.
+  # ... or the git URL of temblor, to build it from source.
   TEMBLOR_SOURCE: ${{ vars.TEMBLOR_SOURCE }}
-  # Optional: a commit, in place of the newest one.
+  # Optional: the commit to build instead of the latest one.
   TEMBLOR_REVISION: ${{ vars.TEMBLOR_REVISION }}
 
 jobs:
@@ -66,7 +66,7 @@ jobs:
           key: temblor-${{ steps.source.outputs.commit }}
       # Each node of a service gets a machine of its own, which needs user namespaces. Ubuntu 24.04 forbids them.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      # Faults of disks need FUSE.
+      # Disk faults need FUSE.
       - run: test -w /dev/fuse || { sudo modprobe fuse && sudo chmod a+rw /dev/fuse; }
       # The last release: the nearest tag in the history. Add --match 'v*' if you have other tags.
       - run: |
@@ -75,13 +75,13 @@ jobs:
           (cd .release && sh build.sh)
       # Today's build, and the adapter if that has to be built.
       - run: sh build.sh
-      # What earlier campaigns found, which this one tries first.
+      # Failures from earlier campaigns, which are retried first.
       - uses: actions/cache/restore@v6
         with:
           path: regressions
           key: upgrade-regressions-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: upgrade-regressions-
-      # What earlier searches learned, from which this one goes on.
+      # The progress of earlier searches.
       - uses: actions/cache/restore@v6
         with:
           path: results/*.learned.json

@@ -12,12 +12,12 @@ permissions:
 
 env:
   # Set these variables in the repository's settings, or write their values here.
-  # Either the URL of a release's temblor-x86_64-linux.tar.gz, with its checksum ...
+  # Either the URL and checksum of an archive that you built with package.sh and host yourself ...
   TEMBLOR_ARCHIVE: ${{ vars.TEMBLOR_ARCHIVE }}
   TEMBLOR_SHA256: ${{ vars.TEMBLOR_SHA256 }}
-  # ... or the git URL of temblor, which is then built.
+  # ... or the git URL of temblor, to build it from source.
   TEMBLOR_SOURCE: ${{ vars.TEMBLOR_SOURCE }}
-  # Optional: a commit, in place of the newest one.
+  # Optional: the commit to build instead of the latest one.
   TEMBLOR_REVISION: ${{ vars.TEMBLOR_REVISION }}
 
 jobs:
@@ -86,17 +86,17 @@ jobs:
       - run: chmod +x .temblor/temblor
       # Each node of a service gets a machine of its own, which needs user namespaces. Ubuntu 24.04 forbids them.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      # Faults of disks need FUSE.
+      # Disk faults need FUSE.
       - run: test -w /dev/fuse || { sudo modprobe fuse && sudo chmod a+rw /dev/fuse; }
-      # Your program, and its adapter if that has to be built.
+      # Build your program, and its adapter if necessary.
       - run: sh build.sh
-      # What earlier campaigns found, which this one tries first.
+      # Failures from earlier campaigns, which are retried first.
       - uses: actions/cache/restore@v6
         with:
           path: regressions
           key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: regressions-
-      # What earlier searches learned, from which this one goes on.
+      # The progress of earlier searches.
       - uses: actions/cache/restore@v6
         with:
           path: results/*.learned.json

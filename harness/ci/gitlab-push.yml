@@ -1,11 +1,11 @@
 # Your program or service, tested on every push: include this from .gitlab-ci.yml, and replace the
 # build command and the path of the campaign. A service needs a runner whose containers may create
 # user namespaces (`privileged = true`).
-# That also gives them /dev/fuse, which faults of disks need.
+# That also gives them /dev/fuse, which disk faults need.
 #
-# Set the CI/CD variables TEMBLOR_ARCHIVE, the URL of a release's temblor-x86_64-linux.tar.gz, and
-# TEMBLOR_SHA256, its checksum. To build temblor instead, set TEMBLOR_SOURCE to its git URL, and
-# optionally TEMBLOR_REVISION to a commit.
+# Set the CI/CD variables TEMBLOR_SOURCE to the git URL of temblor and, optionally, TEMBLOR_REVISION
+# to a commit. Or build an archive with package.sh, host it yourself, and set TEMBLOR_ARCHIVE to its
+# URL and TEMBLOR_SHA256 to its checksum.
 
 temblor:
   stage: test
@@ -17,12 +17,12 @@ temblor:
       when: always
       paths:
         - .temblor
-    # What earlier campaigns found, which this one tries first.
+    # Failures from earlier campaigns, which are retried first.
     - key: temblor-regressions
       when: always
       paths:
         - regressions
-    # What earlier searches learned, from which this one goes on.
+    # The progress of earlier searches.
     - key: temblor-learned
       when: always
       paths:
@@ -38,7 +38,7 @@ temblor:
         cargo install --locked --git "${TEMBLOR_SOURCE:?set it to the git URL of temblor, or set TEMBLOR_ARCHIVE}" \
           ${TEMBLOR_REVISION:+--rev "$TEMBLOR_REVISION"} --root .temblor temblor
       fi
-    # Your program, and its adapter if that has to be built.
+    # Build your program, and its adapter if necessary.
     - sh build.sh
     - .temblor/bin/temblor campaign campaign.toml --seed-from date --regressions regressions
   artifacts:

@@ -2,11 +2,11 @@
 # .gitlab-ci.yml, and replace the build command in both places. The campaign upgrade.toml names the
 # two programs: node = { bin = ".release/my-node", upgrade-to = "./my-node" }
 # A service needs a runner whose containers may create user namespaces (`privileged = true`).
-# That also gives them /dev/fuse, which faults of disks need.
+# That also gives them /dev/fuse, which disk faults need.
 #
-# Set the CI/CD variables TEMBLOR_ARCHIVE, the URL of a release's temblor-x86_64-linux.tar.gz, and
-# TEMBLOR_SHA256, its checksum. To build temblor instead, set TEMBLOR_SOURCE to its git URL, and
-# optionally TEMBLOR_REVISION to a commit.
+# Set the CI/CD variables TEMBLOR_SOURCE to the git URL of temblor and, optionally, TEMBLOR_REVISION
+# to a commit. Or build an archive with package.sh, host it yourself, and set TEMBLOR_ARCHIVE to its
+# URL and TEMBLOR_SHA256 to its checksum.
 
 temblor-upgrade:
   stage: test
@@ -23,12 +23,12 @@ temblor-upgrade:
       when: always
       paths:
         - .temblor
-    # What earlier campaigns found, which this one tries first.
+    # Failures from earlier campaigns, which are retried first.
     - key: temblor-upgrade-regressions
       when: always
       paths:
         - regressions
-    # What earlier searches learned, from which this one goes on.
+    # The progress of earlier searches.
     - key: temblor-upgrade-learned
       when: always
       paths:

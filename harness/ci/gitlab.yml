@@ -1,11 +1,11 @@
 # A campaign every night on GitLab, on four machines: include this from .gitlab-ci.yml, give the
 # project a scheduled pipeline, and replace the build command and the path of the campaign. A service
 # needs runners whose containers may create user namespaces (`privileged = true`).
-# That also gives them /dev/fuse, which faults of disks need.
+# That also gives them /dev/fuse, which disk faults need.
 #
-# Set the CI/CD variables TEMBLOR_ARCHIVE, the URL of a release's temblor-x86_64-linux.tar.gz, and
-# TEMBLOR_SHA256, its checksum. To build temblor instead, set TEMBLOR_SOURCE to its git URL, and
-# optionally TEMBLOR_REVISION to a commit.
+# Set the CI/CD variables TEMBLOR_SOURCE to the git URL of temblor and, optionally, TEMBLOR_REVISION
+# to a commit. Or build an archive with package.sh, host it yourself, and set TEMBLOR_ARCHIVE to its
+# URL and TEMBLOR_SHA256 to its checksum.
 
 # Built once for each commit of temblor.
 temblor-install:
@@ -42,7 +42,7 @@ temblor:
     - if: $CI_PIPELINE_SOURCE == "schedule"
   parallel: 4
   timeout: 1h
-  # What earlier campaigns found, which this one tries first, and what their searches learned.
+  # Failures and search progress from earlier campaigns.
   cache:
     - key: temblor-regressions
       policy: pull
@@ -53,7 +53,7 @@ temblor:
       paths:
         - whole/*.learned.json
   script:
-    # Your program, and its adapter if that has to be built.
+    # Build your program, and its adapter if necessary.
     - sh build.sh
     - mkdir -p "results/$CI_NODE_INDEX"
     - for file in whole/*.learned.json; do if [ -f "$file" ]; then cp "$file" "results/$CI_NODE_INDEX"; fi; done

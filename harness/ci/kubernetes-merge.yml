@@ -1,4 +1,4 @@
-# Joins the shards of kubernetes.yml in /results/whole, and keeps there what the next night needs.
+# Merges the shards of kubernetes.yml in /results/whole, and keeps there what the next night needs.
 # Apply it with the same variables once that Job is complete or has failed:
 #   envsubst '$TEMBLOR_IMAGE $NIGHT' < kubernetes-merge.yml | kubectl apply -f -
 apiVersion: batch/v1

@@ -1,4 +1,4 @@
-# One campaign as an indexed Job: each pod is a shard. kubernetes-merge.yml joins them afterwards.
+# One campaign as an indexed Job: each pod is a shard. kubernetes-merge.yml merges them afterwards.
 # Set TEMBLOR_IMAGE to your image, which has temblor, and your program and campaign.toml in /campaign (see CI.md),
 # and NIGHT to a new number, such as the date:
 #   envsubst '$TEMBLOR_IMAGE $NIGHT' < kubernetes.yml | kubectl apply -f -
@@ -31,10 +31,10 @@ spec:
           #   capabilities: {add: [SYS_ADMIN, NET_ADMIN, NET_RAW, SETFCAP]}
           #   seccompProfile: {type: Unconfined}
           #   appArmorProfile: {type: Unconfined}
-          # Faults of disks also need /dev/fuse: from a device plugin of your cluster, or by adding
+          # Disk faults also need /dev/fuse: from a device plugin of your cluster, or by adding
           #   privileged: true
           command: ["sh", "-euc"]
-          # It goes on from what earlier nights found and learned.
+          # It continues from what earlier nights found and learned.
           args:
             - |
               out=/results/$NIGHT/$JOB_COMPLETION_INDEX
@@ -42,7 +42,7 @@ spec:
               for kept in /results/whole/*.learned.json /results/whole/regressions; do if [ -e "$kept" ]; then cp -Rpu -- "$kept" "$out"; fi; done
               exec temblor campaign campaign.toml --seed="$NIGHT" --shard=auto --out="$out" --regressions="$out/regressions"
           env:
-            # Kubernetes sets JOB_COMPLETION_INDEX; how many there are it does not tell.
+            # Kubernetes sets JOB_COMPLETION_INDEX, but not the number of shards.
             - name: SHARD_TOTAL
               value: "4"
             - name: JOB_COMPLETION_INDEX

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Joins the shards of slurm.sh or parallel.sh:  merge.sh OUT
+# Merges the shards of slurm.sh or parallel.sh:  merge.sh OUT
 # $KEEP (default: results) gets the whole campaign, and what the next one needs: its regressions, and what it learned.
 set -eu
 out=${1:?usage: merge.sh OUT} keep=${KEEP:-results}

@@ -1,15 +1,15 @@
 #!/bin/sh
-# One campaign in shards side by side with GNU parallel:  parallel.sh CAMPAIGN SHARDS OUT
-# A shard that was lost is made again alone:              ONLY=3 parallel.sh CAMPAIGN SHARDS OUT
+# Run the shards of a single campaign with GNU parallel:  parallel.sh CAMPAIGN SHARDS OUT
+# Rerun a lost shard:                                     ONLY=3 parallel.sh CAMPAIGN SHARDS OUT
 # Then:                                                   merge.sh OUT
-# Give each night its own OUT and SEED. It goes on from what merge.sh has left in $KEEP (default: results).
+# Give each night its own OUT and SEED. It continues from what merge.sh has left in $KEEP (default: results).
 set -eu
 if [ $# -ne 3 ] || ! [ "$2" -ge 1 ]; then
   echo "usage: parallel.sh CAMPAIGN SHARDS OUT" >&2
   exit 2
 fi
 numbers=$(seq 1 "$2" | grep -x "${ONLY:-[0-9]*}") || {
-  echo "ONLY=$ONLY is no shard from 1 to $2" >&2
+  echo "ONLY=$ONLY is not a shard from 1 to $2" >&2
   exit 2
 }
 keep=${KEEP:-results}
