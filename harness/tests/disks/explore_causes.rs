@@ -43,9 +43,8 @@ fn explore(flaws: &str, flags: &str, code: i32) -> (Temblor, Ended) {
 }
 
 fn finds(flaws: &str, fault: &str, cause: &str) {
-    // Below 60 states, no large recording is made. But on a busy machine, a shutdown may get its turn later than that.
-    let states = if matches!(flaws, "closes" | "sigterm") { 400 } else { 59 };
-    let (temblor, ended) = explore(flaws, &format!("--nemesis {fault} --fail-fast --states {states}"), 1);
+    // Below 60 states, no large recording is made.
+    let (temblor, ended) = explore(flaws, &format!("--nemesis {fault} --fail-fast --states 59"), 1);
     assert_says(&ended, cause);
     let folder = example(&temblor);
     let account = temblor.read(&format!("{folder}/crash.txt"));

@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use temblor_workloads::plan::Call;
+
 use super::states::{Recording, State};
 use super::ways::{Ways, power};
 use crate::testbed::disk::served::{Digest, Period};
@@ -24,6 +26,8 @@ pub(super) struct Frontier {
     spent: BTreeMap<Period, u64>,
     /// The same for the kinds that end with the same call, or with a reply. A store with many files has thousands of kinds.
     groups: Vec<(String, u64)>,
+    /// The system calls at which a shutdown has been crashed.
+    closing_calls: Vec<Call>,
 }
 
 #[derive(Debug)]
@@ -40,9 +44,17 @@ struct Open {
 struct Kind {
     period: Period,
     group: usize,
+    call: Call,
     is_tried: bool,
     spent: u64,
     recordings: BTreeMap<u64, Queue>,
+}
+
+impl Kind {
+    /// A shutdown has a small share of the time. Files with random names must not use that up before its last step is tried.
+    fn is_urgent(&self, closing_calls: &[Call]) -> bool {
+        self.period == Period::Closing && !closing_calls.contains(&self.call)
+    }
 }
 
 /// The points of one kind in one recording.
@@ -90,7 +102,8 @@ impl Frontier {
                     self.groups.push((name, u64::from(!point.follows_reply)));
                     self.groups.len() - 1
                 });
-                Kind { period, group, is_tried: false, spent: 0, recordings: BTreeMap::new() }
+                let call = recording.recorded.points.calls[point.call].call;
+                Kind { period, group, call, is_tried: false, spent: 0, recordings: BTreeMap::new() }
             };
             let kind = self.kinds.entry(Arc::clone(&point.kind)).or_insert_with(new);
             kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
@@ -125,6 +138,7 @@ impl Frontier {
         let kind = kinds.min_by_key(|kind| {
             (
                 self.spent.get(&kind.period).copied().unwrap_or(0),
+                !kind.is_urgent(&self.closing_calls),
                 self.groups[kind.group].1 / 4 + kind.spent,
                 self.groups[kind.group].1,
             )
@@ -150,6 +164,8 @@ impl Frontier {
             misses => misses.saturating_add(1),
         };
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
+        let is_urgent = kind.is_urgent(&self.closing_calls);
+        self.closing_calls.extend(is_urgent.then_some(kind.call));
         // Even a state that is known takes time to make.
         let (queue, cost) =
             (kind.recordings.entry(*number).or_default(), if is_new { cost } else { state.cost() / 16 });
@@ -157,7 +173,7 @@ impl Frontier {
         self.groups[kind.group].1 += cost;
         let is_first_of_kind = !std::mem::replace(&mut kind.is_tried, true);
         // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
-        let weight = if kind.period == Period::Service { 1 } else { 4 };
+        let weight = if kind.period == Period::Service || is_urgent { 1 } else { 4 };
         *self.spent.entry(kind.period).or_default() += weight * cost;
         if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
