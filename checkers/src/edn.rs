@@ -132,7 +132,7 @@ impl<'a> Parser<'a> {
             return Err("it is nested too deeply".to_owned());
         }
         let is_edn = self.dialect == Dialect::Edn;
-        match self.peek_form(depth)?.ok_or("it has no end")? {
+        match self.peek_form(depth)?.ok_or("it ends unexpectedly")? {
             b'{' => self.map(depth, None),
             b'[' => self.list(b']', depth).map(Value::Array),
             b'"' => self.string().map(|text| Value::String(text.into_owned())),
@@ -214,7 +214,7 @@ impl<'a> Parser<'a> {
     /// A form that begins with `#`.
     fn dispatched(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
-        match self.rest().first().ok_or("it has no end")? {
+        match self.rest().first().ok_or("it ends unexpectedly")? {
             b'{' => self.list(b'}', depth).map(set),
             b'"' => self.pattern(),
             b'<' => self.unreadable(),

@@ -125,7 +125,7 @@ pub fn import<R: Read>(
         (Surveyed::Foreign(survey), Syntax::Lines) if survey.ops == 0 && !survey.facts.preamble.contains("jepsen.") => {
             let first = head.trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
             let expected = "JSON, EDN, Jepsen's history.txt or a jepsen.log";
-            Err(ImportError::at(1, format!("not an op: a history is {expected}; found {}", excerpt(first))))
+            Err(ImportError::at(1, format!("not an op: a history must be {expected}; found {}", excerpt(first))))
         }
         (Surveyed::Foreign(mut survey), _) => {
             let chosen = survey.choose(settings)?;
@@ -176,7 +176,7 @@ fn without_model(settings: &Settings) -> Result<(), ImportError> {
     if settings.model.is_none() && settings.initial.is_none() {
         return Ok(());
     }
-    let what = "--model and --initial are for histories of other tools, but this one is in temblor's format";
+    let what = "--model and --initial are for histories from other tools, but this one is in temblor's format";
     Err(ImportError::of_settings(what.to_owned()))
 }
 

@@ -55,7 +55,7 @@ impl Guarantees {
     /// Those in the value of a first line, if it has any.
     pub(crate) fn read(header: &Value) -> Result<Option<Self>, String> {
         let read = header.get(KEY).filter(|value| value.is_object()).map(Self::deserialize).transpose();
-        read.map_err(|error| format!("the first line has wrong `{KEY}`: {}", abridged(&error.to_string())))
+        read.map_err(|error| format!("the first line has invalid `{KEY}`: {}", abridged(&error.to_string())))
     }
 
     /// The value of a first line with this header and these guarantees, with a checksum over both.

@@ -276,7 +276,8 @@ impl<R: Read> Reader<R> {
     fn end(&mut self) -> Result<(), HistoryError> {
         let fragment = self.buffer[self.used..self.filled].trim_ascii_start();
         if !fragment.is_empty() && fragment[0] != b'{' {
-            let what = format!("not an op: every line is a JSON object and ends with LF; found {}", excerpt(fragment));
+            let what =
+                format!("not an op: every line must be a JSON object ending with LF; found {}", excerpt(fragment));
             return Err(self.error(ErrorKind::Line(what)));
         }
         self.torn = !fragment.is_empty();
@@ -301,7 +302,7 @@ impl Context {
             return Err(self.out_of_sequence(op.index));
         }
         if op.time < self.time {
-            return Err(format!("time goes back from {} to {} ns; it must never fall", self.time, op.time));
+            return Err(format!("time goes back from {} to {} ns; it must never decrease", self.time, op.time));
         }
         if self.ids.are_checked() {
             self.ids.follow(op, &self.names)?;
@@ -332,9 +333,9 @@ impl Context {
         let more = self.names.len() - first.len();
         let shown = excerpt(first.join(", ").as_bytes());
         if more > 0 {
-            format!("the first line names {shown} and {more} more")
+            format!("the first line lists {shown} and {more} more")
         } else {
-            format!("the first line names {shown}")
+            format!("the first line lists {shown}")
         }
     }
 
@@ -350,7 +351,7 @@ impl Context {
         if let Some(unfit) = unfit {
             return Err(unfit);
         }
-        let node = self.names.push(name).ok_or("a history can name at most 65,536 nodes; this is one more")?;
+        let node = self.names.push(name).ok_or("a history can have at most 65,536 nodes")?;
         self.table.insert(name, node);
         Ok(node)
     }
@@ -359,7 +360,7 @@ impl Context {
     fn begin(&mut self, header: Header) -> Result<(), String> {
         for name in &header.nodes {
             if self.table.find(name).is_some() {
-                return Err(format!("the first line names {} twice", excerpt(name.as_bytes())));
+                return Err(format!("the first line lists {} twice", excerpt(name.as_bytes())));
             }
             self.add(name)?;
         }

@@ -107,8 +107,8 @@ impl Aim {
     /// Why the fault or class with this name can't.
     pub(crate) fn misfit(&self, name: &str) -> String {
         match self.process {
-            Some(_) => format!("{name} can't hit a single process; kill, restart and pause can"),
-            None => format!("{name} does not act on links; write {name}:{}", self.role),
+            Some(_) => format!("{name} can't target a single process; only kill, restart and pause can"),
+            None => format!("{name} is not a network fault; write {name}:{}", self.role),
         }
     }
 }

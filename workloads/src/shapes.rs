@@ -26,7 +26,7 @@ pub struct Shape {
 pub const SHAPES: &[Shape] = &[
     Shape { name: "bridge", what: "two halves, and one node that is connected to both", nodes_min: 3, pairs: bridge },
     Shape { name: "halves", what: "the first half and the second half", nodes_min: 2, pairs: halves },
-    Shape { name: "isolate-one", what: "one node alone", nodes_min: 2, pairs: isolate_one },
+    Shape { name: "isolate-one", what: "one node is isolated from the rest", nodes_min: 2, pairs: isolate_one },
     Shape {
         name: "majorities-ring",
         what: "every node is connected to a majority, but no two to the same one",
@@ -46,7 +46,7 @@ pub const SHAPES: &[Shape] = &[
         nodes_min: 2,
         pairs: partial,
     },
-    Shape { name: "random-halves", what: "two halves drawn at random", nodes_min: 2, pairs: random_halves },
+    Shape { name: "random-halves", what: "two random halves", nodes_min: 2, pairs: random_halves },
     Shape { name: "ring", what: "every node is connected only to its two neighbours", nodes_min: 4, pairs: ring },
 ];
 
@@ -55,7 +55,7 @@ pub const SPLIT: &str = "split";
 
 /// The shapes around the node that leads when the partition is due.
 pub const LEADER_SHAPES: &[(&str, &str)] = &[
-    ("isolate-leader", "the leader, alone"),
+    ("isolate-leader", "the leader is isolated from the rest"),
     ("leader-with-minority", "the leader with fewer than half of the nodes, and the rest"),
 ];
 

@@ -87,7 +87,7 @@ fn check_object(text: &str) -> Result<(), PlanError> {
     match text.trim_start().chars().next() {
         Some('{') => Ok(()),
         Some(_) => {
-            Err(PlanError { line: 1, column: 1, what: "a plan must be a JSON object, beginning with {".to_owned() })
+            Err(PlanError { line: 1, column: 1, what: "a plan must be a JSON object, starting with {".to_owned() })
         }
         None => Err(PlanError { line: 1, column: 1, what: "the file is empty".to_owned() }),
     }
@@ -114,7 +114,7 @@ fn syntax(error: &serde_json::Error) -> PlanError {
     let text = error.to_string();
     let what = text.rsplit_once(" at line ").map_or(text.as_str(), |(what, _)| what);
     let what = ["u64", "u32"].iter().fold(what.to_owned(), |what, kind| {
-        what.replace(&format!("expected {kind}"), "expected a whole number that is not negative")
+        what.replace(&format!("expected {kind}"), "expected a non-negative whole number")
     });
     PlanError { line: error.line().max(1), column: error.column().max(1), what }
 }

@@ -84,7 +84,7 @@ pub fn check(plan: &Plan) -> Result<(), Flaw> {
     }
     let place = Place::Whole("scenes");
     if !plan.scenes.is_sorted_by(|one, next| one.at_us < next.at_us) {
-        return Err(place.flaw("each scene has to begin after the one before"));
+        return Err(place.flaw("each scene must start after the previous one"));
     }
     for scene in &plan.scenes {
         [scene.at_us, scene.wait_us].into_iter().try_for_each(|time_us| within_a_year(time_us, place))?;
@@ -117,7 +117,7 @@ fn check_end(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     let unique: BTreeSet<&String> = plan.faulty.iter().collect();
     if 2 * unique.len() >= plan.nodes.len() && !unique.is_empty() {
         let (count, nodes) = (unique.len(), plan.nodes.len());
-        return Err(faulty.flaw(format!("{count} of {nodes} nodes stay faulty, but it must be fewer than half")));
+        return Err(faulty.flaw(format!("{count} of {nodes} nodes stay faulty, but fewer than half are allowed")));
     }
     Ok(())
 }
@@ -141,13 +141,13 @@ fn check_requests(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
         }
         let is_large = plan.sizes.contains_key(&operation.number);
         if is_large && !operation.ask.has_value() {
-            return Err(place.flaw(format!("`sizes` names this request, but `{name}` has no value that can be large")));
+            return Err(place.flaw(format!("`sizes` lists this request, but `{name}` does not support large values")));
         }
         let lacks_sizes = (is_large && !setting.features.large_values).then_some("large-values");
         if let Some(word) = operation.ask.unsupported_by(&setting.features).or(lacks_sizes) {
-            return Err(
-                place.flaw(format!("this request needs an adapter that supports \"{word}\", which {system} lacks"))
-            );
+            return Err(place.flaw(format!(
+                "this request needs an adapter that supports \"{word}\", which {system} does not have"
+            )));
         }
     }
     match plan.sizes.iter().find(|(_, size)| **size > SIZE_MAX) {
@@ -174,12 +174,12 @@ fn check_head(plan: &Plan) -> Result<(), Flaw> {
         return Err(nodes.flaw(format!("{} nodes; the maximum is {NODES_MAX}", plan.nodes.len())));
     }
     if plan.clients_max == Some(0) {
-        return Err(Place::Whole("clients_max").flaw("with 0 clients there are no requests; leave it out for no limit"));
+        return Err(Place::Whole("clients_max").flaw("0 clients would send no requests; omit it for no limit"));
     }
     let mut seen = BTreeSet::new();
     for name in &plan.nodes {
         if !seen.insert(name) {
-            return Err(nodes.flaw(format!("{name} is named twice")));
+            return Err(nodes.flaw(format!("{name} is listed twice")));
         }
         check_name(name)?;
     }
@@ -205,9 +205,10 @@ fn check_name(name: &str) -> Result<(), Flaw> {
     if fits && !is_client && !name.starts_with('.') && !RESERVED.contains(&name) {
         return Ok(());
     }
-    let rule = "use at most 64 letters, digits, - _ . and don't begin with c and a digit (clients) or a dot";
+    let rule =
+        "use at most 64 letters, digits, - _ . and don't start with a dot, or with c and a digit (a client name)";
     let reserved = RESERVED.join(", ");
-    Err(Place::Whole("nodes").flaw(format!("{name:?} can't be a node's name: {rule}; {reserved} are reserved")))
+    Err(Place::Whole("nodes").flaw(format!("{name:?} is not a valid node name: {rule}; {reserved} are reserved")))
 }
 
 /// The names and numbers that a plan defines, and the checks that use them.
@@ -253,7 +254,7 @@ impl<'a> Names<'a> {
 
     fn links(&self, links: &[Link], place: Place) -> Result<(), Flaw> {
         if links.is_empty() {
-            return Err(place.flaw("the fault names no links"));
+            return Err(place.flaw("the fault specifies no links"));
         }
         links.iter().try_for_each(|(from, to)| self.link((from, to), place))
     }
@@ -310,13 +311,13 @@ impl<'a> Names<'a> {
         fault.for_us.map_or(Ok(()), |for_us| within_a_year(for_us, place))?;
         match &fault.fault {
             Kind::ResetConnections { .. } if fault.for_us.is_some() => {
-                Err(place.flaw("reset-connections can't have for_us, because it takes no time"))
+                Err(place.flaw("reset-connections can't have for_us, because it is instantaneous"))
             }
             kind if kind.ends_lives() => self.reboot(fault, place),
             kind @ (Kind::Join { .. } | Kind::Replace { .. } | Kind::Upgrade { .. } | Kind::Downgrade { .. })
                 if fault.for_us.is_some() =>
             {
-                Err(place.flaw(format!("{} can't have for_us, because it takes as long as it needs", name_of(kind))))
+                Err(place.flaw(format!("{} can't have for_us, because it runs until it completes", name_of(kind))))
             }
             Kind::Join { node } => self.node(node, place),
             Kind::Pause { node } => self.target(node, place),
@@ -344,17 +345,17 @@ impl<'a> Names<'a> {
         }
         kind.check_numbers().map_err(|what| place.flaw(what))?;
         if let Some(part @ 1_000_001..) = kind.keep_ppm() {
-            return Err(place.flaw(format!("{part} millionths are more than 100 %")));
+            return Err(place.flaw(format!("{part} millionths is more than 100 %")));
         }
         match kind {
             Kind::CrashLoop { kills: 0, .. } => {
                 return Err(place.flaw("kills is 0, but a crash loop needs at least one"));
             }
             Kind::TornWrite { bytes: 0, .. } | Kind::TruncateTail { bytes: 0, .. } => {
-                return Err(place.flaw("with 0 bytes nothing would be damaged"));
+                return Err(place.flaw("damaging 0 bytes has no effect"));
             }
             Kind::Bitflip { at_ppm: part, .. } if *part > 1_000_000 => {
-                return Err(place.flaw(format!("{part} millionths are more than 100 %")));
+                return Err(place.flaw(format!("{part} millionths is more than 100 %")));
             }
             Kind::LoseUnsynced { wait_us, .. } | Kind::PowerFailure { wait_us, .. } => {
                 within_a_year(*wait_us, place)?;
@@ -376,7 +377,7 @@ impl<'a> Names<'a> {
 
     fn bites(&self, frames: &[Bite], silent: &[String], place: Place) -> Result<(), Flaw> {
         if frames.is_empty() && silent.is_empty() {
-            return Err(place.flaw("the fault names no frames"));
+            return Err(place.flaw("the fault specifies no frames"));
         }
         silent.iter().try_for_each(|node| self.node(node, place))?;
         for bite in frames {
@@ -394,9 +395,7 @@ impl<'a> Names<'a> {
         match around {
             Some(_) if !cut.is_empty() => Err(place.flaw("a partition can't have both cut and around_leader")),
             Some(around) => around.with.iter().try_for_each(|node| self.node(node, place)),
-            None if cut.is_empty() => {
-                Err(place.flaw("a partition needs cut or around_leader; shape is only a name for people"))
-            }
+            None if cut.is_empty() => Err(place.flaw("a partition needs cut or around_leader; shape is only a label")),
             None => self.links(cut, place),
         }
     }
@@ -424,8 +423,7 @@ fn faults(plan: &Plan) -> Result<BTreeMap<u32, &Fault>, Flaw> {
     let mut faults = BTreeMap::new();
     for (at, fault) in plan.faults.iter().enumerate() {
         if fault.id == 0 || faults.insert(fault.id, fault).is_some() {
-            let what =
-                format!("fault id {} is 0 or already used; each fault needs a unique number from 1 on", fault.id);
+            let what = format!("fault id {} is 0 or already used; each fault needs a unique positive number", fault.id);
             return Err(Place::Fault(at).flaw(what));
         }
     }
@@ -433,7 +431,7 @@ fn faults(plan: &Plan) -> Result<BTreeMap<u32, &Fault>, Flaw> {
 }
 
 fn counted(count: u64, place: Place) -> Result<(), Flaw> {
-    if count == 0 { Err(place.flaw("counts begin at 1")) } else { Ok(()) }
+    if count == 0 { Err(place.flaw("counts start at 1")) } else { Ok(()) }
 }
 
 fn within_a_year(time_us: u64, place: Place) -> Result<(), Flaw> {

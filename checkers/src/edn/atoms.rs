@@ -92,7 +92,7 @@ impl<'a> Parser<'a> {
         };
         let end = (0..rest.len()).find(closes);
         self.at += end.map_or(rest.len(), |end| end + 1);
-        Ok(Value::from(String::from_utf8_lossy(&rest[..=end.ok_or("`#<` has no end")?])))
+        Ok(Value::from(String::from_utf8_lossy(&rest[..=end.ok_or("`#<` is not closed")?])))
     }
 
     /// `\a`, `\newline`, `\u00e9`.
@@ -121,7 +121,7 @@ impl<'a> Parser<'a> {
         loop {
             let Some(found) = rest.get(end..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) else {
                 self.at = self.text.len();
-                return Err("a string has no end".to_owned());
+                return Err("a string is not closed".to_owned());
             };
             end += found;
             if rest[end] == b'"' {

@@ -51,7 +51,7 @@ impl<R: Read> Utf8<R> {
         units.pop_if(|last| !is_last && (0xD800..0xDC00).contains(last));
         self.raw.drain(..2 * units.len());
         let text = String::from_utf16(&units).ok().filter(|_| !is_last || self.raw.is_empty());
-        let text = text.ok_or_else(|| invalid("the file begins as UTF-16, but has an incomplete character"))?;
+        let text = text.ok_or_else(|| invalid("the file looks like UTF-16, but contains an incomplete character"))?;
         self.ready = io::Cursor::new(text.into_bytes());
         Ok(())
     }

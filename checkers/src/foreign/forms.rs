@@ -94,7 +94,7 @@ fn step<T>(
 ) -> Result<Step<T>, String> {
     match (next, closing) {
         (None, None) => return Ok(Step::End),
-        (None, Some(_)) => return Err("the list of ops has no end".to_owned()),
+        (None, Some(_)) => return Err("the list of ops is not closed".to_owned()),
         _ if next == closing => {
             parser.at += 1;
             return Ok(Step::Closes);

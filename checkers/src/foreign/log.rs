@@ -126,7 +126,7 @@ impl LogFacts {
             self.preamble.push_str(text);
         }
         if has_ops && text.contains("jepsen.core") && text.contains("Running test") {
-            return Err("a second test begins here; temblor judges one test per file".to_owned());
+            return Err("a second test starts here; temblor checks one test per file".to_owned());
         }
         self.is_finished |= text.contains("Run complete") || text.contains("Waiting for recovery");
         Ok(())

@@ -121,7 +121,7 @@ impl Pairing {
         let error = |what: &str| ImportError::at(op.line, format!("process {} {what}", shown(&op.process)));
         match (op.kind, self.open.remove(&client)) {
             (Kind::Invoke, Some(open)) if !self.may_abandon => {
-                Err(error(&format!("begins a request, but the one in line {} is still open", open.line)))
+                Err(error(&format!("starts a request, but the one in line {} is still open", open.line)))
             }
             (Kind::Invoke, open) => {
                 self.has_invocations = true;
@@ -135,7 +135,7 @@ impl Pairing {
             }
             (kind, Some(open)) if open.f != op.f && kind != Kind::Info => {
                 let (began, ends) = (shortened(&open.f), shortened(&op.f));
-                Err(error(&format!("completes `{ends}`, but it began `{began}` in line {}", open.line)))
+                Err(error(&format!("completes `{ends}`, but it invoked `{began}` in line {}", open.line)))
             }
             (_, Some(open)) => Ok(Paired::Ends(open.completed(op, at))),
             (Kind::Fail | Kind::Info, None) if self.has_invocations => Ok(Paired::Stray),

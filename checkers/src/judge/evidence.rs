@@ -227,12 +227,12 @@ impl Evidence<'_> {
     fn dropped(&self, checker: &Checker) -> Option<String> {
         let (ledger, feed) = (self.end.ledger, checker.feed);
         let why = match checker.name {
-            _ if self.limits.is_crowded => return Some(format!("temblor can judge at most {MAX_NODES} nodes")),
+            _ if self.limits.is_crowded => return Some(format!("temblor can check at most {MAX_NODES} nodes")),
             _ if self.limits.has_overflowed && feed.is_of_messages() => {
-                "too many deliveries came before their broadcasts, so the rest was not judged"
+                "too many deliveries came before their broadcasts, so the rest was not checked"
             }
             _ if feed == Feed::SenderOrder && ledger.straggled => {
-                "a broadcast was recorded too long after its delivery to judge the order there"
+                "a broadcast was recorded too long after its delivery to check the order there"
             }
             _ if feed == Feed::SenderOrder && ledger.has_too_many_lives() => {
                 "temblor can order the broadcasts of at most 255 incarnations of a node"

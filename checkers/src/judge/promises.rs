@@ -18,7 +18,7 @@ impl fmt::Display for JudgeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let JudgeError::UnknownProperty(name) = self;
         let known: Vec<_> = CHECKERS.iter().map(|checker| checker.name).collect();
-        write!(f, "unknown property `{name}`; there are: {}", known.join(", "))
+        write!(f, "unknown property `{name}`; the properties are: {}", known.join(", "))
     }
 }
 

@@ -106,7 +106,7 @@ impl MessageIds {
         };
         self.has_numbers |= !std::mem::take(&mut self.is_string);
         if self.has_numbers && !self.numbers.is_empty() {
-            return Err("the ids of messages are all numbers or all strings; this history has both".to_owned());
+            return Err("message ids must be all numbers or all strings; this history has both".to_owned());
         }
         let sender = match (op.process, &op.event) {
             (Process::Node(node), Event::Broadcast(_)) => Some(node),

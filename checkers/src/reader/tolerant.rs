@@ -117,7 +117,7 @@ pub(super) fn error(line: &[u8]) -> Option<String> {
 /// The line as text, if it can be a JSON object.
 fn text(line: &[u8]) -> Result<&str, String> {
     if line.starts_with(&[0xEF, 0xBB, 0xBF]) {
-        return Err("a byte order mark; a history is UTF-8 without one".to_owned());
+        return Err("found a byte order mark; save the history as UTF-8 without one".to_owned());
     }
     let text = std::str::from_utf8(line).map_err(|error| {
         let at = error.valid_up_to();
@@ -125,7 +125,7 @@ fn text(line: &[u8]) -> Result<&str, String> {
     })?;
     match text.trim_start_matches([' ', '\t', '\r']) {
         object if object.starts_with('{') => Ok(text),
-        _ => Err(format!("not an op: every line is a JSON object; found {}", excerpt(line))),
+        _ => Err(format!("not an op: every line must be a JSON object; found {}", excerpt(line))),
     }
 }
 

@@ -75,10 +75,10 @@ class Cluster:
             while not text.endswith(b"\n"):
                 piece = connection.recv(1 << 16)
                 if not piece:
-                    raise ConnectionResetError("it has ended")
+                    raise ConnectionResetError("the cluster has shut down")
                 text += piece
         except OSError as error:
-            raise ControlError(f"no cluster answers at {self._path}: {error}") from error
+            raise ControlError(f"can't reach a cluster at {self._path}: {error}") from error
         self._connections[thread] = connection
         reply: dict[str, Any] = json.loads(text)
         if not reply["ok"]:
@@ -153,7 +153,7 @@ class Cluster:
         place = {"node": node} if within is None else {"node": node, "in": within}
         reply = self.request("exec", command=command, limit_us=round(seconds * 1e6), **place)
         if reply["status"] != "code 0":
-            raise ControlError(f"{command[0]} ended with {reply['status']}: {reply['output']}")
+            raise ControlError(f"{command[0]} exited with {reply['status']}: {reply['output']}")
         return str(reply["output"])
 
     @contextmanager

@@ -15,7 +15,7 @@ from .control import Cluster
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--temblor", metavar="SYSTEM", help="run the tests beside a cluster: the arguments of `temblor up`")
+    parser.addoption("--temblor", metavar="SYSTEM", help="run the tests against a cluster (arguments of `temblor up`)")
 
 
 def pytest_cmdline_main(config: pytest.Config) -> None:

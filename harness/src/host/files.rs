@@ -39,7 +39,7 @@ pub fn regular(file: File) -> io::Result<File> {
 pub fn open_within(folder: &Path, name: &str) -> io::Result<File> {
     let path = folder.join(name).canonicalize()?;
     if !path.starts_with(folder.canonicalize()?) {
-        return Err(irregular("it is a link that leads out of the folder; temblor does not follow it"));
+        return Err(irregular("it is a symlink that points outside the directory; temblor does not follow it"));
     }
     open_regular(&path)
 }
@@ -87,7 +87,7 @@ fn text(file: File, most: u64) -> io::Result<String> {
 pub fn bytes(file: File, most: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(most + 1).read_to_end(&mut bytes)?;
-    let large = || irregular(&format!("it has more than {} MiB", most >> 20));
+    let large = || irregular(&format!("it is larger than {} MiB", most >> 20));
     if bytes.len() as u64 > most { Err(large()) } else { Ok(bytes) }
 }
 
@@ -118,7 +118,8 @@ impl Draft {
             Ok(there) if !there.is_symlink() => return Err(irregular("it exists but is not a regular file")),
             _ => None,
         };
-        let name = target.file_name().ok_or_else(|| irregular("it names no file"))?.to_string_lossy().into_owned();
+        let name =
+            target.file_name().ok_or_else(|| irregular("the path has no file name"))?.to_string_lossy().into_owned();
         let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let mut builder = tempfile::Builder::new();
         // The umask applies, as for any other file.

@@ -100,7 +100,7 @@ impl Conductor<'_> {
     pub(crate) fn notes_on_sdk(&self) -> Option<String> {
         match self.assertions {
             Assertions { lines: 0, .. } if self.report.main_phase_ns > 0 => Some(
-                "no process wrote to the file of the Antithesis SDK; is the SDK built in and switched on?".to_owned(),
+                "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),
             ),
             _ => (self.assertions.evaluated() == Some(0))
                 .then(|| "no `always` assertion was evaluated in this run".to_owned()),

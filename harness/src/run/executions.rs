@@ -280,7 +280,7 @@ impl Conductor<'_> {
         if kind == Type::Fail && status == "timeout" {
             self.executions.missed_limit_us = Some(test.limit_us);
             let hint = format!(
-                "{} never ended; if it is meant to run until it finds something, set `until-end = true`",
+                "{} never finished; if it is meant to run until it finds something, set `until-end = true`",
                 test.name
             );
             let is_endless = test.when == When::During
@@ -309,8 +309,11 @@ impl Conductor<'_> {
         let (name, lines) = (self.name(node), Vec::from_iter(output.lines().filter(|line| !line.trim().is_empty())));
         let is_local = ["localhost", "127.0.0.1", "::1"].iter().any(|host| output.contains(host));
         let hint = (is_local && !self.layout.roles[self.layout.role_of(node)].has_daemons).then(|| {
-format!("the test runs on {name}, whose localhost has no server; `localhost = [PORT]` in the description puts one there")
-});
+            format!(
+                "the test runs on {name}, where no server listens on localhost; \
+                 add `localhost = [PORT]` to the description to forward a port"
+            )
+        });
         let shown =
             lines[lines.len().saturating_sub(LINES_SHOWN)..].iter().map(|line| format!("{name} {test}: {line}"));
         self.report.notes.extend(shown.chain([format!("log: nodes/{name}.test-{test}.log")]).chain(hint));

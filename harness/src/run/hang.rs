@@ -41,7 +41,7 @@ impl Conductor<'_> {
             };
         }
         let what = match self.phase {
-            Phase::Starting(_) | Phase::Excusing => "the set-up",
+            Phase::Starting(_) | Phase::Excusing => "the setup",
             Phase::Preparing { .. } | Phase::Judging { .. } | Phase::Judged(..) => "a test",
             Phase::Main(_) => "the end of its plan",
             Phase::Waiting(_) => "the system, before its next scene",

@@ -71,7 +71,7 @@ impl<'a> Conductor<'a> {
             self.forget_readiness();
             let note = || {
                 format!(
-                    "the run went on for {}, since a test takes longer than the plan",
+                    "the run was extended by {}, because a test outlasted the plan",
                     counted(count, "more fault", "more faults")
                 )
             };
@@ -122,7 +122,7 @@ impl<'a> Conductor<'a> {
             let count = self.overtime.repeated.len() - self.overtime.covering;
             let note = || {
                 format!(
-                    "the run went on for {}, since requested ones had had no effect",
+                    "the run was extended by {}, because requested faults had no effect",
                     counted(count, "more fault", "more faults")
                 )
             };

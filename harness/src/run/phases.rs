@@ -244,7 +244,7 @@ impl Conductor<'_> {
         self.schedule.drop_plan();
         self.waiting.clear();
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
-        self.report.notes.push(format!("interrupted by {reason}; temblor judges the history so far"));
+        self.report.notes.push(format!("interrupted by {reason}; checking the history so far"));
         match self.phase {
             // Nothing has been asked of it, so there is nothing to wait for.
             Phase::Starting(_) | Phase::Excusing | Phase::Preparing { .. } if self.task.is_real => {
@@ -341,7 +341,7 @@ impl Conductor<'_> {
             open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
         let missing = match open.is_empty() {
             true => String::new(),
-            false => format!("; replies that were missing at the end: {}", open.join(", ")),
+            false => format!("; replies still missing at the end: {}", open.join(", ")),
         };
         let requests = counted(waited, "request", "requests");
         let why = "because each client waits for a reply (--concurrency adds clients)";

@@ -103,7 +103,7 @@ impl Conductor<'_> {
         for template in self.task.plan.requests.iter().filter(|of| of.is_final && of.combinations() > FINALS_MAX) {
             let (name, count) = (&template.name, template.combinations());
             let note = format!(
-                "the final {name} stands for {count} requests; each node got {FINALS_MAX} of them, evenly spread"
+                "the final {name} expands to {count} requests; each node got an evenly spaced sample of {FINALS_MAX}"
             );
             self.report.notes.extend((!self.report.notes.contains(&note)).then_some(note));
         }

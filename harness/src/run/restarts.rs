@@ -57,7 +57,8 @@ impl Conductor<'_> {
         state.is_watched = !matches!(self.phase, Phase::Starting(_) | Phase::Excusing);
         state.how = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
         if state.exits == 1 && (is_scripted || !state.is_watched) {
-            self.orders.push(Command::News(format!("{daemon} on {name} exited, and is restarted ({})", state.how)));
+            self.orders
+                .push(Command::News(format!("{daemon} on {name} exited and is being restarted ({})", state.how)));
         }
         let mut value = json!({ "process": daemon, "status": status, "steps_down": steps_down });
         if let Some(error) = error {

@@ -106,7 +106,7 @@ impl Conductor<'_> {
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
     pub(super) fn cut_short(&mut self, why: &str) {
         self.scenes.is_cut_short = true;
-        self.report.notes.push(format!("the rest of the plan was left out, because {why}"));
+        self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
         self.phase = Phase::Main(self.now_ns);
     }
 
@@ -163,7 +163,7 @@ impl Conductor<'_> {
             let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.scenes.begun > 0;
             let has_had_its_time = is_fair && (wait.was_ready || self.scenes.was_forced) || self.is_in_first_start();
             if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
-                return self.cut_short("the system did not serve, though no fault was in force");
+                return self.cut_short("the system was unavailable although no fault was active");
             }
             self.scenes.was_forced = !works;
             self.scenes.forced += usize::from(!works);
@@ -199,7 +199,7 @@ impl Conductor<'_> {
             && scene.wait_us / 1_000 >= self.task.bound_ms
             && self.is_undisturbed()
         {
-            return self.cut_short("a node did not get ready, though no fault was in force");
+            return self.cut_short("a node did not become ready although no fault was active");
         }
         if is_due {
             return self.begin_scene();
@@ -230,7 +230,7 @@ impl Conductor<'_> {
         let Scenes { begun, forced, .. } = self.scenes;
         if forced > 0 {
             self.report.notes.push(format!(
-                "{forced} of {} began before the system had recovered",
+                "{forced} of {} started before the system had recovered",
                 counted(begun, "scene", "scenes")
             ));
         }

@@ -125,13 +125,13 @@ impl Conductor<'_> {
     pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
         self.contact.has_bypass = true;
-        let request = serde_json::from_slice(line).map_err(|error| format!("this is not a request: {error}"));
+        let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
         let reply = request.and_then(|request| match request {
             Request::Inject(injection) => {
                 self.ask_for_fault(*injection).map(|id| self.wait(connection, Wait::Turn(id)))
             }
             Request::Lift { id } if !self.scripts.faults.contains_key(&id) => {
-                Err(format!("no script has asked for fault {id}"))
+                Err(format!("fault {id} was not injected by a script"))
             }
             Request::Lift { id } => Ok(self.lift_for(connection, vec![id])),
             Request::Heal {} => Ok(self.lift_for(connection, Vec::from_iter(self.faults.keys().copied()))),
@@ -177,7 +177,7 @@ impl Conductor<'_> {
             return Err(why.to_owned());
         }
         if self.scripts.faults.len() >= FAULTS_MAX {
-            return Err(format!("scripts get at most {FAULTS_MAX} faults in a run"));
+            return Err(format!("scripts can inject at most {FAULTS_MAX} faults per run"));
         }
         let gap = if self.task.plan.faults.is_empty() { 0 } else { ID_GAP };
         let mut ids = (gap + self.scripts.faults.len()..).map(|nth| fault_ids::unused(self.task.plan, nth));
@@ -199,10 +199,10 @@ impl Conductor<'_> {
         let lacks = match fault {
             _ if fault.needs_virtual_time() => "virtual time",
             _ if fault.is_of_disk() && self.task.header.disk.is_none() => {
-                "disks that temblor serves; see --disk and --plain"
+                "disks managed by temblor; see --disk and --plain"
             }
             _ if fault.is_of_clock() && !self.scripts.has_clocks => {
-                "machines with clocks of their own, as in `temblor up`"
+                "machines with their own clocks, as in `temblor up`"
             }
             _ if fault.changes_version() && self.task.header.versions.is_empty() => "a new version; see --upgrade-to",
             _ => return Ok(()),
@@ -260,7 +260,7 @@ impl Conductor<'_> {
                     }))
                 }
                 Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
-                    Err(Err("the faults are lifted, but a restarted node has not got ready".to_owned()))
+                    Err(Err("the faults were healed, but a restarted node did not become ready".to_owned()))
                 }
                 wait => Ok(wait),
             };
@@ -281,7 +281,7 @@ impl Conductor<'_> {
         let begun = match self.is_in_main_phase() {
             true if self.is_next_in_line(fault) => self.try_to_inject(fault, fault.on.as_ref()),
             true => return Ok(Wait::Turn(id)),
-            false => Err("the faults are over".to_owned()),
+            false => Err("the fault phase is over".to_owned()),
         };
         if begun.is_err() {
             self.scripts.faults.remove(&id);
@@ -326,7 +326,7 @@ impl Conductor<'_> {
         let running = self.executions.running.values().filter(|execution| execution.slot.is_err()).count();
         match &self.nodes[node] {
             _ if command.is_empty() => return Err("the command is empty".to_owned()),
-            _ if running >= COMMANDS_MAX => return Err(format!("at most {COMMANDS_MAX} commands run at a time")),
+            _ if running >= COMMANDS_MAX => return Err(format!("at most {COMMANDS_MAX} commands can run at a time")),
             _ if matches!(self.phase, Phase::Judged(..) | Phase::Over) => return Err("the run is over".to_owned()),
             state if !state.is_up() => return Err(format!("{} is down", self.name(node))),
             state if state.stopped_by.is_some() => return Err(format!("{} is paused", self.name(node))),

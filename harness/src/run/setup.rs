@@ -106,7 +106,7 @@ impl Conductor<'_> {
             if self.now_ns - trial.begun_ns > TOLD_NS && !std::mem::replace(&mut trial.is_told, true) {
                 let (number, node) = (self.layout.setup[step].step + 1, self.layout.setup[step].node);
                 self.orders.push(Command::News(format!(
-                    "set-up step {number} on {} still ends with {why}",
+                    "setup step {number} on {} is still failing with {why}",
                     self.task.plan.nodes[node]
                 )));
             }

@@ -84,7 +84,7 @@ impl Conductor<'_> {
                 return;
             }
             let within = seconds(self.ready_ns() / 1_000);
-            let advice = "with antithesis.setup-event = false, the tests don't wait for that";
+            let advice = "set antithesis.setup-event = false to start the tests without waiting for it";
             self.report.notes.push(format!("no process called setup_complete within {within} s; {advice}"));
             self.turns.is_set_up = true;
         }

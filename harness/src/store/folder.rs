@@ -113,11 +113,11 @@ pub fn create_group(results: &Path, what: &str, seed: u64) -> Result<PathBuf> {
 pub fn point_latest(results: &Path, run: &Path) -> Result<()> {
     let latest = results.join("latest");
     if latest.symlink_metadata().is_ok_and(|there| !there.is_symlink()) {
-        note(&format!("{} is not a link, so temblor leaves it as it is", latest.display()));
+        note(&format!("{} is not a symlink, so temblor left it unchanged", latest.display()));
         return Ok(());
     }
     let below = run.strip_prefix(results).unwrap_or(run);
-    let name = run.file_name().context("a run folder has a name")?;
+    let name = run.file_name().context("the run directory has no name")?;
     let fresh = results.join(format!(".latest-{}", name.to_string_lossy()));
     let linked = symlink(below, &fresh).and_then(|()| fs::rename(&fresh, &latest));
     linked.with_context(|| format!("failed to point {} at this run", latest.display()))
@@ -127,13 +127,13 @@ pub fn point_latest(results: &Path, run: &Path) -> Result<()> {
 fn create(results: &Path, name: &str) -> Result<PathBuf> {
     let failed = |error: io::Error, what: &str| {
         let denied = matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem);
-        let elsewhere = if denied { " (--out DIR puts it elsewhere)" } else { "" };
+        let elsewhere = if denied { " (use --out DIR to choose another location)" } else { "" };
         anyhow::Error::new(error).context(format!("failed to create {what}{elsewhere}"))
     };
     if !results.is_dir() {
         // Git ignores a folder that ignores itself.
         let made = fs::create_dir_all(results).and_then(|()| fs::write(results.join(".gitignore"), "*\n"));
-        made.map_err(|error| failed(error, &format!("the results folder {}", results.display())))?;
+        made.map_err(|error| failed(error, &format!("the results directory {}", results.display())))?;
     }
     for attempt in 1..10_000 {
         let path = results.join(if attempt == 1 { name.to_owned() } else { format!("{name}-{attempt}") });
@@ -143,7 +143,10 @@ fn create(results: &Path, name: &str) -> Result<PathBuf> {
             Err(error) => return Err(failed(error, &path.display().to_string())),
         }
     }
-    anyhow::bail!("failed to create a run folder: {name} and 9,998 more with that name exist in {}", results.display())
+    anyhow::bail!(
+        "failed to create a run directory: {name} and 9,998 more with that name already exist in {}",
+        results.display()
+    )
 }
 
 /// The name of a run that begins now.

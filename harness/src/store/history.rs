@@ -334,7 +334,7 @@ pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn
     bytes.by_ref().take(4).read_to_end(&mut head)?;
     let from_start = io::Cursor::new(head.clone()).chain(bytes);
     if let Some((name, _)) = OTHER_MAGIC.iter().find(|(_, magic)| head.starts_with(magic)) {
-        let why = format!("it is compressed by {name}; temblor only unpacks gzip and zstd");
+        let why = format!("it is compressed with {name}; temblor only supports gzip and zstd");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
     Ok(match head {
@@ -389,9 +389,9 @@ pub(crate) fn is_archive(path: &Path) -> bool {
 pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>> {
     let Some(file) = is_archive(path).then(|| open_regular(path).ok()).flatten() else { return Ok(None) };
     let folder = tempfile::Builder::new().prefix("temblor-run-").tempdir_in(parent);
-    let folder = folder.with_context(|| format!("failed to create a folder in {} to unpack into", parent.display()))?;
+    let folder = folder.with_context(|| format!("failed to create a temporary directory in {}", parent.display()))?;
     crate::store::export::unzip(io::BufReader::new(file), folder.path())
-        .map_err(|error| usage(format!("{} is not an archive of a run: {error}", path.display())))?;
+        .map_err(|error| usage(format!("{} is not a run archive: {error}", path.display())))?;
     Ok(Some(folder))
 }
 
@@ -407,8 +407,8 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
         let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
         let first = runs.filter(|run| run.is_dir()).min();
         let such = first.map_or_else(
-            || " (it kept none, because only failed runs get a folder)".to_owned(),
-            |run| format!(", such as {}; runs.jsonl in the same folder has the result of each", run.display()),
+            || " (it kept none, because only failed runs are saved)".to_owned(),
+            |run| format!(", such as {}; runs.jsonl in the same directory lists all results", run.display()),
         );
         return usage(format!("{} is a campaign; choose one of its runs{such}", path.display()));
     }
@@ -417,7 +417,7 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
         return usage(format!("{}: {why}", path.display()));
     }
     if path.is_dir() {
-        return usage(format!("{} has no history.jsonl; name a run folder, such as results/latest", path.display()));
+        return usage(format!("{} has no history.jsonl; pass a run directory, such as results/latest", path.display()));
     }
     usage(format!("{} does not exist; `temblor run` writes its history to results/latest", history.display()))
 }

@@ -55,12 +55,9 @@ impl LoadFailures {
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (kind, heading) in [
-            (
-                FailureKind::Assertion,
-                "Failed assertions of load. If one must hold under faults, add its line to the test:",
-            ),
-            (FailureKind::Error, "Other failures of load:"),
-            (FailureKind::Connection, "Broken connections of load:"),
+            (FailureKind::Assertion, "Failed assertions in load tests. To enforce one, add its line to the test:"),
+            (FailureKind::Error, "Other failures in load tests:"),
+            (FailureKind::Connection, "Connection errors in load tests:"),
         ] {
             let lines = String::from_iter(self.0.iter().filter(|of| of.kind == kind).map(LoadFailure::text));
             text.extend((!lines.is_empty()).then(|| format!("{}\n{lines}", wrap(heading, 0))));

@@ -56,10 +56,10 @@ impl Project {
         let commit =
             self.commit.as_ref().map_or("has no git commit".to_owned(), |id| format!("was at commit {id:.64}"));
         let files = match self.missing_count {
-            0 => "has its files".to_owned(),
-            count => format!("lacks {} (see {MANIFEST})", first_listed(self.missing.iter().cloned(), count)),
+            0 => "contains its files".to_owned(),
+            count => format!("is missing {} (see {MANIFEST})", first_listed(self.missing.iter().cloned(), count)),
         };
-        format!("the project of the tests {commit}; the archive {files}")
+        format!("the test project {commit}; the archive {files}")
     }
 }
 
@@ -81,7 +81,7 @@ impl Manifest {
         let paths = description.iter().chain([start]).chain(files).chain(folders).chain(programs);
         let outside = paths.into_iter().find(|path| !stays_within(path)).cloned();
         if let Some(path) = outside {
-            return Err(wrong(format!("{} leads out of {SYSTEM}/", path.display())));
+            return Err(wrong(format!("{} points outside {SYSTEM}/", path.display())));
         }
         Ok(Some(manifest))
     }

@@ -38,7 +38,7 @@ impl Stack {
         let as_called =
             || Some(super::program::searched(std::env::args_os().next()?.as_ref())).filter(|it| it.is_file());
         let program = std::env::current_exe().ok().filter(|file| file.exists()).or_else(as_called);
-        let program: PathBuf = program.context("failed to find this program's own file")?;
+        let program: PathBuf = program.context("failed to locate the temblor executable")?;
         let mut arguments = vec!["node".to_owned(), self.algorithm.name.to_owned()];
         let fanout = self.fanout.map(|fanout| fanout.to_string());
         let options =
@@ -62,7 +62,7 @@ impl System {
             return Err(usage(format!("--fanout is only for gossip, not for {}", algorithm.name)));
         }
         if args.http && algorithm.name != "rpc" {
-            let why = "only rpc makes calls with replies, which HTTP needs";
+            let why = "HTTP needs request-reply calls, which only rpc makes";
             return Err(usage(format!("--http is only for rpc, not for {}: {why}", algorithm.name)));
         }
         // The default layer is left out, so that a plan does not depend on whether the command line has it.
@@ -71,8 +71,8 @@ impl System {
         let fanout = args.fanout.filter(|fanout| *fanout != Settings::default().fanout);
         let (http, bug) = (args.http, bug.map(str::to_owned));
         let promise = |(property, condition): &(&str, &str)| {
-            let condition =
-                serde_json::from_value((*condition).into()).context("a condition of the table is unknown")?;
+            let condition = serde_json::from_value((*condition).into())
+                .context("the algorithm table contains an unknown condition")?;
             Ok(((*property).to_owned(), condition))
         };
         let promises = algorithm.promises.iter().map(promise).collect::<Result<_>>()?;
@@ -143,7 +143,7 @@ fn check_bugs(algorithm: &Algorithm, names: &str) -> Result<()> {
     names.split(',').try_for_each(|name| check_bug(algorithm, name))?;
     match PlantedBugs::named(names) {
         Some(_) => Ok(()),
-        None => Err(usage(format!("{names}: at most {} bugs are planted at once", PlantedBugs::MOST))),
+        None => Err(usage(format!("{names}: you can plant at most {} bugs at once", PlantedBugs::MOST))),
     }
 }
 
@@ -154,7 +154,7 @@ fn check_bug(algorithm: &Algorithm, bug: &str) -> Result<()> {
     match bugs::find(bug) {
         Some(entry) if entry.algorithm == algorithm.name => Ok(()),
         Some(entry) => Err(usage(format!(
-            "{bug} is a bug of {}, not of {}; {} has {}",
+            "{bug} is a bug in {}, not in {}; {} has {}",
             entry.algorithm,
             algorithm.name,
             algorithm.name,

@@ -325,7 +325,7 @@ impl System {
 /// What to say of a system that is not known: the name that was probably meant, or else all names.
 fn stranger(name: &str, unknown: &str) -> String {
     if lectures::find(name).is_some() {
-        return format!("{name} is a scene of the lectures: `temblor lectures {name}`");
+        return format!("{name} is a lecture scene; run `temblor lectures {name}`");
     }
     let own = format!("{name}-test/{name}.toml");
     if Path::new(&own).exists() {
@@ -337,7 +337,7 @@ fn stranger(name: &str, unknown: &str) -> String {
     match meant.as_str() {
         "" if is_known => unknown.to_owned(),
         "" => format!(
-            "unknown system {name}; the real ones are {}. `temblor list algorithms` has the others",
+            "unknown system {name}; the real ones are {}. For the others, see `temblor list algorithms`",
             names_of_real()
         ),
         meant => format!("unknown system {name}{meant}"),

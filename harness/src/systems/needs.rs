@@ -52,7 +52,7 @@ impl System {
         let tests = || self.real().and_then(|real| real.tests(plan.seed).ok());
         if plan.surroundings.from_first_start && tests().is_some_and(has_tests_before) {
             return Err(usage(
-                "the plan has faults during the first start, so no test could run before them".to_owned(),
+                "the plan injects faults during the first start, so no test can run before the faults".to_owned(),
             ));
         }
         let named = |is_meant: fn(&Kind) -> bool| {
@@ -62,12 +62,12 @@ impl System {
             self.disk(plan, executor).map(|_| named(Kind::needs_disk).or(named(Kind::is_of_disk)).unwrap_or("--disk"));
         let of_clock = named(Kind::is_of_clock);
         if executor != Executor::Processes {
-            let refusal = |name| usage(format!("{name} needs real machines: it runs with --executor processes only"));
+            let refusal = |name| usage(format!("{name} needs real machines, so it requires --executor processes"));
             return of_disk.or(of_clock).or(named(Kind::needs_packets)).map_or(Ok(()), |name| Err(refusal(name)));
         }
         let obstacle = of_disk.and_then(|name| Some((name, obstacle("disk")?)));
         match obstacle.or_else(|| Some((of_clock?, self::obstacle("clock")?))) {
-            Some((name, why)) => Err(usage(format!("{name} is impossible here: {why}"))),
+            Some((name, why)) => Err(usage(format!("{name} is not available here: {why}"))),
             None => Ok(()),
         }
     }
@@ -82,7 +82,7 @@ pub(crate) fn leave_out_impossible(setting: &mut Setting) {
         let claimed: Vec<&str> = claimed.map(|fault| fault.name).collect();
         if let Some(why) = (!claimed.is_empty()).then(|| obstacle(classes[0])).flatten() {
             setting.features.unavailable.extend(classes.iter().map(|class| (*class).to_owned()));
-            notes.push(format!("`all` leaves out {}: {why}", and_listed(claimed.into_iter())));
+            notes.push(format!("`all` skips {}: {why}", and_listed(claimed.into_iter())));
         }
     }
     if !notes.is_empty() {
@@ -106,7 +106,7 @@ fn obstacle(class: &str) -> Option<String> {
         _ if !is_temblor() => None,
         "clock" => clock::examine().err(),
         _ => served::examine().err().map(|why| match why.starts_with("/dev/fuse") {
-            true => format!("{why}, and a host: {}", served::REMEDY),
+            true => format!("{why}; on a host, run: {}", served::REMEDY),
             false => why,
         }),
     }

@@ -96,7 +96,7 @@ impl System {
     /// The same with a script in place of its workload and its tests. It still promises what judges the ops that a script records.
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Result<Self> {
         let Some(real) = self.real() else {
-            return Err(usage(format!("{} is no real system; `temblor list systems` has those", self.name)));
+            return Err(usage(format!("{} is not a real system; see `temblor list systems`", self.name)));
         };
         Self::described(self.name, self.over.clone(), Arc::new(real.with_script(script, test)), workloads::TESTS)
     }
@@ -219,7 +219,7 @@ impl System {
             (None, _) | (_, Executor::Processes) => Ok(()),
             (Some(_), _) => {
                 let what = format!("{} is a real system, which needs real time", self.name());
-                Err(usage(format!("{what}: it runs with --executor processes only")))
+                Err(usage(format!("{what}: use --executor processes")))
             }
         }
     }
@@ -229,7 +229,7 @@ impl System {
 pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probes: Probes) -> Result<Launch> {
     let real = match foreign {
         Some(NodeCommand { args, env, .. }) if !args.is_empty() || !env.is_empty() => {
-            let why = "its description has the arguments and the environment";
+            let why = "its description sets the arguments and the environment";
             return Err(usage(format!("{name} is a real system: {why}, so --bin only chooses the program")));
         }
         Some(command) => {
@@ -241,7 +241,8 @@ pub fn launch(name: &str, real: &Arc<Real>, foreign: Option<&NodeCommand>, probe
     let description = &real.description;
     if description.adapters().next().is_none() && !description.has_tests() && description.texts().is_empty() {
         return Err(usage(format!(
-            "{name} has nothing to judge: the description needs an [adapter], a [[test]], or a text such as `leader` or `deliver`"
+            "{name} has nothing to check: the description needs an [adapter], a [[test]], or a log pattern such as \
+             `leader` or `deliver`"
         )));
     }
     real.check_images()?;
@@ -278,12 +279,13 @@ pub(super) fn chosen_files(
     let mut files = Vec::new();
     for (name, path) in named.into_iter().filter(|(_, value)| !real.takes_as_image(value)) {
         let file = absolute(searched(&path)).ok().filter(|file| file.is_file());
-        let hint = if real.description.has_images() { "; an image needs its tag, as in store:latest" } else { "" };
+        let hint =
+            if real.description.has_images() { "; for an image, include the tag, as in store:latest" } else { "" };
         let file = file
             .ok_or_else(|| usage(format!("the program {} does not exist, or is not a file{hint}", path.display())))?;
         let name = name.unwrap_or_else(|| file.file_name().unwrap_or_default().to_string_lossy().into_owned());
         if files.iter().any(|(earlier, _)| *earlier == name) {
-            return Err(usage(format!("{option} names two files for {name}; a run uses only one")));
+            return Err(usage(format!("{option} specifies two files for {name}; a run can use only one")));
         }
         // A search in PATH would pass over it, and find the installed one.
         if real.description.programs.contains(&name) {

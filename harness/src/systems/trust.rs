@@ -59,8 +59,8 @@ pub fn admit<'a>(launches: impl IntoIterator<Item = &'a Launch>, file: &Path, co
     }
     let commands: String = new.keys().map(|command| format!("   | {command}\n")).collect();
     Err(usage(format!(
-        "{} wants to start programs that you have never started in this folder:\n{commands}They can do whatever you can do. If \
-         you trust the author of this file, add --trust.",
+        "{} wants to start programs that you have never started in this directory:\n{commands}They will run with \
+         your permissions. If you trust the author of this file, add --trust.",
         file.display()
     )))
 }

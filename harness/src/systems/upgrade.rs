@@ -40,7 +40,7 @@ impl System {
     fn check_old_version(&self, command: &NodeCommand) -> Result<()> {
         match (self.real(), command.old_version()) {
             (None, None) => Err(usage(format!(
-                "temblor's own nodes of {} have only one version; name your old program with --bin",
+                "temblor's built-in {} nodes have only one version; pass your old program with --bin",
                 self.name
             ))),
             _ => Ok(()),
@@ -65,7 +65,7 @@ impl System {
         let Some(command) = command.filter(|command| command.upgrade_to.is_some()) else { return Ok(chosen.to_vec()) };
         self.check_restarts()?;
         if let Some(action) = self.setting(Vec::new()).features.actions.iter().find(|it| names_upgrade(&it.name)) {
-            return Err(usage(format!("the action {} hides the fault that upgrades need; rename it", action.name)));
+            return Err(usage(format!("the action {} shadows the fault that upgrades need; rename it", action.name)));
         }
         let mut faults = if chosen.is_empty() { self.nemesis() } else { chosen.to_vec() };
         let named: Vec<String> = faults.extract_if(.., |name| names_upgrade(name)).collect();
@@ -105,7 +105,7 @@ impl System {
         let remedy = match (self.real(), self.restarting_layer()) {
             (Some(_), _) => "set model.crashes = \"recover\" if a node can restart with its data".to_owned(),
             (None, Some(layer)) => format!("add --over {layer} if your nodes recover from $TEMBLOR_DATA_DIR"),
-            (None, None) => "choose one of `temblor list algorithms` whose nodes recover".to_owned(),
+            (None, None) => "choose an algorithm whose nodes recover (see `temblor list algorithms`)".to_owned(),
         };
         Err(usage(format!("an upgrade restarts every node, which the model of {} rules out; {remedy}", self.name())))
     }
@@ -183,7 +183,7 @@ pub(crate) fn names_upgrade(name: &str) -> bool {
 /// Checks that an executor can run the upgrade of `command`, if it has one.
 pub(crate) fn check_executor(command: Option<&NodeCommand>, executor: Executor) -> Result<()> {
     match command.is_some_and(|command| command.upgrade_to.is_some()) && executor != Executor::Processes {
-        true => Err(usage(format!("an upgrade runs with --executor processes only, not in {}", executor.name()))),
+        true => Err(usage(format!("an upgrade requires --executor processes, not {}", executor.name()))),
         false => Ok(()),
     }
 }
@@ -191,7 +191,7 @@ pub(crate) fn check_executor(command: Option<&NodeCommand>, executor: Executor) 
 /// Checks that there is a new version if a plan needs one.
 pub(crate) fn check_new_version(plan: &Plan, launch: &Launch) -> Result<()> {
     match upgrades(plan) && launch.upgrade.is_none() {
-        true => Err(usage("the plan upgrades nodes; name the new program with --upgrade-to".to_owned())),
+        true => Err(usage("the plan upgrades nodes; pass the new program with --upgrade-to".to_owned())),
         false => Ok(()),
     }
 }
@@ -202,7 +202,7 @@ pub(crate) fn require_upgrade(plan: &mut Plan, path: &Path, command: Option<&Nod
         return Ok(());
     }
     if !upgrades(plan) {
-        let why = "so the new program would not run; `temblor plan --upgrade-to` draws a plan with one";
+        let why = "so the new program would not run; `temblor plan --upgrade-to` generates a plan with one";
         return Err(usage(format!("{} has no upgrade, {why}", path.display())));
     }
     if !plan.requested.iter().any(|name| names_upgrade(name)) {

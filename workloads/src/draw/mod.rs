@@ -289,12 +289,12 @@ fn check_size(setting: &Setting, wishes: &Wishes) -> Result<(), DrawError> {
         return Err(DrawError("a plan needs at least one node".to_owned()));
     }
     if wishes.length_us > TIME_MAX_US {
-        return Err(DrawError("a run lasts at most a year".to_owned()));
+        return Err(DrawError("a run can last at most a year".to_owned()));
     }
     let count = steady(wishes);
     if count > OPERATIONS_MAX {
-        let what = format!("{count} broadcasts are more than the {OPERATIONS_MAX} that a plan holds");
-        return Err(DrawError(format!("{what}; ask for a lower rate or a shorter run")));
+        let what = format!("{count} broadcasts exceed the limit of {OPERATIONS_MAX} per plan");
+        return Err(DrawError(format!("{what}; use a lower rate or a shorter run")));
     }
     Ok(())
 }

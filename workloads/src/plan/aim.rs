@@ -72,7 +72,7 @@ impl<'de> Visitor<'de> for AimVisitor {
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Aim, M::Error> {
         let Detailed { role, file, ports, at } = Detailed::deserialize(MapAccessDeserializer::new(map))?;
         if ports.as_ref().is_some_and(|ports| ports.is_empty() || ports.contains(&0)) {
-            return Err(de::Error::custom("`ports` needs at least one port, and each is from 1 to 65535"));
+            return Err(de::Error::custom("`ports` needs at least one port, and each must be from 1 to 65535"));
         }
         Ok(Aim { file, ports: ports.unwrap_or_default(), at, ..role.into() })
     }

@@ -183,15 +183,15 @@ impl TryFrom<OperationText> for Operation {
         let found = text.asks().next();
         let Some((ask, number)) = found else {
             let names: Vec<String> = Ask::ALL.iter().map(|ask| format!("`{}`", ask.name())).collect();
-            return Err(format!("missing the request: one of {}", names.join(", ")));
+            return Err(format!("missing the request: expected one of {}", names.join(", ")));
         };
         if let Some((other, _)) = text.asks().nth(1) {
             let (one, other) = (ask.name(), other.name());
-            return Err(format!("an operation has one request, but this one has `{one}` and `{other}`"));
+            return Err(format!("an operation can have only one request, but this one has `{one}` and `{other}`"));
         }
         match (ask.is_keyed(), text.key) {
-            (true, None) => return Err(format!("missing field `key`: `{}` needs to know which object", ask.name())),
-            (false, Some(_)) => return Err(format!("`{}` has no `key`", ask.name())),
+            (true, None) => return Err(format!("missing field `key`, which `{}` requires", ask.name())),
+            (false, Some(_)) => return Err(format!("`{}` does not take a `key`", ask.name())),
             _ => {}
         }
         Ok(Self { when: text.when, node: text.node, ask, number, key: text.key.unwrap_or_default() })
@@ -238,7 +238,7 @@ mod tests {
         let of = |rest: &str| why(&format!(r#"{{"when":{{"at_us":1}},"node":"n1"{rest}}}"#));
         assert!(of("").starts_with("missing the request"));
         assert!(of(r#","write":1"#).starts_with("missing field `key`"));
-        assert!(of(r#","add":1,"key":2"#).starts_with("`add` has no `key`"));
+        assert!(of(r#","add":1,"key":2"#).starts_with("`add` does not take a `key`"));
         assert!(of(r#","add":1,"echo":2"#).contains("`echo` and `add`"));
     }
 }

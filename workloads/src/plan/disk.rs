@@ -128,7 +128,7 @@ impl IoPoint {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.nth == 0 || self.nth_file == Some(0) {
-            return Err("counts begin at 1".to_owned());
+            return Err("counts start at 1".to_owned());
         }
         check_pattern(self.file.as_deref())
     }
@@ -144,9 +144,9 @@ impl Plan {
 pub(crate) fn check_pattern(pattern: Option<&str>) -> Result<(), String> {
     match pattern {
         Some(pattern) if pattern.is_empty() || pattern.starts_with('/') => Err(format!(
-            "no file matches {pattern:?}; write a name or a path within the data directory, like \"*.wal\""
+            "{pattern:?} can't match any file; use a name or a path inside the data directory, like \"*.wal\""
         )),
-        Some(pattern) if pattern.len() > 1_000 => Err("a pattern for files has at most 1000 bytes".to_owned()),
+        Some(pattern) if pattern.len() > 1_000 => Err("a file pattern can be at most 1000 bytes long".to_owned()),
         _ => Ok(()),
     }
 }

@@ -25,16 +25,18 @@ impl Kind {
             Kind::Stutter { stopped_us, running_us, .. } => {
                 check_turns([("stopped_us", *stopped_us), ("running_us", *running_us)])
             }
-            Kind::DiskSlow { delay_us: 0, .. } => Err("with a delay of 0 the disk is not slow".to_owned()),
+            Kind::DiskSlow { delay_us: 0, .. } => Err("a delay of 0 has no effect".to_owned()),
             Kind::DiskSlow { delay_us: time_us, .. } | Kind::PowerFailure { wait_us: time_us, .. } => {
                 check_time(*time_us)
             }
             Kind::FsyncError { count: Some(0), .. } | Kind::ReadError { count: Some(0), .. } => {
-                Err("count is 0; leave it out if all calls are to fail".to_owned())
+                Err("count is 0; omit it to make all calls fail".to_owned())
             }
             Kind::FsyncError { file, .. } | Kind::ReadError { file, .. } => check_pattern(file.as_deref()),
             Kind::CrashAtIo { at, .. } => at.check(),
-            Kind::StallAtIo { stall_us: 0, .. } => Err("stall_us is 0; use crash-at-io for a crash alone".to_owned()),
+            Kind::StallAtIo { stall_us: 0, .. } => {
+                Err("stall_us is 0; use crash-at-io to crash without a stall".to_owned())
+            }
             Kind::StallAtIo { at, stall_us, .. } => at.check().and(check_time(*stall_us)),
             Kind::ClockJump { offset_us, .. } => check_offset(*offset_us),
             Kind::ClockDrift { rate_ppm, .. } if *rate_ppm == 0 || !DRIFT_PPM.contains(rate_ppm) => {
@@ -97,18 +99,14 @@ fn check_chance(chance_ppm: u32) -> Result<(), String> {
 }
 
 fn check_offset(offset_us: i64) -> Result<(), String> {
-    if offset_us == 0 {
-        Err("with an offset of 0 the clock is right".to_owned())
-    } else {
-        check_time(offset_us.unsigned_abs())
-    }
+    if offset_us == 0 { Err("an offset of 0 has no effect".to_owned()) } else { check_time(offset_us.unsigned_abs()) }
 }
 
 /// Checks that each of the alternating states lasts some time.
 fn check_turns<const N: usize>(states: [(&str, u64); N]) -> Result<(), String> {
     for (name, lasts_us) in states {
         if lasts_us == 0 {
-            return Err(format!("{name} is 0, but each turn must last some time"));
+            return Err(format!("{name} must be greater than 0"));
         }
         check_time(lasts_us)?;
     }

@@ -51,13 +51,16 @@ impl RequestTemplate {
     pub fn check(&self) -> Result<(), String> {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
         if !(1..=64).contains(&self.name.len()) || !self.name.chars().all(is_plain) {
-            return Err(format!("{:?} can't be a request's type; use at most 64 letters, digits, - and _", self.name));
+            return Err(format!(
+                "{:?} is not a valid request type; use at most 64 letters, digits, - and _",
+                self.name
+            ));
         }
         if ["init", "topology", "error"].contains(&&*self.name) {
-            return Err(format!("the protocol uses the type {}; choose another one", self.name));
+            return Err(format!("the type {} is reserved by the protocol; choose another one", self.name));
         }
         if Value::Object(self.fields.clone()).to_string().len() > SIZE_MAX {
-            return Err(format!("the request {} has more than {SIZE_MAX} bytes", self.name));
+            return Err(format!("the request {} is larger than {SIZE_MAX} bytes", self.name));
         }
         let checked = Self::check_names(&self.fields).and(self.fields.values().try_for_each(|value| check(value, 0)));
         checked.map_err(|what| format!("the request {} {what}", self.name))
@@ -66,7 +69,7 @@ impl RequestTemplate {
     /// Checks the names of a request's fields.
     pub(crate) fn check_names(fields: &Map<String, Value>) -> Result<(), String> {
         match RESERVED.iter().find(|name| fields.contains_key(**name)) {
-            Some(name) => Err(format!("has a field `{name}`, which temblor uses itself; rename it")),
+            Some(name) => Err(format!("has a field `{name}`, which is reserved; rename it")),
             None => Ok(()),
         }
     }
@@ -115,14 +118,14 @@ fn range(text: &str) -> Option<RangeInclusive<i64>> {
 
 fn check(value: &Value, depth: usize) -> Result<(), String> {
     match value {
-        _ if depth > DEPTH_MAX => Err(format!("is nested more than {DEPTH_MAX} deep")),
+        _ if depth > DEPTH_MAX => Err(format!("is nested more than {DEPTH_MAX} levels deep")),
         Value::String(text) if range(text).is_some_and(|range| range.is_empty()) => {
             Err(format!("has the empty range {text:?}; put the smaller number first"))
         }
         Value::Array(items) => items.iter().try_for_each(|item| check(item, depth + 1)),
         Value::Object(fields) => match fields.get(CHOICE) {
             Some(Value::Array(choices)) if fields.len() == 1 && !choices.is_empty() => Ok(()),
-            Some(_) => Err(format!("needs a list of values in `{CHOICE}`, and no other key beside it")),
+            Some(_) => Err(format!("needs a list of values in `{CHOICE}`, and no other key next to it")),
             None => fields.values().try_for_each(|field| check(field, depth + 1)),
         },
         _ => Ok(()),

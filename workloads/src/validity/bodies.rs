@@ -17,7 +17,7 @@ pub(super) fn check(plan: &Plan) -> Result<(), Flaw> {
     for (at, operation) in plan.operations.iter().enumerate() {
         let body = plan.bodies.get(&operation.number);
         let checked = match workload.bodies.filter(|_| operation.ask.principal() == workload.asks) {
-            _ if body.is_some_and(|body| size(body) > SIZE_MAX) => Err(format!("has more than {SIZE_MAX} bytes")),
+            _ if body.is_some_and(|body| size(body) > SIZE_MAX) => Err(format!("is larger than {SIZE_MAX} bytes")),
             Some(bodies) => (bodies.check)(plan, operation.ask, body),
             None if operation.ask == Ask::Renew => body.map_or(Ok(()), check_renewals),
             None if body.is_some() => Err("has no body".to_owned()),

@@ -33,9 +33,8 @@ pub(super) fn check(plan: &Plan, setting: &Setting, position: usize) -> Result<(
             damaged.extend(fault.fault.damages().then_some(victim));
         }
         if fault.fault.damages() && plan.faults.iter().any(|fault| fault.fault.changes_members()) {
-            return Err(
-                Place::Fault(at).flaw("damaged files and changes of the members could take the data of a majority")
-            );
+            return Err(Place::Fault(at)
+                .flaw("combining file damage with membership changes could destroy the data on a majority of nodes"));
         }
         if damaged.len() > setting.damaged_max() {
             let (count, most) = (damaged.len(), setting.damaged_max());

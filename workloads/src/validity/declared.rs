@@ -8,7 +8,7 @@ use crate::setting::Setting;
 /// Checks every entry.
 pub(super) fn check(plan: &Plan, setting: &Setting) -> Result<(), Flaw> {
     if plan.surroundings.from_first_start && !setting.is_real() {
-        let what = format!("from_first_start needs a real system, and {} is none", setting.algorithm);
+        let what = format!("from_first_start needs a real system, and {} is not one", setting.algorithm);
         return Err(Place::Whole("surroundings").flaw(what));
     }
     if plan.surroundings.closed_loop && (!setting.is_real() || !plan.scenes.is_empty()) {
@@ -36,9 +36,9 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
     if ["log:", "disk:", "packets:"].iter().any(|kind| event.starts_with(kind)) {
         let forms = "write log:TEXT, packets:N, or disk:CALL FILE with write, sync, rename, unlink, create, mkdir, truncate, allocate, link, symlink, mknod, chmod or punch";
         return match Behaviour::parse(event) {
-            None => Err(format!("{event:?} is no event; {forms}")),
+            None => Err(format!("{event:?} is not an event; {forms}")),
             Some(_) if setting.is_real() => Ok(()),
-            Some(_) => Err(format!("only a real system shows {event}, and {} is none", setting.algorithm)),
+            Some(_) => Err(format!("the event {event} needs a real system, and {} is not one", setting.algorithm)),
         };
     }
     let known = || EVENTS.into_iter().chain(setting.features.events.iter().map(String::as_str));
@@ -51,7 +51,7 @@ fn check_event(when: &When, plan: &Plan, setting: &Setting) -> Result<(), String
 fn check_fault(kind: &Kind, setting: &Setting) -> Result<(), String> {
     match kind.remote_call().map(|call| call.hold) {
         Some(_) if !setting.is_real() => {
-            return Err(format!("call needs a real system, and {} is none", setting.algorithm));
+            return Err(format!("call needs a real system, and {} is not one", setting.algorithm));
         }
         Some(Some(Hold::Action(name))) => {
             return check_fault(&Kind::Action { name, node: String::new(), peer: None }, setting);

@@ -53,11 +53,13 @@ fn check_aim(fault: &Fault, aim: &Aim, setting: &Setting) -> Result<(), String> 
     let (role, peer) = (setting.role(&aim.role)?, aim.peer.as_ref().map(|peer| setting.role(peer)).transpose()?);
     if let Some(node) = kind.victims().into_iter().chain(kind.target()).find(|node| *node != LEADER && !has(role, node))
     {
-        return Err(format!("the fault is on {aim}, but {node} has another role"));
+        return Err(format!("the fault targets {aim}, but {node} has a different role"));
     }
     let joins = |from: &str, to: &str| has(role, from) && peer.is_none_or(|peer| has(peer, to));
     match kind.links().iter().find(|(from, to)| !joins(from, to) && !joins(to, from)) {
-        Some((from, to)) => Err(format!("the fault is on {aim}, but the link from {from} to {to} is not")),
+        Some((from, to)) => {
+            Err(format!("the fault targets {aim}, which does not include the link from {from} to {to}"))
+        }
         None => Ok(()),
     }
 }
@@ -70,14 +72,14 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
     match (&aim.file, aim.ports.as_slice()) {
         (None, []) => Ok(()),
         _ if !setting.is_real() => {
-            Err(format!("a file or ports need a real system, and {} is none", setting.algorithm))
+            Err(format!("targeting a file or ports needs a real system, and {} is not one", setting.algorithm))
         }
         (Some(_), _) if !kind.has(AT_FILE) => {
-            Err(format!("{name} can't be aimed at a file; torn-write, truncate-tail and bitflip can"))
+            Err(format!("{name} can't target a file; torn-write, truncate-tail and bitflip can"))
         }
-        (Some(_), _) if !kind.damages() => Err(format!("{name} names its file itself, not under `on`")),
+        (Some(_), _) if !kind.damages() => Err(format!("{name} takes its file in its own parameters, not under `on`")),
         (_, [_, ..]) if !kind.has(ON_LINKS) || matches!(kind, Kind::Bites { .. }) => {
-            Err(format!("{name} can't be limited to ports; faults of links can"))
+            Err(format!("{name} can't be limited to ports; only network faults other than bites can"))
         }
         _ => Ok(()),
     }
@@ -88,14 +90,16 @@ fn check_details(kind: &Kind, aim: &Aim, setting: &Setting) -> Result<(), String
 fn check_call(kind: &Kind, at: &IoPoint) -> Result<(), String> {
     at.check()?;
     match kind {
-        _ if at.after => Err("a call that fails has no effect, so `after` makes no sense under `on`".to_owned()),
+        _ if at.after => Err("`after` is not allowed under `on`, because a failed call has no effect".to_owned()),
         Kind::DiskFull { free_bytes: 0, .. } => match at.call {
             Call::Write | Call::Create | Call::Mkdir | Call::Allocate => Ok(()),
-            call => Err(format!("a {} needs no room; a write, create, mkdir or allocate does", call.name())),
+            call => Err(format!("{} needs no disk space; use write, create, mkdir or allocate", call.name())),
         },
         Kind::FsyncError { count: None, file: None, .. } => Ok(()),
-        _ => Err("only disk-full and fsync-error can be aimed at a call, and then they name nothing but their node"
-            .to_owned()),
+        _ => {
+            Err("only disk-full and fsync-error can target a call, and then `node` must be their only parameter"
+                .to_owned())
+        }
     }
 }
 
@@ -108,7 +112,7 @@ fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Strin
     let kills = kind.remote_call().is_some_and(|call| call.caller == Response::Kill) && !plan.beyond_model;
     if let Some((caller, _)) = kind.links().iter().filter(|_| kills).find(stays_up) {
         return Err(format!(
-            "the model does not let {caller} crash and come back; change `faulty`, or set beyond_model"
+            "the model does not allow {caller} to crash and restart; change `faulty`, or set beyond_model"
         ));
     }
     let by_aim = || roles.iter().find(|role| fault.on.as_ref().is_some_and(|aim| aim.role == role.name));
@@ -116,13 +120,13 @@ fn check_role(plan: &Plan, fault: &Fault, setting: &Setting) -> Result<(), Strin
     let role = by_node.or_else(by_aim).or(roles.first());
     match (kind, role) {
         (Kind::Action { name, .. }, Some(role)) if !role.actions.contains(name) => {
-            Err(format!("{name} is no action of the role {}", role.name))
+            Err(format!("{name} is not an action of the role {}", role.name))
         }
         (kind, role) if kind.changes_members() && role.is_none_or(|role| role.min_members.is_none()) => {
             Err(format!("{} needs [membership] in the description, for the role of its node", name_of(kind)))
         }
         (kind, _) if kind.changes_members() && !plan.faulty.is_empty() => {
-            Err("a change of the members needs the others, so no node may stay faulty".to_owned())
+            Err("membership changes need the other nodes, so no node may stay faulty".to_owned())
         }
         (Kind::Join { node }, Some(role)) => {
             let (spares, least) = (plan.spares(), role.min_members.unwrap_or(0));

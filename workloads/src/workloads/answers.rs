@@ -28,7 +28,7 @@ pub(super) const PAYMENTS: Workload = Workload {
 
 pub(super) const ECHOES: Workload = Workload {
     name: "echo",
-    what: "clients ask random nodes to echo a text, at a steady rate",
+    what: "clients ask random nodes to echo a string, at a steady rate",
     asks: Ask::Echo,
     algorithm: "echo",
     requests: &[&ECHO],

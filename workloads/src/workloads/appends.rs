@@ -14,7 +14,7 @@ const READS: u32 = 8;
 
 pub(super) const APPENDS: Workload = Workload {
     name: "appends",
-    what: "a few clients append numbers to a store that may be slow, and list them now and then and at the end",
+    what: "a few clients append numbers to a store that may be slow, and list them occasionally and at the end",
     asks: Ask::Own,
     requests: &[&ADD, &READ],
     finals: Finals::Content(Asked::Content),

@@ -31,7 +31,7 @@ pub(super) const BALANCES: RequestType = RequestType {
 
 pub(super) const BANK: Workload = Workload {
     name: "bank",
-    what: "several clients at a time transfer money between eight accounts, and read all balances",
+    what: "concurrent clients transfer money between eight accounts, and read all balances",
     asks: Ask::Transfer,
     algorithm: "bank",
     requests: &[&TRANSFER, &BALANCES],

@@ -37,7 +37,7 @@ pub(super) const BURST: Workload = Workload {
 
 pub(super) const CHAT: Workload = Workload {
     name: "chat",
-    what: "nodes reply to messages with new broadcasts: several causal chains at the same time",
+    what: "nodes reply to messages with new broadcasts, forming several concurrent causal chains",
     options: "--chain-depth",
     algorithm: "",
     properties: &[],

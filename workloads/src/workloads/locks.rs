@@ -19,7 +19,7 @@ pub(super) const STORE: RequestType = request!("store", "no-lost-update");
 
 pub(super) const LOCK: Workload = Workload {
     name: "lock",
-    what: "several clients at a time request the same lock, hold it briefly, and release it",
+    what: "concurrent clients request the same lock, hold it briefly, and release it",
     asks: Ask::Acquire,
     algorithm: "lock",
     requests: &[&ACQUIRE, &RELEASE, &RENEW, &LOAD, &STORE],

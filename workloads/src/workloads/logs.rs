@@ -32,7 +32,7 @@ pub(super) const COMMITTED: RequestType = RequestType {
 
 pub(super) const KAFKA: Workload = Workload {
     name: "kafka",
-    what: "clients append messages to logs, and poll the logs from their own positions on",
+    what: "clients append messages to logs, and poll the logs from their own offsets",
     asks: Ask::Send,
     algorithm: "kafka",
     requests: &[&SEND, &POLL, &COMMIT, &COMMITTED],

@@ -19,7 +19,7 @@ pub(super) const DEQUEUE: RequestType =
 
 pub(super) const QUEUE: Workload = Workload {
     name: "queue",
-    what: "clients enqueue numbers, and compete to dequeue them; in the end they drain the queue",
+    what: "clients enqueue numbers, compete to dequeue them, and drain the queue at the end",
     asks: Ask::Enqueue,
     algorithm: "queue",
     requests: &[&ENQUEUE, &DEQUEUE],

@@ -19,7 +19,7 @@ pub(super) const DELETE: RequestType = request!("delete", "linearizable");
 
 pub(super) const LIN_KV: Workload = Workload {
     name: "lin-kv",
-    what: "several clients at a time read, write, and compare-and-set the same few keys",
+    what: "concurrent clients read, write, and compare-and-set the same few keys",
     asks: Ask::Write,
     algorithm: "kv",
     requests: &[&READ, &WRITE, &CAS, &DELETE],

@@ -22,7 +22,7 @@ pub(super) const READS: &[&str] = &["reads-complete", "reads-invent-nothing", "r
 
 pub(super) const G_SET: Workload = Workload {
     name: "g-set",
-    what: "clients add elements to a set, and read it now and then and at the end",
+    what: "clients add elements to a set, and read it occasionally and at the end",
     asks: Ask::Add,
     algorithm: "g-set",
     requests: &[&ADD, &READ],
@@ -35,7 +35,7 @@ pub(super) const G_SET: Workload = Workload {
 
 pub(super) const G_COUNTER: Workload = Workload {
     name: "g-counter",
-    what: "clients increase a counter, and read it now and then and at the end",
+    what: "clients increment a counter, and read it occasionally and at the end",
     asks: Ask::Increment,
     algorithm: "g-counter",
     requests: &[&COUNT, &READ],
@@ -45,7 +45,7 @@ pub(super) const G_COUNTER: Workload = Workload {
 
 pub(super) const PN_COUNTER: Workload = Workload {
     name: "pn-counter",
-    what: "clients increase and decrease a counter, and read it now and then and at the end",
+    what: "clients increment and decrement a counter, and read it occasionally and at the end",
     asks: Ask::Change,
     algorithm: "pn-counter",
     ..G_COUNTER

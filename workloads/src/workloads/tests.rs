@@ -166,5 +166,5 @@ fn a_template_that_cannot_be_drawn_is_refused() {
     assert!(why(json!({ "type": "pay", "sum": "5..1" })).contains("empty range"));
     assert!(why(json!({ "type": "pay", "sum": { "one_of": [] } })).contains("one_of"));
     assert!(why(json!({ "type": "pay", "node": 1 })).contains("`node`"));
-    assert!(why(json!({ "type": "p\"y" })).contains("can't be"));
+    assert!(why(json!({ "type": "p\"y" })).contains("not a valid request type"));
 }

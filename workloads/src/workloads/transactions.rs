@@ -38,7 +38,7 @@ const FINAL: RequestType =
 
 pub(super) const LIST_APPEND: Workload = Workload {
     name: "txn-list-append",
-    what: "several clients at a time run transactions that read a few lists and append to them",
+    what: "concurrent clients run transactions that read a few lists and append to them",
     options: "--key-count, --max-txn-length, --max-writes-per-key",
     asks: Ask::Txn,
     algorithm: "txn-store",
@@ -57,7 +57,7 @@ pub(super) const LIST_APPEND: Workload = Workload {
 
 pub(super) const RW_REGISTER: Workload = Workload {
     name: "txn-rw-register",
-    what: "several clients at a time run transactions that read and write a few registers",
+    what: "concurrent clients run transactions that read and write a few registers",
     bodies: Some(BODIES),
     ..LIST_APPEND
 };
@@ -146,7 +146,9 @@ fn check(plan: &Plan, _: Ask, body: Option<&Value>) -> Result<(), String> {
     };
     let verb = verb(plan);
     match written(body).find(|op| op[0] != verb) {
-        Some(op) => Err(format!("has {}, but others have \"{verb}\"; a plan has lists or registers, not both", op[0])),
+        Some(op) => {
+            Err(format!("has {}, but others have \"{verb}\"; a plan can use lists or registers, not both", op[0]))
+        }
         None => Ok(()),
     }
 }

@@ -77,7 +77,7 @@ impl Model for Bank {
             }
             (Some(initial), _) => {
                 return Err(ImportError::of_settings(format!(
-                    "a bank opens with a total or with balances, not with {initial}"
+                    "a bank's initial value must be a total or balances, not {initial}"
                 )));
             }
             (None, Some((total, why))) => {

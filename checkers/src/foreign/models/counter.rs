@@ -47,7 +47,8 @@ impl Model for Counter {
 
     fn settle(&mut self, context: &Context<'_>, setup: &mut Setup) -> Result<(), ImportError> {
         if let Some(initial) = &context.settings.initial {
-            let wrong = || ImportError::of_settings(format!("a counter starts as a whole number, not as {initial}"));
+            let wrong =
+                || ImportError::of_settings(format!("a counter's initial value must be a whole number, not {initial}"));
             self.initial = whole(initial).ok_or_else(wrong)?;
         }
         setup.assume(match self.initial {

@@ -175,7 +175,7 @@ impl Model for Registers {
         ));
         let clauses = [
             (layout == Layout::Pairs, "each value is a pair of a key and its value"),
-            (self.is_versioned, "each value comes with a version, which is not judged"),
+            (self.is_versioned, "each value comes with a version, which is not checked"),
             (
                 self.skips_nil && self.initial.has_nil,
                 "a read of nil has no result, as in Knossos (change with --model register)",

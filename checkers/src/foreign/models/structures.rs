@@ -42,7 +42,8 @@ impl Structures {
             return Ok(());
         };
         let what = format!(
-            "a reply has {value}, but no request writes {}; no model has such requests (--model {model} judges them anyway)",
+            "a reply contains {value}, but no request writes {}; no model has such requests (--model {model} checks \
+             them anyway)",
             NAMES[at]
         );
         Err(ImportError::at(*line, what))

@@ -73,7 +73,7 @@ impl<'a> Berth<'a> {
             let (unset, hosts) = (real.unset(), serde_json::to_string(&real.hosts(&plan.nodes))?);
             let mut views = Vec::new();
             for other in real.description.nodes_read_by(name) {
-                let absent = || io::Error::other(format!("`volumes` names {other}, but this run has no such node"));
+                let absent = || io::Error::other(format!("`volumes` refers to {other}, but this run has no such node"));
                 let at = plan.nodes.iter().position(|its| its == other).ok_or_else(absent)?;
                 views.extend(disks.of(at).map(|disk| (other.to_owned(), disk)));
             }

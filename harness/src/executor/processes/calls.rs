@@ -22,13 +22,13 @@ impl Machine<'_> {
             return Ok(());
         }
         provide_most()?;
-        network.divert(&links, records).context("failed to start the proxy for calls")
+        network.divert(&links, records).context("failed to start the call proxy")
     }
 
     pub(super) fn order_call(&mut self, id: u32, order: CallOrder) {
         if !matches!(&self.network, Network::Packets(network) if provide_most().is_ok() && network.order_call(id, order).is_ok())
         {
-            self.apply(Input::Call(CallNotice::Ended { id, hit: Err("the proxy for calls failed to start") }));
+            self.apply(Input::Call(CallNotice::Ended { id, hit: Err("the call proxy failed to start") }));
         }
     }
 

@@ -20,9 +20,9 @@ const LEAST: u64 = 32;
 /// How many are needed and how many are allowed, if these are fewer. Nothing has been opened then.
 pub fn provide(nodes: usize, runs: usize) -> Result<()> {
     let needed = needed(nodes as u64) * runs as u64;
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the limit of open files")?;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
     if needed > hard {
-        let at_once = if runs > 1 { format!(" in {runs} runs at once") } else { String::new() };
+        let at_once = if runs > 1 { format!(" in {runs} parallel runs") } else { String::new() };
         bail!(
             "{nodes} nodes{at_once} need {needed} open files, but the limit is {hard}, enough for {}; \
              root can raise it: ulimit -n {needed}",
@@ -39,7 +39,7 @@ pub fn provide(nodes: usize, runs: usize) -> Result<()> {
 pub(super) fn provide_most() -> Result<()> {
     let raised =
         getrlimit(Resource::RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(Resource::RLIMIT_NOFILE, hard, hard));
-    raised.context("failed to raise the limit of open files")
+    raised.context("failed to raise the open file limit")
 }
 
 /// Ensures that there are enough descriptors for every command, even without nodes; otherwise the runtime would panic.
@@ -47,9 +47,9 @@ pub(super) fn provide_most() -> Result<()> {
 /// # Errors
 /// There are fewer.
 pub fn provide_least() -> Result<()> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the limit of open files")?;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("failed to read the open file limit")?;
     if hard < LEAST {
-        bail!("the limit of open files is {hard}, but temblor needs {LEAST}; root can raise it: ulimit -n {LEAST}");
+        bail!("the open file limit is {hard}, but temblor needs {LEAST}; root can raise it: ulimit -n {LEAST}");
     }
     if soft < LEAST {
         provide_most()?;

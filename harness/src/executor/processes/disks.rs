@@ -132,7 +132,7 @@ impl Machine<'_> {
     pub(super) fn keep_files(&self) -> Vec<String> {
         let each = self.setup.plan.nodes.iter().zip(&self.disks.all).filter_map(|(name, disk)| {
             let error = disk.export(&self.setup.folder.data(name)).err()?;
-            Some(format!("failed to keep all files of {name}: {error}"))
+            Some(format!("failed to save all of {name}'s files: {error}"))
         });
         each.collect()
     }

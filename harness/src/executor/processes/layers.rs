@@ -42,8 +42,8 @@ impl Machine<'_> {
         let fullest = self.layers_of(node).written().into_iter().next().filter(|of| of.bytes > on_disk)?;
         let (daemon, folder, bytes) = (fullest.daemon, fullest.folder, shown(fullest.bytes));
         Some(format!(
-            "{daemon} on {name} has written {bytes} to {folder}, where no disk fault reaches, and {} to its disk; if that is its data, \
-             add the folder to `data`",
+            "{daemon} on {name} wrote {bytes} to {folder}, which disk faults don't affect, and {} to its disk; if it \
+             keeps its data there, add the directory to `data`",
             shown(on_disk)
         ))
     }

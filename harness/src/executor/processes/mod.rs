@@ -206,7 +206,7 @@ pub(crate) async fn run_in(
         twin = twin.map(|twin| twin.with_scripts(setting.clone(), has_clocks));
         conductor = conductor.with_scripts(setting, has_clocks);
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
-        socket = Some(opened.context("failed to open the control socket (--out DIR puts it elsewhere)")?);
+        socket = Some(opened.context("failed to open the control socket (use --out DIR to choose another location)")?);
     }
     let mut machine = Machine {
         setup,
@@ -214,8 +214,8 @@ pub(crate) async fn run_in(
         conductor,
         traps: Traps::new(network.clone()),
         network,
-        disks: Disks::open(plan, script.is_some(), &sender).context("failed to make the disks")?,
-        clocks: Clocks::open(plan, has_clocks).context("failed to make the clocks")?,
+        disks: Disks::open(plan, script.is_some(), &sender).context("failed to set up the disks")?,
+        clocks: Clocks::open(plan, has_clocks).context("failed to set up the clocks")?,
         seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
         sender,
         events,

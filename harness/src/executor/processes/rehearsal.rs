@@ -61,7 +61,7 @@ async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>
     let init =
         Init { r#type: "init", msg_id: 1, node_id: NODE, node_ids: &[NODE.to_owned()], extensions: Some(extensions) };
     if !life.send(envelope::line(CONTROLLER, NODE, &init)) {
-        return Err("it does not accept a request".to_owned());
+        return Err("it did not accept a request".to_owned());
     }
     let listen = async {
         loop {
@@ -72,14 +72,14 @@ async fn answer(life: &NodeProcess, events: &mut mpsc::Receiver<ControllerEvent>
                     }
                 }
                 Some(ControllerEvent::Exited { status, .. }) => {
-                    return Err(format!("it ended with {}", status_text(status)));
+                    return Err(format!("it exited with {}", status_text(status)));
                 }
                 Some(_) => {}
                 None => return Err("failed to read its output".to_owned()),
             }
         }
     };
-    timeout(PATIENCE, listen).await.unwrap_or_else(|_| Err("it does not answer init within 10 s".to_owned()))
+    timeout(PATIENCE, listen).await.unwrap_or_else(|_| Err("it did not answer init within 10 s".to_owned()))
 }
 
 /// The reply to request 1 in a line, if any.
@@ -87,7 +87,7 @@ fn reply(line: &[u8]) -> Option<Result<(), String>> {
     let (_, body) = envelope::read(line).ok()?;
     (body.in_reply_to == Some(1)).then(|| match body.kind.as_ref() {
         "init_ok" => Ok(()),
-        kind => Err(format!("it answers init with {kind}")),
+        kind => Err(format!("it answered init with {kind}")),
     })
 }
 

@@ -19,7 +19,10 @@ impl Machine<'_> {
         let (written, replayed) =
             (std::fs::read(self.setup.folder.file("history.jsonl"))?, twin.into_parts().0.finish()?);
         if let Some(difference) = Difference::first(&written, &replayed) {
-            bail!("the recorded inputs give a different history, from line {} on\n{difference}", difference.line);
+            bail!(
+                "the recorded inputs produce a different history, starting at line {}\n{difference}",
+                difference.line
+            );
         }
         facts["replayed_inputs"] = inputs.len().into();
         Ok(())

@@ -69,8 +69,9 @@ async fn accept(listener: UnixListener, events: mpsc::Sender<ControllerEvent>) {
         };
         while connections.try_join_next().is_some() {}
         if connections.len() >= CONNECTIONS_MAX {
-            let _ =
-                stream.write_all(&refusal(&format!("the socket takes {CONNECTIONS_MAX} connections at a time"))).await;
+            let _ = stream
+                .write_all(&refusal(&format!("the socket accepts at most {CONNECTIONS_MAX} connections at a time")))
+                .await;
             continue;
         }
         let events = events.clone();
@@ -89,7 +90,7 @@ async fn serve(connection: u64, stream: UnixStream, events: &mpsc::Sender<Contro
         let length =
             (&mut stream).take(LINE_MAX + 1).read_until(b'\n', &mut request).await.ok().filter(|length| *length > 0)?;
         if length as u64 > LINE_MAX {
-            return stream.write_all(&refusal(&format!("a request has at most {} KB", LINE_MAX >> 10))).await.ok();
+            return stream.write_all(&refusal(&format!("a request can be at most {} KB", LINE_MAX >> 10))).await.ok();
         }
         let (reply, replied) = oneshot::channel();
         events.send(ControllerEvent::Requested { connection, request, reply }).await.ok()?;

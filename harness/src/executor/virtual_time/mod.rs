@@ -43,9 +43,9 @@ const PIECE: usize = 16 << 10;
 /// The number of steps between two checks for an interrupt.
 const STEPS: usize = 256;
 /// The message for a program that can't run in lockstep.
-const CLOCKLESS: &str = "the node did not accept the virtual clock that init offers, but lockstep needs it. Such a node replies to \
-    init with \"clock\":\"virtual\", and to each input with idle at the end (node/PROTOCOL.md, The virtual clock). Other nodes need \
-    real time: --executor processes";
+const CLOCKLESS: &str = "the node did not accept the virtual clock that init offers, but lockstep needs it. The node \
+    must reply to init with \"clock\":\"virtual\", and send idle after handling each input (node/PROTOCOL.md, \
+    The virtual clock). To run it in real time instead, use --executor processes";
 
 /// Whether a run could not begin because its nodes have no virtual clock.
 pub fn is_clockless(error: &anyhow::Error) -> bool {

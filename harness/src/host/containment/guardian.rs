@@ -64,5 +64,7 @@ fn check_proc() -> Result<(), Unavailable> {
     if shown.as_os_str() == getpid().to_string().as_str() {
         return Ok(());
     }
-    Err(Unavailable("/proc belongs to another PID namespace, so a guardian would not find its children".to_owned()))
+    Err(Unavailable(
+        "/proc belongs to another PID namespace, so the guardian process can't find its children".to_owned(),
+    ))
 }

@@ -54,7 +54,7 @@ impl OuterEnd {
                 Err(Unavailable(String::from_utf8_lossy(&reason).into_owned()))
             }
             Ok(_) => Err(Unavailable("the process that guards the run died too early".to_owned())),
-            Err(error) => Err(Unavailable::because("failed to read from the keeper", error)),
+            Err(error) => Err(Unavailable::because("failed to read from the keeper process", error)),
         }
     }
 

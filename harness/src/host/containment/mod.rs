@@ -111,7 +111,8 @@ fn best(controller: Controller<'_>) -> u8 {
         Err(reason) => reason,
     };
     note(&format!(
-        "warning: some processes may outlive the run, because neither containment works here: {no_namespace}; {no_guardian}"
+        "warning: some processes may outlive the run, because neither containment method works here: {no_namespace}; \
+         {no_guardian}"
     ));
     controller()
 }

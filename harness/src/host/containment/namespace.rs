@@ -78,7 +78,7 @@ pub fn try_network(owner: Owner) -> Result<(), Unavailable> {
     };
     match process::reap(pid, Wait::Block) {
         Some((_, status)) if status.success() => Ok(()),
-        _ => Err(Unavailable("user namespaces are restricted, as by AppArmor on Ubuntu".to_owned())),
+        _ => Err(Unavailable("user namespaces are restricted, for example by AppArmor on Ubuntu".to_owned())),
     }
 }
 
@@ -86,8 +86,8 @@ pub fn try_network(owner: Owner) -> Result<(), Unavailable> {
 fn refusal(owner: Owner, error: Errno) -> Unavailable {
     let hint = match error {
         Errno::EPERM if owner.uid.is_root() => " (root without CAP_SYS_ADMIN, as in most containers)",
-        Errno::EPERM | Errno::EACCES => " (user namespaces are off, or a sandbox forbids them)",
-        Errno::ENOSPC => " (nested too deeply, or a limit in /proc/sys/user is used up)",
+        Errno::EPERM | Errno::EACCES => " (user namespaces are disabled, or a sandbox forbids them)",
+        Errno::ENOSPC => " (nested too deeply, or a limit in /proc/sys/user was reached)",
         Errno::ENOSYS => " (the kernel is older than Linux 5.3, or a sandbox hides clone3)",
         _ => "",
     };
@@ -97,7 +97,7 @@ fn refusal(owner: Owner, error: Errno) -> Unavailable {
 /// Maps the own user and group to themselves. The kernel lets an ordinary user map a group only after setgroups is denied.
 fn map_ids(Owner { uid, gid }: Owner) -> Result<(), Unavailable> {
     let write = |file: &str, text: &str| {
-        let hint = "(user namespaces are restricted, as by AppArmor on Ubuntu)";
+        let hint = "(user namespaces are restricted, for example by AppArmor on Ubuntu)";
         let path = format!("/proc/self/{file}");
         fs::write(&path, text).map_err(|error| Unavailable(format!("failed to write {path}: {error} {hint}")))
     };

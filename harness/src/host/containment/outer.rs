@@ -63,8 +63,8 @@ impl Shelter {
 
 /// Runs the controller under a keeper. Returns its exit code. If this containment is impossible, the controller was not called.
 pub fn run(shelter: Shelter, controller: Controller<'_>) -> Result<u8, Unavailable> {
-    let held = SignalGuard::begin().map_err(|error| Unavailable::because("failed to hold back signals", error))?;
-    let line = lifeline::pair().map_err(|error| Unavailable::because("failed to open a pair of sockets", error))?;
+    let held = SignalGuard::begin().map_err(|error| Unavailable::because("failed to block signals", error))?;
+    let line = lifeline::pair().map_err(|error| Unavailable::because("failed to create a socket pair", error))?;
     let (mut ours, theirs) = line;
     let successor = shelter.successor()?;
     let Some(keeper) = shelter.fork()? else {
@@ -87,7 +87,7 @@ pub fn run(shelter: Shelter, controller: Controller<'_>) -> Result<u8, Unavailab
 /// process could not.
 pub fn exit_code(status: ExitStatus) -> u8 {
     if let Some(signal) = status.signal() {
-        note(&format!("error: signal {signal} ended the run"));
+        note(&format!("error: the run was killed by signal {signal}"));
     }
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)
@@ -106,7 +106,7 @@ fn serve(shelter: Shelter, mut line: KeeperEnd, held: &SignalGuard, controller: 
     let code = keeper::keep(line, held, controller);
     shelter.clear();
     code.unwrap_or_else(|error| {
-        note(&format!("error: failed to keep the controller: {error}"));
+        note(&format!("error: failed to supervise the controller: {error}"));
         FAILED
     })
 }

@@ -48,7 +48,7 @@ pub fn probe() -> Probe {
         guardian,
         fence: fence(shelter),
         network: namespace::try_network(Owner::current()).map_err(|reason| reason.0),
-        pidfd: pidfd.map_err(|error| Unavailable::because("failed to open a descriptor of a process", error).0),
+        pidfd: pidfd.map_err(|error| Unavailable::because("failed to open a pidfd", error).0),
     }
 }
 
@@ -63,7 +63,7 @@ fn fence(shelter: Shelter) -> Result<(), String> {
 fn attempt(shelter: Shelter) -> Result<(), String> {
     match outer::run(shelter, &mut || 0) {
         Ok(0) => Ok(()),
-        Ok(code) => Err(format!("a controller that does nothing ended with exit code {code}")),
+        Ok(code) => Err(format!("a trial controller process exited with code {code}")),
         Err(reason) => Err(reason.0),
     }
 }

@@ -41,8 +41,8 @@ pub(crate) fn restriction() -> Option<String> {
     let lacking = Vec::from_iter(lacking.map(|(name, _)| *name));
     match (&lacking[..], has_filter()) {
         ([], false) => None,
-        ([], true) => Some("the seccomp profile of a container may forbid it".to_owned()),
-        _ => Some(format!("root lacks {} here", lacking.join(", "))),
+        ([], true) => Some("the container's seccomp profile may forbid it".to_owned()),
+        _ => Some(format!("root is missing {} here", lacking.join(", "))),
     }
 }
 

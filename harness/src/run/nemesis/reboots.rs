@@ -24,7 +24,7 @@ pub(super) use state::Reboot;
 use state::cuts_power;
 
 const UNREPORTED: &str =
-    "the nodes report no syncs, so lose-unsynced could take nothing; with --disk ext4, temblor sees them";
+    "the nodes report no syncs, so lose-unsynced had nothing to drop; use --disk ext4 to let temblor track syncs";
 
 impl Conductor<'_> {
     /// Begins such a fault, with its length in us, if it has one.

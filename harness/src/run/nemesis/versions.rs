@@ -66,8 +66,7 @@ impl Conductor<'_> {
         let plan = self.task.plan;
         self.late_versions = self.schedule.take_faults(|at| plan.faults[at].fault.changes_version());
         if !self.late_versions.is_empty() {
-            let changes =
-                counted(self.late_versions.len(), "change of a node's version", "changes of a node's version");
+            let changes = counted(self.late_versions.len(), "version change", "version changes");
             self.report
                 .notes
                 .push(format!("{changes} had to wait until the main phase was over; try a longer --time-limit"));

@@ -78,9 +78,9 @@ impl Conductor<'_> {
         }
         let (process, recording) = (process.ok_or(connection), &mut self.scripts.recording);
         match recording.processes.get(&process) {
-            Some(Process { open: Some((f, _)), .. }) => return Err(format!("this process has an open {f}")),
+            Some(Process { open: Some((f, _)), .. }) => return Err(format!("this process already has a pending {f}")),
             None if recording.processes.len() >= PROCESSES_MAX => {
-                return Err(format!("there are {PROCESSES_MAX} processes already"));
+                return Err(format!("the limit of {PROCESSES_MAX} processes has been reached"));
             }
             _ => {}
         }
@@ -123,16 +123,20 @@ impl Conductor<'_> {
         };
         if !header.require.as_ref().map_or_else(|| header.promises.keys().any(judges), |names| names.iter().any(judges))
         {
-            return Err(format!("no promise judges {f}; add tests = [\"{example}\"] to [promises], or use --require"));
+            return Err(format!(
+                "no promised property checks {f}; add tests = [\"{example}\"] to [promises], or use --require"
+            ));
         }
         if !self.task.plan.operations.is_empty() {
-            return Err("the adapter's requests are judged in this run; record operations with -w tests".to_owned());
+            return Err(
+                "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
+            );
         }
         if matches!(self.phase, Phase::Judged(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
         if self.scripts.recording.bytes > BYTES_MAX {
-            return Err(format!("a run records at most {} MB of operations", BYTES_MAX >> 20));
+            return Err(format!("a run can record at most {} MB of operations", BYTES_MAX >> 20));
         }
         Ok(())
     }
@@ -145,16 +149,16 @@ impl Conductor<'_> {
     ) -> Result<Value, String> {
         let (name, recording) = (completion.process.ok_or(connection), &mut self.scripts.recording);
         let open = recording.processes.get_mut(&name).and_then(|process| Some((process.open.clone()?, process)));
-        let ((f, mut value), process) = open.ok_or("this process has no open operation")?;
+        let ((f, mut value), process) = open.ok_or("this process has no pending operation")?;
         let result = OPERATIONS
             .iter()
             .find(|(name, ..)| *name == f)
             .and_then(|(.., result)| *result)
             .filter(|_| kind == Type::Ok);
         match (result, completion.value.keys().find(|key| Some(key.as_str()) != result)) {
-            (_, Some(key)) => return Err(format!("this end of {f} adds no `{key}`")),
+            (_, Some(key)) => return Err(format!("this completion of {f} does not take `{key}`")),
             (Some(key), _) if !completion.value.contains_key(key) => {
-                return Err(format!("the ok of {f} needs `{key}` in its value"));
+                return Err(format!("a successful {f} needs `{key}` in its value"));
             }
             _ => {}
         }
@@ -165,7 +169,7 @@ impl Conductor<'_> {
         let is_same =
             |(asked, done): (&Value, &Value)| asked == done || asked[0] == "r" && done[0] == "r" && asked[1] == done[1];
         if asked.len() != done.len() || !asked.iter().zip(done).all(is_same) {
-            return Err("the ok of a txn repeats its steps, and only fills in the reads".to_owned());
+            return Err("a successful txn must repeat its steps, with only the read results filled in".to_owned());
         }
         let error = completion.error.as_deref().unwrap_or_default();
         let error = (kind != Type::Ok).then_some((if kind == Type::Fail { "refused" } else { "unknown" }, error));

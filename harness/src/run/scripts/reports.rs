@@ -69,18 +69,20 @@ impl Conductor<'_> {
     /// Checks a message that this node broadcasts or delivers.
     pub(super) fn check_message(&mut self, node: &str, id: &Value, is_sent: bool) -> Result<(), String> {
         if self.task.header.roles.iter().any(|role| !role.serves && role.nodes.iter().any(|name| name == node)) {
-            return Err(format!("{node} is not a replica; name the node that the client is connected to"));
+            return Err(format!("{node} is not a replica; specify the node that the client is connected to"));
         }
         if id.as_u64().is_none_or(|id| id > MAX_MESSAGE) && id.as_str().is_none_or(|id| id.len() > TEXT_MAX) {
-            return Err(format!("a message is a whole number up to 2^53 - 1, or a string of at most {TEXT_MAX} bytes"));
+            return Err(format!(
+                "a message must be a whole number up to 2^53 - 1, or a string of at most {TEXT_MAX} bytes"
+            ));
         }
         let messages = &mut self.scripts.messages;
         if *messages.are_strings.get_or_insert(id.is_string()) != id.is_string() {
-            return Err("the messages of a run are all numbers or all strings".to_owned());
+            return Err("the messages in a run must be all numbers or all strings".to_owned());
         }
         match is_sent.then(|| messages.senders.entry(id.to_string()).or_insert_with(|| node.to_owned())) {
             Some(sender) if sender != node => {
-                Err(format!("{sender} has broadcast {id} already; an id must be unique in the run"))
+                Err(format!("{sender} has already broadcast {id}; an id must be unique in the run"))
             }
             _ => Ok(()),
         }
@@ -99,7 +101,7 @@ impl Conductor<'_> {
                 key if keys.contains(&key) => {
                     (self.task.plan.nodes.iter().any(|node| field == node), "the name of a node")
                 }
-                _ => return Err(format!("the value of {f} has no `{key}`")),
+                _ => return Err(format!("the value of {f} does not take `{key}`")),
             };
             if !fits {
                 return Err(format!("`{key}` must be {form}"));

@@ -34,14 +34,14 @@ impl Conductor<'_> {
         let written = match injection.fault.take() {
             Value::String(name) => self.written(&name, &injection)?,
             _ if !injection.nodes.is_empty() || injection.to.is_some() || !injection.with.is_empty() => {
-                return Err("`nodes`, `to` and `with` go with the name of a fault".to_owned());
+                return Err("`nodes`, `to` and `with` apply only when you specify a fault by name".to_owned());
             }
             written => written,
         };
         // Through text, because a second deserializer for all kinds of fault is slow to compile.
         let fault: Kind = serde_json::from_str(&written.to_string()).map_err(|error| {
             let place = format!(" at line {} column {}", error.line(), error.column());
-            format!("this is not a fault: {}", error.to_string().trim_end_matches(&place))
+            format!("invalid fault: {}", error.to_string().trim_end_matches(&place))
         })?;
         // Otherwise it would end the machine of the script too.
         let is_of_all = fault.ends_lives() && fault.victims().is_empty() && self.layout.roles.len() > 1;
@@ -66,7 +66,9 @@ impl Conductor<'_> {
                 json!({ "action": { "name": name, "node": node } })
             }
             (Some(entry), nodes) if entry.is_of_links() => of_links(entry, nodes, &to.unwrap_or(servers))?,
-            (Some(_), _) if to.is_some() => return Err(format!("{name} is no fault of links, so it has no other end")),
+            (Some(_), _) if to.is_some() => {
+                return Err(format!("`--to` applies only to network faults, not to {name}"));
+            }
             (Some(_), []) if name == "power-failure" => json!({ name: { "nodes": servers } }),
             (Some(_), nodes) if name == "power-failure" => json!({ name: { "nodes": nodes } }),
             (Some(_), []) if ["kill-all", "rolling-restart"].contains(&name) => json!({ name: {} }),
@@ -75,7 +77,7 @@ impl Conductor<'_> {
                 let known = FAULTS.iter().map(|fault| fault.name).chain(actions.iter().map(|action| &*action.name));
                 return Err(format!("unknown fault {name}{} (see `temblor list faults`)", suggested(name, known)));
             }
-            _ => return Err(format!("{name} takes one node")),
+            _ => return Err(format!("{name} takes exactly one node")),
         };
         let fields = written.as_object_mut().and_then(|written| written.values_mut().next()?.as_object_mut());
         fields.expect("a fault is an object below its name").extend(injection.with.clone());
@@ -93,9 +95,9 @@ fn of_links(entry: &FaultEntry, nodes: &[&str], to: &[&str]) -> Result<Value, St
     let links = Vec::from_iter(both.map(|(from, to)| ((*from).to_owned(), (*to).to_owned())));
     let usual = |number| if let Number::Between(_, _, usual) = number { usual } else { USUAL_US };
     match entry.name {
-        name if links.is_empty() => Err(format!("{name} needs some nodes on each side")),
+        name if links.is_empty() => Err(format!("{name} needs at least one node on each side")),
         "partition" => Ok(json!({ "partition": { "cut": links } })),
-        "bites" => Err("write bites as in a plan".to_owned()),
+        "bites" => Err("bites has no shorthand; write it as JSON, as in a plan".to_owned()),
         name => Ok(json!(Kind::disturbance(name, links, usual))),
     }
 }

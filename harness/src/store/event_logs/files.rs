@@ -96,11 +96,11 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
     );
     let find = |name: &String| {
         let node = logs.node_called(name).or_else(|| files.iter().position(|file| file.path.ends_with(name)));
-        node.ok_or_else(|| usage(format!("--crashed {name}: no such node; there are {known}")))
+        node.ok_or_else(|| usage(format!("--crashed {name}: no such node; the nodes are {known}")))
     };
     let crashed: BTreeSet<usize> = settings.crashed.iter().map(find).collect::<Result<_>>()?;
     let (mut sentences, mut skipped) = (
-        vec![format!("read the logs of {known}; they have no times, and each line number is in its node's file")],
+        vec![format!("read the logs of {known}; timestamps are not used, and line numbers refer to each node's file")],
         Vec::new(),
     );
     for (node, file) in files.iter().enumerate() {
@@ -110,10 +110,10 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
         skipped.extend(read.with_context(|| format!("failed to read {}", file.path.display()))?);
     }
     sentences
-        .extend(crashed.is_empty().then(|| "assumed: no node crashed (name those that did with --crashed)".to_owned()));
+        .extend(crashed.is_empty().then(|| "assumed: no node crashed (list any that did with --crashed)".to_owned()));
     sentences.extend(
         (!settings.is_settled)
-            .then(|| "not judged: liveness (add --settled if all messages had time to arrive)".to_owned()),
+            .then(|| "not checked: liveness (add --settled if all messages had time to arrive)".to_owned()),
     );
     sentences.extend((!skipped.is_empty()).then(|| format!("skipped: {}", listed(skipped.iter().map(String::as_str)))));
     let mut file = tempfile::tempfile().context("failed to create a temporary file")?;
@@ -158,11 +158,7 @@ impl EventLogs {
         }
         let (count, first) = others;
         skipped.extend((count > 0).then(|| {
-            format!(
-                "{} from {}:{first} on",
-                counted(count, "line in another form", "lines in other forms"),
-                path.display()
-            )
+            format!("{} from {}:{first} on", counted(count, "unrecognized line", "unrecognized lines"), path.display())
         }));
         self.end(node, Arrival::default(), ending);
         Ok(skipped)
@@ -258,7 +254,7 @@ fn named(paths: &[PathBuf]) -> Result<Vec<LogFile>> {
         distinct(files.iter().map(|(name, path)| name.as_deref().or(way(path)).filter(is_fit)))
     };
     let names = ways.into_iter().find_map(by);
-    let names = names.ok_or_else(|| usage("each log needs a name of its own; write NAME=FILE".to_owned()))?;
+    let names = names.ok_or_else(|| usage("each log needs a unique name; write NAME=FILE".to_owned()))?;
     let number =
         |name: &&str| name.rsplit(|c: char| !c.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok();
     let numbers = distinct(names.iter().map(number)).unwrap_or_else(|| (1..=names.len() as u64).collect());

@@ -96,8 +96,8 @@ impl Key {
             _ if text.trim().is_empty() || text.contains('\n') || text.len() > WORD_MAX => {
                 format!("must be one line of 1 to {WORD_MAX} bytes")
             }
-            (_, Some(it), _) => format!("can't have {it}, only {} and {ANY}", self.placeholders().join(", ")),
-            (.., Some(it)) => format!("has {it} twice; write {ANY} for the second one"),
+            (_, Some(it), _) => format!("can't contain {it}, only {} and {ANY}", self.placeholders().join(", ")),
+            (.., Some(it)) => format!("contains {it} twice; write {ANY} for the second one"),
             (Self::Broadcast, ..) if has("<id>") == has("<number>") => "needs either <id> or <number>".to_owned(),
             (Self::Deliver, ..) if has("<id>") == has("<number>") || has("<number>") && !has("<sender>") => {
                 "needs either <id>, or <sender> and <number>".to_owned()
@@ -108,7 +108,7 @@ impl Key {
             (Self::Follows | Self::Identity, ..) if !has("<node>") => "needs <node>".to_owned(),
             _ => return Ok(()),
         };
-        Err(format!("a `{}` text {why}", self.name()))
+        Err(format!("a `{}` pattern {why}", self.name()))
     }
 }
 
@@ -126,11 +126,11 @@ impl Naming {
         };
         texts.iter().enumerate().try_for_each(|(at, (key, text))| key.check(text).map_err(|why| (at, why)))?;
         for (at, (key, text)) in texts.iter().enumerate().filter(|(_, (key, _))| key.is_of_messages()) {
-            let first = first.ok_or((at, "a `broadcast` text needs a `deliver` text too".to_owned()))?;
+            let first = first.ok_or((at, "a `broadcast` pattern also needs a `deliver` pattern".to_owned()))?;
             if text.contains("<number>") != naming.has_numbers
                 || *key == Key::Deliver && text.contains("<sender>") != naming.has_senders
             {
-                return Err((at, format!("this text must name a message in the same way as {first:?}")));
+                return Err((at, format!("this pattern must identify messages in the same way as {first:?}")));
             }
         }
         Ok(naming)

@@ -135,7 +135,7 @@ pub fn walk(
 }
 
 fn no_op(line: u64, error: &serde_json::Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("line {line} of the history is no op: {error}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("line {line} of the history is not an op: {error}"))
 }
 
 /// A moment of a frame: its time, whether it leaves (arrivals come first), its number; and the frame.
@@ -223,7 +223,7 @@ impl<R: Read> Lines<R> {
         self.number += 1;
         let is_whole = self.line.ends_with(b"\n");
         if !is_whole && self.line.len() > LINE_MAX {
-            let message = format!("line {} has more than {LINE_MAX} bytes", self.number);
+            let message = format!("line {} is longer than {LINE_MAX} bytes", self.number);
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         Ok(is_whole.then_some(self.line.as_slice()))

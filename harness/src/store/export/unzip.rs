@@ -72,7 +72,7 @@ pub fn unzip(mut archive: impl Read + Seek, folder: &Path) -> io::Result<()> {
     for (entry, name) in named.filter(|(_, name)| name.strip_prefix("nodes/").is_some_and(is_log)) {
         // A verdict needs no log, and a log can be very repetitive.
         if let Err(error) = take(entry, name) {
-            note(&format!("left out the log {error}"));
+            note(&format!("skipped the log {error}"));
             fs::remove_file(folder.join(name))
                 .or_else(|error| if folder.join(name).exists() { Err(error) } else { Ok(()) })?;
             break;
@@ -94,7 +94,7 @@ fn unpack(archive: &mut (impl Read + Seek), entry: &Entry, path: &Path, left: u6
     }
     let header: [u8; 30] = read_at(archive, entry.begin)?;
     if !header.starts_with(b"PK\x03\x04") {
-        return Err(bad("it is not at the position that the table of contents gives"));
+        return Err(bad("its offset does not match the archive's table of contents"));
     }
     archive.seek_relative((number(&header, 26, 2) + number(&header, 28, 2)) as i64)?;
     let packed = archive.take(entry.packed);

@@ -54,8 +54,9 @@ pub fn of(original: &File, converted: &Converted, options: &Options, verdict: &V
     });
     match flags.or_else(|| other_properties(verdict).filter(|_| is_decided)) {
         Some(flags) => Some(format!("results.edn says that this history is {word}; {flags} gives that verdict")),
-        None => is_decided
-            .then(|| format!("results.edn says that this history is {word}; no usual flag gives that verdict")),
+        None => is_decided.then(|| {
+            format!("results.edn says that this history is {word}; none of the usual flags gives that verdict")
+        }),
     }
 }
 

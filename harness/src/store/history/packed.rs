@@ -34,7 +34,7 @@ impl<R: Read> Unpacked<R> {
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
                     let length = u64::from(length);
                     if io::copy(&mut self.packed.by_ref().take(length), &mut io::sink())? < length {
-                        return Err(damaged("it ends too early"));
+                        return Err(damaged("it is truncated"));
                     }
                 }
                 Err(error) => return Err(damaged(error)),
@@ -82,7 +82,7 @@ impl<R: Read> Read for Gunzipped<R> {
 }
 
 fn damaged(why: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the packed file is damaged: {}", why.to_string()))
+    io::Error::new(io::ErrorKind::InvalidData, format!("the compressed file is damaged: {}", why.to_string()))
 }
 
 #[cfg(test)]

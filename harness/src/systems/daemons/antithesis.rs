@@ -192,7 +192,7 @@ impl Real {
             _ => test.manner == Manner::Eventually || last.as_ref().is_some_and(|(_, manner)| *manner == test.manner),
         });
         if key.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
-            return Err("has a relative path in antithesis.folder; write {here}/... or an absolute one".to_owned());
+            return Err("has a relative path in antithesis.folder; use {here}/... or an absolute path".to_owned());
         }
         for test in &mut tests {
             test.unseen = key.unseen;
@@ -222,7 +222,7 @@ fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, Str
         Some((_, folder)) => Err(format!("needs a driver or an anytime_ command in {}", folder.display())),
         None if templates.is_empty() => {
             let prefixes = PREFIXES.map(|(prefix, ..)| prefix).join(", ");
-            Err(format!("has no test command in {}; their names begin with {prefixes}", folder.display()))
+            Err(format!("has no test command in {}; their names must start with {prefixes}", folder.display()))
         }
         None => Ok(templates.into_iter().map(|(tests, _)| tests).collect()),
     }

@@ -76,7 +76,7 @@ impl Description {
         let started =
             self.commands_of_clients().chain(daemons.iter().map(|of| &of.command)).filter_map(|of| of.first());
         if let Some(program) = started.chain(&self.programs).find(|program| is_relative(program)).or(venv) {
-            let message = format!("{program} is a relative path; write {{here}}/... or an absolute one");
+            let message = format!("{program} is a relative path; use {{here}}/... or an absolute path");
             return refused(&escape(program), &message);
         }
         for program in self.placed_commands().filter(|(_, is_on_host)| *is_on_host).filter_map(|(of, _)| of.first()) {
@@ -86,7 +86,7 @@ impl Description {
             if program.split_once(' ').is_some_and(|(first, _)| !first.contains(['/', '{'])) {
                 return refused(
                     &escape(program),
-                    "each word of a command is a text of its own: [\"program\", \"argument\"]",
+                    "write each argument as a separate string: [\"program\", \"argument\"]",
                 );
             }
         }
@@ -98,10 +98,8 @@ impl Description {
             .find(|of| (self.has_roles() || self.has_images()) && !names.insert((&of.role, &of.name)))
         {
             Some(twin) => {
-                let message = format!(
-                    "{} has two processes named {}; logs and faults need one name for each",
-                    twin.role, twin.name
-                );
+                let message =
+                    format!("{} has two processes named {}; give each one a unique `name`", twin.role, twin.name);
                 refused(&format!(r#"name\s*=\s*["']{}["']"#, escape(&twin.name)), &message)
             }
             None => Ok(()),

@@ -125,7 +125,7 @@ impl Description {
     pub(super) fn check_containers(&self, text: &str) -> Result<(), Mistake> {
         if let Some(image) = self.images().find(|image| !is_path(image.get_ref()) && !is_reference(image.get_ref())) {
             let forms = "write a reference such as store:1.2, or the path of an archive: {here}/store.tar";
-            return Err(Mistake::at(image, format!("{:?} is no image; {forms}", image.get_ref())));
+            return Err(Mistake::at(image, format!("{:?} is not a valid image; {forms}", image.get_ref())));
         }
         for (at, role) in self.roles.iter().enumerate() {
             let daemons = self.daemons_in_all_forms(role);
@@ -145,7 +145,7 @@ impl Description {
             all.iter().try_for_each(|placement| self.check_placement(placement, role, text))?;
             // Its name becomes that of a folder.
             if let Some(daemon) = daemons.iter().find(|of| of.image.is_some() && !is_plain_name(&of.name)) {
-                let why = "a daemon with an image needs a name of letters, digits, - and _".to_owned();
+                let why = "the name of a daemon with an image can contain only letters, digits, - and _".to_owned();
                 return Err(near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(&daemon.name)), why));
             }
         }
@@ -157,9 +157,9 @@ impl Description {
             let daemons = self.daemons_in_all_forms(role);
             let is_meant = |of: &&Process| of.name == *daemon.get_ref();
             let why = match daemons.iter().find(is_meant) {
-                _ if placement.image.is_some() => "a command has `in` or an `image` of its own, not both".to_owned(),
+                _ if placement.image.is_some() => "a command can set `in` or `image`, but not both".to_owned(),
                 None if daemons.is_empty() => {
-                    format!("{daemon} does not run on {}; say `on = \"ROLE.first\"`", role.name)
+                    format!("{daemon} does not run on {}; set `on = \"ROLE.first\"`", role.name)
                 }
                 None => {
                     let meant = suggested(daemon.get_ref(), daemons.iter().map(|of| &*of.name));
@@ -174,13 +174,17 @@ impl Description {
         }
         let refused = |word: &str, why: String| Err(near(text, &escape(word), why));
         if let Some(key) = placement.key_of_image().filter(|_| placement.image.is_none()) {
-            return Err(near(text, &format!(r"\b{key}\s*(=|\]\])"), format!("`{key}` needs an `image` beside it")));
+            return Err(near(
+                text,
+                &format!(r"\b{key}\s*(=|\]\])"),
+                format!("`{key}` requires `image` in the same table"),
+            ));
         }
         placement.volumes.iter().try_for_each(|volume| self.check_volume(volume, placement))?;
         if let Some(path) = placement.tmpfs.iter().find(|path| placement.data.contains(path) || path.contains(':')) {
             return refused(
                 path,
-                format!("{path:?} can't be a tmpfs; write a path without options that is not in `data`"),
+                format!("{path:?} can't be a tmpfs; use a path that has no mount options and is not listed in `data`"),
             );
         }
         let mut paths =
@@ -188,14 +192,14 @@ impl Description {
         if let Some(path) = paths.find(|path| !is_plain(path)) {
             return refused(
                 path,
-                format!("{path:?} is no path in an image; write an absolute one, such as /var/lib/store"),
+                format!("{path:?} is not a valid path in an image; use an absolute path, such as /var/lib/store"),
             );
         }
         if let Some(folder) = placement.folder.filter(|folder| !folder.starts_with(['/', '{'])) {
-            return refused(folder, format!("{folder:?} is a relative folder; write an absolute one"));
+            return refused(folder, format!("{folder:?} is a relative directory; use an absolute path"));
         }
         if let Some(signal) = placement.stop_signal.filter(|signal| stop_signal(signal).is_none()) {
-            return refused(signal, format!("{signal:?} is no signal; write one such as \"SIGINT\""));
+            return refused(signal, format!("{signal:?} is not a signal; use a name such as \"SIGINT\""));
         }
         placement.files.iter().try_for_each(|file| file.check(text))
     }
@@ -206,9 +210,9 @@ impl File {
         let Some(source) = &self.source else { return Ok(()) };
         let why = match is_path(source) {
             _ if !self.text.is_empty() || !self.others.is_empty() => {
-                "a file has a `source` or a text, not both".to_owned()
+                "a file can have a `source` or inline text, but not both".to_owned()
             }
-            false => format!("{source} is a relative path; write {{here}}/... or an absolute one"),
+            false => format!("{source} is a relative path; use {{here}}/... or an absolute path"),
             true => return Ok(()),
         };
         Err(near(text, &escape(source), why))

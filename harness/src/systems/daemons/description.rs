@@ -327,7 +327,7 @@ impl Description {
     fn check(&self, text: &str) -> Result<(), Mistake> {
         let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
         if self.adapter.asks.is_empty() {
-            return refused(r"asks\s*=", "adapter.asks must name a workload");
+            return refused(r"asks\s*=", "adapter.asks must list at least one workload");
         }
         if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
             return refused("min-nodes", "min-nodes is larger than max-nodes");
@@ -337,7 +337,7 @@ impl Description {
         }
         let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
-            return Err(Mistake::at(module, "write the name that a script imports, up to its first dot"));
+            return Err(Mistake::at(module, "use the top-level module name, without dots"));
         }
         self.check_tests()?;
         self.check_texts(text)?;
@@ -356,7 +356,7 @@ impl Description {
                 let message = match nearest(asked.get_ref(), known.iter().copied()) {
                     Some(meant) => format!("unknown workload {asked}; did you mean {meant}?"),
                     None => format!(
-                        "unknown workload {asked}; the workloads are {}; [workload.{asked}] would define it",
+                        "unknown workload {asked}; the workloads are {}; add [workload.{asked}] to define your own",
                         known.join(", ")
                     ),
                 };
@@ -404,7 +404,7 @@ fn no_adapter() -> Adapter {
 
 fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     let mode = String::deserialize(deserializer).ok().and_then(|text| u32::from_str_radix(&text, 8).ok());
-    let refusal = || serde::de::Error::custom("this is not a mode; write its octal digits as a text, such as \"600\"");
+    let refusal = || serde::de::Error::custom("this is not a file mode; use an octal string, such as \"600\"");
     mode.filter(|mode| *mode <= 0o777).map(Some).ok_or_else(refusal)
 }
 
@@ -422,9 +422,7 @@ fn crashes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Crashes, D::Err
     match String::deserialize(deserializer)?.as_str() {
         "stop" => Ok(Crashes::Stop),
         "recover" => Ok(Crashes::Recover),
-        other => {
-            Err(serde::de::Error::custom(format!("{other:?}: write \"stop\" or \"recover\" for nodes that crashed")))
-        }
+        other => Err(serde::de::Error::custom(format!("{other:?}: expected \"stop\" or \"recover\""))),
     }
 }
 
@@ -434,7 +432,7 @@ pub(super) fn faulty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Fault
         "minority" => Ok(Faulty::Minority),
         "all-but-one" => Ok(Faulty::AllButOne),
         "all" => Ok(Faulty::All),
-        other => Err(serde::de::Error::custom(format!("{other:?}: write none, minority, all-but-one or all"))),
+        other => Err(serde::de::Error::custom(format!("{other:?}: expected none, minority, all-but-one or all"))),
     }
 }
 
@@ -442,7 +440,7 @@ fn refusals<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error
     match String::deserialize(deserializer)?.as_str() {
         "observe" => Ok(true),
         "ignore" => Ok(false),
-        other => Err(serde::de::Error::custom(format!("{other:?}: write observe or ignore"))),
+        other => Err(serde::de::Error::custom(format!("{other:?}: expected observe or ignore"))),
     }
 }
 

@@ -90,10 +90,7 @@ impl Description {
         };
         let (name, known) = (claim.get_ref(), Vec::from_iter(known));
         let meant = suggested(name, known.iter().copied());
-        Err(Mistake::at(
-            claim,
-            format!("{name} is not a fault of disks or clocks{meant} (known: {})", known.join(", ")),
-        ))
+        Err(Mistake::at(claim, format!("{name} is not a disk or clock fault{meant} (known: {})", known.join(", "))))
     }
 
     pub(super) fn check_features(&self, text: &str) -> Result<(), Mistake> {
@@ -102,8 +99,7 @@ impl Description {
         let others = self.adapters().flat_map(|of| &of.command).chain(self.setup.iter().flat_map(|step| &step.command));
         let others = others.chain(self.upgrade.commands().flatten());
         if let Some(word) = daemons.chain(files).chain(others).find(|word| word.contains(PEER)) {
-            let message =
-                "only actions and changes of the members have a peer; use [each] for lists of nodes".to_owned();
+            let message = "only actions and membership commands have a peer; use [each] for lists of nodes".to_owned();
             let line = word.lines().find(|line| line.contains(PEER) && text.contains(line)).unwrap_or(PEER);
             return Err(near(text, &regex_lite::escape(line), message));
         }
@@ -116,20 +112,20 @@ impl Description {
         for action in &self.action {
             let name = check_name(&action.name)?;
             if taken.contains(name) || !of_roles.insert((&action.role, name)) {
-                return Err(Mistake::at(&action.name, format!("{name} already names a fault or an action")));
+                return Err(Mistake::at(&action.name, format!("{name} is already the name of a fault or an action")));
             }
             if action.on != Role::Any && self.process.iter().all(|of| of.role != action.role || of.leader.is_empty()) {
-                let message = format!("{name} needs to know the leader, but no process has `leader` texts");
+                let message = format!("{name} needs to know the leader, but no process has a `leader` pattern");
                 return Err(Mistake::at(&action.name, message));
             }
         }
         for (event, texts) in self.events() {
             let name = check_name(event)?;
             if EVENTS.contains(&name) {
-                return Err(Mistake::at(event, format!("every system has the event {name}; choose another name")));
+                return Err(Mistake::at(event, format!("{name} is a built-in event; choose another name")));
             }
             if texts.is_empty() || texts.iter().any(String::is_empty) {
-                return Err(Mistake::at(event, format!("the event {name} needs a text to look for")));
+                return Err(Mistake::at(event, format!("the event {name} needs a string to look for in the logs")));
             }
         }
         let Some(rate) = &self.rate else { return Ok(()) };
@@ -156,8 +152,8 @@ pub(super) fn check_name(name: &Spanned<String>) -> Result<&str, Mistake> {
     if text.len() <= NAME_MAX && text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(is_plain) {
         return Ok(text);
     }
-    let rule = format!("begin with a letter, and use at most {NAME_MAX} letters, digits, - and _");
-    Err(Mistake::at(name, format!("{text:?} can't be a name: {rule}")))
+    let rule = format!("start with a letter, and use at most {NAME_MAX} letters, digits, - and _");
+    Err(Mistake::at(name, format!("{text:?} is not a valid name: {rule}")))
 }
 
 fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {

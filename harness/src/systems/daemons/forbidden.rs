@@ -81,10 +81,10 @@ impl Forbidden {
         for text in texts {
             let bare = text.get_ref().strip_prefix('<').and_then(|rest| rest.strip_suffix('>')).unwrap_or_default();
             let why = match text.get_ref() {
-                it if it.trim().is_empty() => "an empty text would match every line".to_owned(),
-                it if it.contains('\n') => "a text has to fit into one line of a log".to_owned(),
+                it if it.trim().is_empty() => "an empty string would match every line".to_owned(),
+                it if it.contains('\n') => "the string must fit on one log line".to_owned(),
                 it if it != WORD && ["crash", "panic"].iter().any(|word| bare.to_lowercase().starts_with(word)) => {
-                    format!("unknown word {it}; did you mean {WORD}?")
+                    format!("unknown placeholder {it}; did you mean {WORD}?")
                 }
                 _ => continue,
             };

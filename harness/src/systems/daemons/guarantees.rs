@@ -76,7 +76,7 @@ impl Description {
         if let Some(promise) = self.promises.values().flatten().find(unbounded) {
             return Err(Mistake::at(
                 promise,
-                format!("{MAJORITY} needs a bound; add [majority] with serves-within = \"10s\""),
+                format!("{MAJORITY} needs a time limit; add [majority] with serves-within = \"10s\""),
             ));
         }
         let is_blind = self.has_text("leader") && !self.has_text("steps-down") && !self.has_text("follows");
@@ -85,7 +85,8 @@ impl Description {
         {
             return Err(Mistake::at(
                 promise,
-                "this needs to see a leader step down; add a `steps-down` or `follows` text beside `leader`",
+                "this property needs to know when a leader steps down; add a `steps-down` or `follows` pattern next \
+                 to `leader`",
             ));
         }
         let of_daemons = self.process.iter().flat_map(|process| process.forbidden.iter().chain(&process.allowed));
@@ -108,11 +109,11 @@ impl Real {
 }
 
 fn lease<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let refusal = || serde::de::Error::custom("a lease lasts from 100ms to 600s");
+    let refusal = || serde::de::Error::custom("the lease must be between 100ms and 600s");
     Some(duration(deserializer)? / 1_000).filter(|ms| LEASES_MS.contains(ms)).ok_or_else(refusal)
 }
 
 fn bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let refusal = || serde::de::Error::custom("temblor can't judge a bound below 100ms");
+    let refusal = || serde::de::Error::custom("temblor can't check a time limit below 100ms");
     Some(duration(deserializer)?).filter(|us| *us >= BOUND_MIN_US).ok_or_else(refusal)
 }

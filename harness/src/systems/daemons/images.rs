@@ -25,7 +25,9 @@ impl Real {
         if self.folder.as_ref().is_some_and(|here| {
             !is_path(written.get_ref()) && here.join(&name).exists() && is_image_file(&here.join(&name))
         }) {
-            anyhow::bail!("the image {name} would be fetched from a registry; for the file, write {{here}}/{name}");
+            anyhow::bail!(
+                "the image {name} would be pulled from a registry; to use the local file, write {{here}}/{name}"
+            );
         }
         Image::open(&name)
     }
@@ -94,7 +96,10 @@ impl Real {
         let old = Vec::from_iter(meant.map(|daemon| &daemon.image));
         if old.is_empty() {
             let name = name.unwrap_or_default();
-            return Err(usage(format!("{name} is no process or role with an image; try {option} {}={new}", main.name)));
+            return Err(usage(format!(
+                "{name} is not a process or role with an image; try {option} {}={new}",
+                main.name
+            )));
         }
         let description = &mut real.description;
         for role in &mut description.roles {
@@ -128,7 +133,7 @@ impl Real {
             if moved(&mut daemon.command) {
                 (daemon.image, daemon.entrypoint, daemon.folder) = (Some(written.clone()), bare.clone(), data.clone());
             } else if description.programs.iter().any(|program| file_name(program) == first && !program.contains('{')) {
-                return Err(usage(format!("the image {written} has no {first} in its PATH, or beside its entrypoint")));
+                return Err(usage(format!("the image {written} has no {first} in its PATH or next to its entrypoint")));
             }
         }
         let daemon_of = |role: &str| {
@@ -138,7 +143,8 @@ impl Real {
         if description.roles.iter().all(|role| daemon_of(&role.name).is_none()) {
             let remedy = "give its [[process]] an `image`";
             return Err(usage(format!(
-                "no daemon begins with one of the description's `programs`, so {written} would not run; {remedy}"
+                "no daemon's command starts with one of the description's `programs`, so {written} would not run; \
+                 {remedy}"
             )));
         }
         for of in &mut description.prepare {

@@ -31,19 +31,19 @@ struct Keys {
 impl Description {
     pub(super) fn check_localhost(&self) -> Result<(), Mistake> {
         if let Some(entry) = self.localhost.get(PORTS_MAX) {
-            return Err(Mistake::at(entry, format!("`localhost` has at most {PORTS_MAX} ports")));
+            return Err(Mistake::at(entry, format!("`localhost` can list at most {PORTS_MAX} ports")));
         }
         let mut taken = BTreeSet::new();
         for entry in &self.localhost {
             let Keys { port, node, to, protocol } = &entry.get_ref().0;
             if let Some(number) = to.iter().chain([port]).find(|number| !(1..=65_535).contains(*number)) {
-                return Err(Mistake::at(entry, format!("{number} is no port; write a number from 1 to 65535")));
+                return Err(Mistake::at(entry, format!("{number} is not a valid port; use a number from 1 to 65535")));
             }
             if !taken.insert((port, protocol)) {
                 return Err(Mistake::at(
                     entry,
                     format!(
-                        "localhost has the port {port} twice; give this entry another `port`, and `to = {}`",
+                        "`localhost` lists port {port} twice; give this entry a different `port`, and set `to = {}`",
                         to.unwrap_or(*port)
                     ),
                 ));

@@ -62,8 +62,10 @@ fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
             "write [[setup]] at the top level, with on = \"ROLE.first\""
         }
         ("a sequence", "node") if written.parse::<u16>().is_ok() => "did you mean `nodes`?",
-        ("a sequence", "ready") if is_duration => "this is a command; the time to get ready is `adapter.ready`",
-        ("a sequence", _) if is_text => "write a list, with one text for each word: [\"...\", \"...\"]",
+        ("a sequence", "ready") if is_duration => {
+            "this key takes a command; set the startup timeout with `adapter.ready`"
+        }
+        ("a sequence", _) if is_text => "write a list with one string per argument: [\"...\", \"...\"]",
         ("a sequence", _) => "write [[...]] for a table that can be repeated, and [...] around values",
         ("a string", "faulty") => "write \"none\", \"minority\", \"all-but-one\" or \"all\"",
         ("a string", "patience" | "settle" | "ready" | "limit" | "check-limit") => "write a duration, such as \"30s\"",

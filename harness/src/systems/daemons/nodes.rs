@@ -116,11 +116,14 @@ impl Description {
         for role in self.roles.iter().filter(|role| !role.listed.is_empty()) {
             let refused = |why: String| Err(super::mistakes::near(text, r"\bnode\s*(=|\]\])", why));
             if self.processes_of(role).next().is_none() {
-                return refused(format!("the nodes of {} have no process", role.name));
+                return refused(format!("the nodes of {} run no process", role.name));
             }
             let count = role.listed.len();
             if role.nodes.is_some_and(|nodes| usize::from(nodes) != count) && role.min_nodes == role.max_nodes {
-                return refused(format!("{} lists {count} nodes, but `nodes` is another number; remove it", role.name));
+                return refused(format!(
+                    "{} lists {count} nodes, which does not match `nodes`; remove `nodes`",
+                    role.name
+                ));
             }
             if role.adapter.is_some() && role.listed.iter().any(|node| node.ready.is_some()) {
                 return refused("these nodes are ready when their adapter answers `init`; remove `ready`".to_owned());
@@ -141,7 +144,7 @@ fn check_host(host: &Spanned<String>, position: usize) -> Result<(), Mistake> {
     if !is_plain || name.len() > most || name == "localhost" || name.parse::<std::net::Ipv4Addr>().is_ok() {
         return Err(Mistake::at(
             host,
-            format!("{name:?} can't name a host: use at most {most} letters, digits, -, _ and dots"),
+            format!("{name:?} is not a valid hostname: use at most {most} letters, digits, -, _ and dots"),
         ));
     }
     Ok(())

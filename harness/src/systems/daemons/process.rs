@@ -114,7 +114,7 @@ impl Process {
             || path.starts_with("{here}")
             || Path::new(path).components().any(|part| part == Component::ParentDir);
         match is_outside || Path::new(path).file_name().is_none() {
-            true => Err(Mistake::at(file, "the log file must be below {data}, or in a volume of the daemon's image")),
+            true => Err(Mistake::at(file, "the log file must be under {data}, or in a volume of the daemon's image")),
             false => Ok(()),
         }
     }

@@ -53,7 +53,8 @@ impl Real {
             usage(match names.first() {
                 None => format!("{option} replaces one of the description's `programs`, but it lists none"),
                 Some(first) => format!(
-                    "{name} is none of the description's `programs` ({}); name the one to replace: {option} {first}={}",
+                    "{name} is not one of the description's `programs` ({}); specify which to replace: {option} \
+                     {first}={}",
                     names.join(", "),
                     quoted_path(file)
                 ),

@@ -146,14 +146,14 @@ impl Table {
         let Table { interval, timeout, retries, start_period, start_interval, port, limit, .. } = self;
         match [self.command.is_some(), self.shell.is_some(), port.is_some()].into_iter().filter(|is| *is).count() {
             0 if !self.healthcheck => return Err("`ready` needs `command`, `shell`, `port` or `healthcheck = true`"),
-            2.. => return Err("`ready` has only one of `command`, `shell` and `port`"),
+            2.. => return Err("`ready` can have only one of `command`, `shell` and `port`"),
             _ if self.healthcheck && self.within.is_none() => {
-                return Err("`healthcheck` needs `in`, a daemon with an image");
+                return Err("`healthcheck` requires `in`, set to a daemon that has an image");
             }
             _ if [interval, timeout, start_interval].contains(&Some(0)) => {
-                return Err("an interval or a timeout must be longer than 0");
+                return Err("intervals and timeouts must be greater than 0");
             }
-            _ if port == Some(0) => return Err("a port is from 1 to 65535"),
+            _ if port == Some(0) => return Err("the port must be between 1 and 65535"),
             _ => {}
         }
         let script = self.shell.map(|script| vec!["/bin/sh".to_owned(), "-c".to_owned(), script]);

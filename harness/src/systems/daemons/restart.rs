@@ -38,20 +38,21 @@ enum When {
 
 impl Table {
     fn checked(self) -> Result<Restart, &'static str> {
-        let single = |code: i64| u8::try_from(code).map(|code| (code, code)).or(Err("an exit code is from 0 to 255"));
+        let single =
+            |code: i64| u8::try_from(code).map(|code| (code, code)).or(Err("exit codes must be between 0 and 255"));
         let codes = match (self.when, self.codes) {
-            (Some(_), Some(_)) => return Err("a restart policy has `when` or `codes`, not both"),
-            (_, Some(codes)) if codes.is_empty() => return Err("`codes` needs an exit code"),
+            (Some(_), Some(_)) => return Err("a restart policy can set `when` or `codes`, but not both"),
+            (_, Some(codes)) if codes.is_empty() => return Err("`codes` must list at least one exit code"),
             (_, Some(codes)) => codes.into_iter().map(single).collect::<Result<_, _>>()?,
             (Some(When::No), _) => Vec::new(),
             (Some(When::OnFailure), _) => vec![(1, u8::MAX)],
             (Some(When::Always) | None, _) => vec![(0, u8::MAX)],
         };
         if self.delay.is_some_and(|delay| delay > DELAYS_US.1) {
-            return Err("the delay of a restart is at most 10m");
+            return Err("the restart delay can be at most 10m");
         }
         if self.attempts == Some(0) {
-            return Err("`attempts` is at least 1; without it there is no limit");
+            return Err("`attempts` must be at least 1; omit it for no limit");
         }
         let delay_us = self.delay.map(|delay| delay.max(DELAYS_US.0));
         Ok(Restart(RestartPolicy { codes, delay_us, attempts: self.attempts, signals: Vec::new() }))
@@ -72,9 +73,9 @@ impl Description {
     pub(super) fn check_restarts(&self, text: &str) -> Result<(), Mistake> {
         for daemon in self.all_daemons().filter(|daemon| daemon.restart_variable().is_some()) {
             let why = if self.model.crashes == Crashes::Stop {
-                "with model.crashes = \"stop\" no daemon comes back; write \"recover\", or remove `restart`"
+                "daemons never restart with model.crashes = \"stop\"; set it to \"recover\", or remove `restart`"
             } else if self.process.iter().filter(|of| of.name == daemon.name && of.role == daemon.role).count() > 1 {
-                "a daemon with `restart` needs a name of its own"
+                "a daemon with `restart` needs a unique name"
             } else {
                 continue;
             };

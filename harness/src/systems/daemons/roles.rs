@@ -241,7 +241,7 @@ impl Description {
     pub(super) fn gather_roles(&mut self, text: &str) -> Result<(), Mistake> {
         let tables = std::mem::take(&mut self.role);
         if let Some(name) = tables.keys().nth(ROLES_MAX) {
-            return Err(Mistake::at(name, format!("a description has at most {ROLES_MAX} roles")));
+            return Err(Mistake::at(name, format!("a description can have at most {ROLES_MAX} roles")));
         }
         let top = self.take_top_level(!tables.is_empty(), text)?;
         let has_top = top.is_some();
@@ -254,7 +254,7 @@ impl Description {
                 |meant: &&str| !table.is_deliberate() && meant.bytes().next() == name.get_ref().bytes().next();
             if let Some(meant) = nearest(name.get_ref(), sized).filter(is_typo) {
                 let message =
-                    format!("unknown role {name}; did you mean {meant}? If it is one more role, give it `nodes = 1`");
+                    format!("unknown role {name}; did you mean {meant}? To define a new role, give it `nodes = 1`");
                 return Err(Mistake::at(&name, message));
             }
             self.add_role(name.into_inner(), table);
@@ -309,7 +309,7 @@ impl Description {
                 ("in-turn", self.in_turn),
             ];
             let Some((key, _)) = stray.iter().find(|(_, is_there)| *is_there) else { return Ok(None) };
-            let message = format!("{key} at the top level belongs to no node; move it into a role");
+            let message = format!("{key} at the top level does not apply to any node; move it into a role");
             return Err(near(text, &format!(r"(?m)^[\[ ]*(min-|max-)?{}\b", key.trim_matches(['[', ']'])), message));
         }
         check_ready(self.ready.as_ref(), adapter.is_some())?;
@@ -379,7 +379,7 @@ impl Description {
     fn order_roles(&mut self, tables: &BTreeMap<Spanned<String>, RoleTable>) -> Result<(), Mistake> {
         let afters = tables.values().flat_map(|table| table.after.iter().chain(&table.after_start)).chain(&self.after);
         for after in afters.clone() {
-            let known = names(after).ok_or("write the name of a role, or a list of names".to_owned());
+            let known = names(after).ok_or("expected a role name, or a list of role names".to_owned());
             let found = known.and_then(|known| known.iter().try_for_each(|name| self.find_role(name).map(drop)));
             found.map_err(|what| Mistake::at(after, what))?;
         }
@@ -394,7 +394,7 @@ impl Description {
             let after = tables
                 .get(&*role.name)
                 .map_or(self.after.as_ref(), |table| table.after.as_ref().or(table.after_start.as_ref()));
-            let message = format!("{} would never start, because `after` goes round in a circle", role.name);
+            let message = format!("{} would never start, because the `after` dependencies form a cycle", role.name);
             return Err(Mistake { message, span: after.map(Spanned::span) });
         }
         roles.sort_cold_by_key(|role| {
@@ -410,8 +410,11 @@ fn check_table(name: &Spanned<String>, table: &RoleTable, has_top: bool, has_tes
     let text = check_name(name)?;
     let refused = |what: String| Err(Mistake::at(name, what));
     if RESERVED.contains(&text) || text == TOP && has_top || text.len() > 48 || text.contains('_') {
-        let rule = "it begins host names, so use at most 48 letters, digits and -";
-        return refused(format!("{text} can't name a role: {rule}; {}, {TOP} are taken", RESERVED.join(", ")));
+        let rule = "it is used in hostnames, so use at most 48 letters, digits and -";
+        return refused(format!(
+            "{text} is not a valid role name: {rule}; {}, {TOP} are reserved",
+            RESERVED.join(", ")
+        ));
     }
     if table.process.is_empty() && table.adapter.is_none() && !has_tests {
         return refused(format!("nothing would run on {text}; give it a [[role.{text}.process]] or an adapter"));

@@ -133,7 +133,7 @@ impl Site<'_> {
         let (volumes, all) =
             (BTreeSet::from_iter(paths.filter(|_| owner.is_some())), self.data.join(owner.unwrap_or(name)));
         for path in &volumes {
-            self.fill_volume(image, path, &all).with_context(|| format!("failed to fill {}", path.display()))?;
+            self.fill_volume(image, path, &all).with_context(|| format!("failed to populate {}", path.display()))?;
             container.mounts.push(self.mount(&all, path, MountKind::Volume));
         }
         for file in placement.files {
@@ -220,7 +220,9 @@ impl Real {
     pub(super) fn check_start(&self, image: &Image, placement: &Placement<'_>, command: &[String]) -> Result<()> {
         image.account(placement.user, [].iter())?;
         let command = whole_command(image, placement.entrypoint.map(<[String]>::to_vec), command.to_vec());
-        let Some(program) = command.first() else { bail!("the image {} has no command; give it one", image.name) };
+        let Some(program) = command.first() else {
+            bail!("the image {} has no default command; set `command`", image.name)
+        };
         // A file of the description may be the program, or a preparation may put it into a volume.
         let mut mounted =
             image.config.volumes.iter().chain(placement.data).chain(placement.files.iter().map(|of| &of.path));

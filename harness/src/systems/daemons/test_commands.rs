@@ -203,25 +203,29 @@ impl Test {
             _ if self.command.first().is_none_or(String::is_empty) && self.image.is_none() => {
                 "has no command".to_owned()
             }
-            _ if !(1..=LIMIT_MAX_US).contains(&self.limit) => "needs a limit above 0, and of at most a year".to_owned(),
+            _ if !(1..=LIMIT_MAX_US).contains(&self.limit) => {
+                "needs a limit greater than 0 and no longer than a year".to_owned()
+            }
             _ if self.judges.is_some() && self.when.is_helper() => {
-                "runs until it succeeds, so it has no `judges`".to_owned()
+                "is retried until it succeeds, so it can't set `judges`".to_owned()
             }
             _ if self.when != When::During && (self.until_end || !self.fail_on.is_empty()) => {
                 "can have `fail-on` and `until-end` only with when = \"during\"".to_owned()
             }
             _ if self.judges == Some(true) && !self.fail_on.is_empty() => {
-                "judges by all its failures; remove `judges` or `fail-on`".to_owned()
+                "already counts every failure; remove `judges` or `fail-on`".to_owned()
             }
-            _ if self.fail_on.iter().any(|text| text.trim().is_empty()) => "has an empty text in `fail-on`".to_owned(),
+            _ if self.fail_on.iter().any(|text| text.trim().is_empty()) => {
+                "has an empty string in `fail-on`".to_owned()
+            }
             _ if self.judges == Some(false) && self.when != When::During => {
-                "always judges, unless it has when = \"during\"".to_owned()
+                "can set `judges = false` only with when = \"during\"".to_owned()
             }
             _ if self.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) => {
-                "has a relative folder; write {here}/... or an absolute one".to_owned()
+                "has a relative `folder`; use {here}/... or an absolute path".to_owned()
             }
             _ if self.placement().is_on_host() && is_relative(&self.command[0]) && self.folder.is_none() => {
-                format!("starts {}, a relative path; write {{here}}/... or give it a `folder`", self.command[0])
+                format!("runs {}, which is a relative path; use {{here}}/... or set `folder`", self.command[0])
             }
             Some(_) if self.when != When::During => "can have copies only with when = \"during\"".to_owned(),
             Some(copies) if !(1..=COPIES_MAX).contains(&copies) => format!("can have 1 to {COPIES_MAX} copies"),
@@ -267,10 +271,13 @@ impl Description {
 
     pub(super) fn check_tests(&self) -> Result<(), Mistake> {
         if let Some(test) = self.test.get(TESTS_MAX) {
-            return Err(Mistake::at(&test.name, format!("a description has at most {TESTS_MAX} tests")));
+            return Err(Mistake::at(&test.name, format!("a description can have at most {TESTS_MAX} tests")));
         }
         if let Some((name, _)) = self.workload.get_key_value(TESTS).filter(|_| self.has_tests()) {
-            return Err(Mistake::at(name, format!("{TESTS} is the workload in which only tests run; rename this one")));
+            return Err(Mistake::at(
+                name,
+                format!("the name {TESTS} is reserved for the workload that runs only tests; rename this one"),
+            ));
         }
         self.places_of_tests().try_for_each(|on| self.place_of_test(on).map(drop))?;
         self.test.iter().try_for_each(Test::check)

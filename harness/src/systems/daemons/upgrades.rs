@@ -65,7 +65,7 @@ impl<'de> Deserialize<'de> for Downgrade {
             Value::Boolean(false) => Ok(Self::Never),
             Value::Boolean(true) => Ok(Self::Always),
             Value::String(text) if text == "patch" => Ok(Self::Patch),
-            other => Err(serde::de::Error::custom(format!("{other}: write true, false or \"patch\""))),
+            other => Err(serde::de::Error::custom(format!("{other}: expected true, false or \"patch\""))),
         }
     }
 }

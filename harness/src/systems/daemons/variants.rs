@@ -14,7 +14,7 @@ impl Description {
         let Some(changes) = self.variant.get(name) else {
             let known: Vec<&str> = self.variant.keys().map(String::as_str).collect();
             let meant = suggested(name, known.iter().copied());
-            let known = if known.is_empty() { "there is none".to_owned() } else { known.join(", ") };
+            let known = if known.is_empty() { "the description has no variants".to_owned() } else { known.join(", ") };
             return Err(whole(format!("unknown variant {name}{meant} ({known})")));
         };
         let mut table: Table = toml::from_str(text).expect("it has been read before");

@@ -21,7 +21,7 @@ impl Real {
             (_, Some(most)) if compared(most).is_gt() => format!("{}.x or earlier", dotted(&most.0)),
             _ => return None,
         };
-        Some(format!("needs version {needed} with these settings, not {}; --bin chooses another", dotted(&found)))
+        Some(format!("needs version {needed} with these settings, not {}; use --bin to choose another", dotted(&found)))
     }
 }
 

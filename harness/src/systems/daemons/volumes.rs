@@ -40,19 +40,21 @@ impl Description {
         self.daemons_of_server(&volume.node)?;
         let is_name = |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         let why = if placement.within.is_some() {
-            "a command with `in` has only the volumes of its daemon; give it an `image` of its own"
+            "a command with `in` can use only its daemon's volumes; give it its own `image` instead"
         } else if !is_plain(&volume.from) && !stays_within(Path::new(&volume.from)) || volume.from.contains('{') {
-            "`from` is a path in the node's image, such as /data, or a relative one in its data directory, without .. or braces"
+            "`from` must be a path in the node's image, such as /data, or relative to its data directory, without .. \
+             or placeholders"
         } else if placement.is_on_host() && (volume.path.is_some() || volume.variable.is_none()) {
-            "without an image, a command gets the path of a volume in a variable; write `variable = \"DATA\"` and no `path`"
+            "a command without an image gets the volume's path in an environment variable; set `variable = \"DATA\"` \
+             and omit `path`"
         } else if !placement.is_on_host() && !is_plain(volume.path()) {
             "this volume needs an absolute `path` in the command's image, such as /data"
         } else if !placement.is_on_host()
             && placement.files.iter().any(|file| Path::new(&file.path).starts_with(volume.path()))
         {
-            "this volume is read-only, so no `file` can lie in it"
+            "this volume is read-only, so you can't put a `file` in it"
         } else if !volume.variable.iter().all(is_name) {
-            "the name of a variable has only letters, digits and _"
+            "a variable name can contain only letters, digits and _"
         } else {
             return Ok(());
         };
@@ -89,7 +91,8 @@ impl Real {
             }
         }
         bail!(
-            "{from} is in no volume of {node}; add it to the `data` of its process, or write a relative path for its data directory"
+            "{from} is not in any volume of {node}; add it to the process's `data`, or use a path relative to the \
+             data directory"
         )
     }
 }

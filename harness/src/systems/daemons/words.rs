@@ -119,16 +119,19 @@ fn misspelt(text: &str, known: &[&str], roles: &BTreeSet<&str>) -> Option<Mistak
         let meant = nearest(word, known.iter().copied()).filter(|known| known.bytes().next() == word.bytes().next());
         let is_plain = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
         let message = match (meant, word.split_once('.')) {
-            (Some(meant), _) => format!("unknown word {{{word}}}; did you mean {{{meant}}}?"),
+            (Some(meant), _) => format!("unknown placeholder {{{word}}}; did you mean {{{meant}}}?"),
             (None, Some((role, key))) if roles.contains(role) && is_plain(key) => {
-                format!("unknown word {{{word}}}; `each.{key} = \"{{address}}\"` in the role {role} would define it")
+                format!(
+                    "unknown placeholder {{{word}}}; to define it, add `each.{key} = \"{{address}}\"` to the \
+                    role {role}"
+                )
             }
             (None, Some((other, key))) if is_plain(other) && known.contains(&key) => {
                 let role = roles.iter().find(|role| other.len() > 1 && role.get(..2) == other.get(..2))?;
                 let meant = [format!("{role}.{key}"), format!("{role}.first.{key}")]
                     .into_iter()
                     .find(|it| known.contains(&&**it))?;
-                format!("unknown word {{{word}}}; did you mean {{{meant}}}?")
+                format!("unknown placeholder {{{word}}}; did you mean {{{meant}}}?")
             }
             _ => return None,
         };

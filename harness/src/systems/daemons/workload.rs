@@ -66,7 +66,7 @@ impl OwnWorkload {
     fn check_requests(&self) -> Result<(), Mistake> {
         let requests = self.requests.get_ref();
         if requests.len() > REQUESTS_MAX {
-            return Err(Mistake::at(&self.requests, format!("a workload has at most {REQUESTS_MAX} requests")));
+            return Err(Mistake::at(&self.requests, format!("a workload can have at most {REQUESTS_MAX} requests")));
         }
         let templates = requests.iter().map(request::template).collect::<Result<Vec<_>, _>>()?;
         if templates.iter().all(|template| template.weight() == 0) {
@@ -86,7 +86,7 @@ impl OwnWorkload {
         let command = self.check.get_ref();
         match command.first() {
             Some(program) if is_relative(program) => {
-                return wrong(format!("{program} is a relative path; write {HERE}/... or an absolute one"));
+                return wrong(format!("{program} is a relative path; use {HERE}/... or an absolute path"));
             }
             Some(program) if !program.is_empty() => {}
             _ => return wrong(format!("the command is empty; write [\"{HERE}/check.py\", \"{HISTORY}\"]")),
@@ -98,9 +98,9 @@ impl OwnWorkload {
             .map(|(_, word)| word)
             .find(is_of_nodes)
         {
-            Some(word) => {
-                wrong(format!("a checker runs on no node, so it has no {{{word}}}, only {HERE} and {HISTORY}"))
-            }
+            Some(word) => wrong(format!(
+                "a checker does not run on a node, so it can't use {{{word}}}, only {HERE} and {HISTORY}"
+            )),
             None => Ok(()),
         }
     }
@@ -167,7 +167,7 @@ impl Description {
         }
         workload.on.values().try_for_each(|role| match self.find_role(role.get_ref()) {
             Ok(at) if self.roles[at].adapter.is_some() => Ok(()),
-            Ok(_) => Err(Mistake::at(role, format!("{role} has no adapter, so it takes no requests"))),
+            Ok(_) => Err(Mistake::at(role, format!("{role} has no adapter, so it can't receive requests"))),
             Err(why) => Err(Mistake::at(role, why)),
         })
     }
@@ -183,8 +183,7 @@ impl Description {
             let place = workload.property.as_ref().unwrap_or(name);
             let property = check_name(place)?;
             if CHECKERS.iter().any(|checker| checker.name == property) {
-                let message =
-                    format!("temblor has a property {property} of its own; write property = \"my-{property}\"");
+                let message = format!("{property} is a built-in property; write property = \"my-{property}\"");
                 return Err(Mistake::at(place, message));
             }
             workload.check_requests()?;
@@ -195,7 +194,7 @@ impl Description {
             if let Some(other) = promised.find(|promised| known().all(|known| known != promised.get_ref())) {
                 let (meant, known) = (suggested(other.get_ref(), known()), Vec::from_iter(known()).join(", "));
                 let message =
-                    format!("{} can't judge the requests of {name}{meant} (possible: {known})", other.get_ref());
+                    format!("{} can't check the requests of {name}{meant} (possible: {known})", other.get_ref());
                 return Err(Mistake::at(other, message));
             }
         }
@@ -243,7 +242,7 @@ impl Real {
         checker.reads = types(requests, |all| all.iter().all(|one| one.reads || one.weight() == 0));
         checker.finals = types(requests, |all| all.iter().any(|one| one.is_final));
         checker.hashes =
-            Program::of(&checker).hashes().map_err(|why| format!("the checker of {workload} can't start: {why}"))?;
+            Program::of(&checker).hashes().map_err(|why| format!("the checker for {workload} can't start: {why}"))?;
         Ok(Some(checker))
     }
 }
@@ -263,5 +262,5 @@ fn check_limit() -> u64 {
 
 fn limit<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let limit = Some(duration(deserializer)?).filter(|limit| (1..=LIMIT_MAX_US).contains(limit));
-    limit.ok_or_else(|| serde::de::Error::custom("the limit must be above 0, and at most an hour"))
+    limit.ok_or_else(|| serde::de::Error::custom("the limit must be greater than 0 and at most an hour"))
 }

@@ -50,14 +50,14 @@ impl Omission {
         match self {
             Self::Program => "a program or image of the system",
             Self::Environment => "a virtual environment",
-            Self::Secret => "perhaps a secret; it is packed if the description names it",
+            Self::Secret => "possibly a secret; included only if the description refers to it",
             Self::Untracked => "not tracked by git",
             Self::NoCode => "neither source code nor tracked by git",
-            Self::Large => "beyond the limit for a project, 50 MB and 4,000 files",
-            Self::Wide => "a folder with too much else to pack it as a project",
-            Self::Unreadable => "no readable file with a name in UTF-8",
+            Self::Large => "over the project limit of 50 MB and 4,000 files",
+            Self::Wide => "a directory with too many unrelated files to pack as a project",
+            Self::Unreadable => "not a readable file with a UTF-8 name",
             Self::Hidden => "a hidden file",
-            Self::Outside => "outside the folders that the description names",
+            Self::Outside => "outside the directories that the description refers to",
         }
     }
 }
@@ -97,8 +97,8 @@ impl Sources {
         }
         if sources.is_full() {
             let limits = format!("{FILES_MAX} files or {}", shown(BYTES_MAX));
-            let remedy = "let it name the files of its tests, not a large folder";
-            return Err(usage(format!("the description leads to more than {limits}, too much to pack; {remedy}")));
+            let remedy = "point it at the test files instead of a large directory";
+            return Err(usage(format!("the description refers to more than {limits}, too much to pack; {remedy}")));
         }
         Ok(sources)
     }

@@ -34,7 +34,7 @@ fn attempt() -> Result<(), String> {
     let said = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
     Err(match said.strip_prefix("warning: ") {
         Some(warning) => warning.to_owned(),
-        None if said.is_empty() => format!("`date` did not see a jump ({})", output.status),
+        None if said.is_empty() => format!("`date` did not see a clock jump ({})", output.status),
         None => Refusal::from_output(&said).remedied().to_string(),
     })
 }

@@ -76,7 +76,7 @@ impl Writer {
     pub fn begin() -> Result<Self> {
         let folder = folder()?;
         let lock = Flock::lock(File::open(&folder)?, FlockArg::LockExclusiveNonblock).or_else(|(file, _)| {
-            progress("waiting for another temblor, which is unpacking an image");
+            progress("waiting for another temblor process to finish unpacking an image");
             Flock::lock(file, FlockArg::LockExclusive).map_err(|(_, error)| error)
         });
         let writer = Self { _lock: lock.with_context(|| format!("failed to lock {}", folder.display()))?, folder };
@@ -162,5 +162,5 @@ fn folder() -> Result<PathBuf> {
         created.is_ok() && is_ours(own) && is_ours(&own.join("images"))
     };
     let own = own_folders("XDG_CACHE_HOME", ".cache").into_iter().find(is_usable);
-    Ok(own.context("there is no folder for the cache of images; set XDG_CACHE_HOME")?.canonicalize()?.join("images"))
+    Ok(own.context("can't find a directory for the image cache; set XDG_CACHE_HOME")?.canonicalize()?.join("images"))
 }

@@ -48,7 +48,7 @@ impl Call {
         let Some(helper) = helper.as_mut() else { return self.run_here() };
         let mut reply = String::new();
         helper.get_mut().write_all(&line(self)).and_then(|()| helper.read_line(&mut reply))?;
-        let reply: Result<String, String> = serde_json::from_str(&reply).context("the call was interrupted")?;
+        let reply: Result<String, String> = serde_json::from_str(&reply).context("the command was interrupted")?;
         reply.map_err(|why| anyhow!(why))
     }
 
@@ -66,7 +66,7 @@ impl Call {
         };
         let said = String::from_utf8_lossy(&output.stderr);
         let last = said.lines().map(str::trim).rfind(|line| !line.is_empty());
-        let why = last.map_or_else(|| format!("it ended with {}", status_text(output.status)), str::to_owned);
+        let why = last.map_or_else(|| format!("it exited with {}", status_text(output.status)), str::to_owned);
         ensure!(output.status.success(), abridged(&why, COMPLAINT_MAX));
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }

@@ -85,7 +85,7 @@ impl Config {
         let volumes = volumes.into_iter().flatten().map(|(path, _)| format!("/{}", path.trim_matches('/')));
         let volumes = BTreeSet::from_iter(volumes);
         if let Some(path) = volumes.iter().find(|path| !is_plain(path)) {
-            bail!("its volume {path} is no folder within the image");
+            bail!("its volume {path} is not a directory inside the image");
         }
         Ok(Self {
             layers: layers.iter().map(|digest| hexadecimal(digest).map(str::to_owned)).collect::<Result<_>>()?,
@@ -114,7 +114,7 @@ impl Config {
 /// The digits of a digest. They become a part of paths, so nothing else may pass.
 pub(super) fn hexadecimal(digest: &Value) -> Result<&str> {
     let digits = digest.as_str().and_then(|digest| digest.strip_prefix("sha256:"));
-    digits.filter(|digits| is_sha256(digits)).with_context(|| format!("{digest} is not a digest of SHA-256"))
+    digits.filter(|digits| is_sha256(digits)).with_context(|| format!("{digest} is not a SHA-256 digest"))
 }
 
 pub(super) fn is_sha256(digits: &str) -> bool {

@@ -275,7 +275,7 @@ fn join(Beside { daemon, environment, folder, is_known }: Beside, command: &[Str
     let Some(mut record) = fs::read(path).ok().and_then(|json| serde_json::from_slice::<Record>(&json).ok()) else {
         let names = fs::read_dir(RECORDS).into_iter().flatten().flatten();
         let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
-        bail!("{daemon} is no daemon with an image on this node (known: {})", names.join(", "));
+        bail!("{daemon} is not a daemon with an image on this node (known: {})", names.join(", "));
     };
     let entered = open_pid(Pid::from_raw(record.pid)).and_then(|first| setns(first, CloneFlags::CLONE_NEWUSER | OWN));
     entered.with_context(|| format!("the container of {daemon} is not running"))?;
@@ -294,7 +294,7 @@ fn start(command: &[String], environment: &BTreeMap<String, String>, folder: &st
     let Some((program, arguments)) = command.split_first() else { exit(0) };
     let prepared = SigSet::all().thread_unblock().map_err(io::Error::from).and_then(|()| ignore_changes_of_identity());
     if let Err(error) = prepared.and_then(|()| std::env::set_current_dir(folder)) {
-        fail(&anyhow!("failed to start {program} in the folder {folder} of its image: {error}"), NOT_FOUND);
+        fail(&anyhow!("failed to start {program} in the directory {folder} of its image: {error}"), NOT_FOUND);
     }
     let error = Command::new(program).args(arguments).env_clear().envs(environment).exec();
     fail(&anyhow!("failed to start {program} in its image: {error}"), NOT_FOUND)

@@ -2,9 +2,10 @@
 
 use regex_lite::Regex;
 
-const STILL_ROOT: &str = "note: a container has one user, so the daemon is still root after su, runuser or gosu; \
-                          remove `user`, and start the daemon without su";
-const NOT_ROOT: &str = "note: a container has one user, who is not root here; if it needs root, write user = \"root\"";
+const STILL_ROOT: &str = "note: a container has only one user, so the daemon is still root after su, runuser or \
+    gosu; remove `user`, and start the daemon without su";
+const NOT_ROOT: &str =
+    "note: a container has only one user, and here it is not root; if the daemon needs root, set user = \"root\"";
 
 /// A line for the log of a daemon that has failed, if its last output points to this cause.
 pub(super) fn hint(uid: u32, output: &[u8]) -> Option<&'static str> {

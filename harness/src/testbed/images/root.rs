@@ -32,7 +32,7 @@ const NONE: Option<&str> = None;
 
 /// Builds the root, and makes it that of this process.
 pub(super) fn enter(container: &Container) -> Result<()> {
-    unshare(CloneFlags::CLONE_NEWNS).context("failed to create a namespace for mounts")?;
+    unshare(CloneFlags::CLONE_NEWNS).context("failed to create a mount namespace")?;
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_SLAVE, NONE).context("failed to make the mounts private")?;
     let scratch = &container.mount_point;
     mount_new("tmpfs", scratch, "mode=700")?;
@@ -51,10 +51,10 @@ pub(super) fn enter(container: &Container) -> Result<()> {
     mounts.into_iter().try_for_each(|mount| add_mount(mount, root))?;
     if container.has_control && Path::new(CONTROL_INSIDE).exists() {
         bind(Path::new(CONTROL_INSIDE), root, Path::new(CONTROL_INSIDE))?;
-        add_own_programs(root).context("failed to bring temblor into the container")?;
+        add_own_programs(root).context("failed to make temblor available in the container")?;
     }
     let folder = resolve(root, Path::new(&container.folder)).and_then(fs::create_dir_all);
-    folder.with_context(|| format!("failed to create the folder {}", container.folder))?;
+    folder.with_context(|| format!("failed to create the directory {}", container.folder))?;
     std::env::set_current_dir(root)?;
     pivot_root(".", ".").and_then(|()| umount2(".", MntFlags::MNT_DETACH)).context("failed to enter the image")?;
     Ok(std::env::set_current_dir("/")?)
@@ -227,7 +227,7 @@ fn bind(source: &Path, root: &Path, target: &Path) -> Result<PathBuf> {
             fs::create_dir_all(place.parent().expect("it lies below the root"))?;
             File::create_new(&place)?;
         }
-        ensure!(source.is_dir() == place.is_dir(), "the image has a folder there");
+        ensure!(source.is_dir() == place.is_dir(), "that path is a directory in the image");
         mount(Some(source), &place, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)?;
         Ok(place)
     };

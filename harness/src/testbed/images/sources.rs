@@ -97,7 +97,7 @@ impl Files {
         if is_packed(&file)? {
             let (mut plain, limits) = (tempfile::tempfile_in(scratch)?, Limits::of_environment()?);
             let length = io::copy(&mut unpacked(&file)?.take(limits.bytes + 1), &mut plain);
-            ensure!(length.context("it is cut or damaged")? <= limits.bytes, limits.too_many_bytes());
+            ensure!(length.context("it is truncated or damaged")? <= limits.bytes, limits.too_many_bytes());
             plain.rewind()?;
             file = plain;
         }
@@ -105,14 +105,14 @@ impl Files {
         let mut archive = tar::Archive::new(Rationed { inner: &file, left: &ration });
         for (count, entry) in archive.entries_with_seek()?.enumerate() {
             let Ok(entry) = entry else {
-                bail!(if count == 0 { "it is no tar archive" } else { "the archive is cut or damaged" })
+                bail!(if count == 0 { "it is not a tar archive" } else { "the archive is truncated or damaged" })
             };
             ensure!(
                 count < MEMBERS_MAX,
-                "the archive has more than {MEMBERS_MAX} files; it is not one of `docker save`"
+                "the archive has more than {MEMBERS_MAX} files, so it is not from `docker save`"
             );
             let (name, from) = (cleaned(&entry.path()?), entry.raw_file_position());
-            ensure!(from.saturating_add(entry.size()) <= length, "the archive is cut within {}", name.display());
+            ensure!(from.saturating_add(entry.size()) <= length, "the archive is truncated in {}", name.display());
             let member = match entry.link_name()? {
                 Some(target) if entry.header().entry_type().is_symlink() => Member::Link(name.with_file_name(&*target)),
                 Some(target) => Member::Link(target.into_owned()),
@@ -127,11 +127,12 @@ impl Files {
     /// The names of the configuration and of the layers.
     fn by_manifest(&self, tag: Option<&str>) -> Result<(String, Vec<String>)> {
         let list = self.json(MANIFEST)?;
-        let images = list.as_array().with_context(|| format!("its {MANIFEST} is not that of `docker save`"))?;
+        let images = list.as_array().with_context(|| format!("its {MANIFEST} is not in `docker save` format"))?;
         let images = tagged(images, tag)?;
         let [image] = &images[..] else { bail!(several(&images)) };
-        let name =
-            |name: &Value| name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} lacks a name"));
+        let name = |name: &Value| {
+            name.as_str().map(str::to_owned).with_context(|| format!("its {MANIFEST} is missing a name"))
+        };
         let layers = image["Layers"].as_array().into_iter().flatten().map(name).collect::<Result<_>>()?;
         Ok((name(&image["Config"])?, layers))
     }
@@ -140,7 +141,7 @@ impl Files {
     fn by_index(&self, mut tag: Option<&str>) -> Result<(String, Vec<String>)> {
         ensure!(
             self.has(INDEX),
-            "it has neither {MANIFEST} nor {INDEX}: it is cut, or not from `docker save` or an OCI layout"
+            "it has neither {MANIFEST} nor {INDEX}: it is truncated, or not from `docker save` or an OCI layout"
         );
         let name = |descriptor: &Value| Ok(format!("blobs/sha256/{}", hexadecimal(&descriptor["digest"])?));
         let mut json = self.json(INDEX)?;
@@ -165,7 +166,7 @@ impl Files {
             ensure!(!fitting.iter().any(is_other), several(&fitting));
             json = self.json(&name(first)?)?;
         }
-        bail!("its indexes are nested more than {DEPTH_MAX} deep")
+        bail!("its indexes are nested more than {DEPTH_MAX} levels deep")
     }
 
     fn has(&self, name: &str) -> bool {
@@ -179,7 +180,7 @@ impl Files {
         let (file, members) = match self {
             Self::Archive(file, members) => (file, members),
             Self::Folder(folder) => {
-                let file = open_regular(&resolve(folder, &path)?).with_context(|| format!("it lacks {name}"))?;
+                let file = open_regular(&resolve(folder, &path)?).with_context(|| format!("it is missing {name}"))?;
                 return Ok(Blob { length: file.metadata()?.len(), file, from: 0, digest });
             }
         };
@@ -190,12 +191,12 @@ impl Files {
                 None => break,
             }
         }
-        bail!("the archive lacks {name}; it may be cut")
+        bail!("the archive is missing {name}; it may be truncated")
     }
 
     fn json(&self, name: &str) -> Result<Value> {
         let (blob, mut bytes) = (self.blob(name)?, Vec::new());
-        ensure!(blob.length <= JSON_MAX, "{name} is longer than {} MB", JSON_MAX >> 20);
+        ensure!(blob.length <= JSON_MAX, "{name} is larger than {} MB", JSON_MAX >> 20);
         blob.bytes().read_to_end(&mut bytes)?;
         let digest = format!("{:x}", Sha256::digest(&bytes));
         ensure!(blob.digest.is_none_or(|its| its == digest), "{name} has the wrong digest, sha256:{digest}");

@@ -25,7 +25,7 @@ pub(crate) fn is_reference(text: &str) -> bool {
 
 /// The image that a reference means now.
 pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
-    ensure!(is_reference(reference), "this is not a reference such as store:1.2");
+    ensure!(is_reference(reference), "this is not an image reference such as store:1.2");
     let mut failures = String::new();
     for tool in TOOLS {
         let config = match configuration(tool, reference) {
@@ -48,15 +48,15 @@ pub(super) fn fetch(reference: &str) -> Result<(Config, Entry)> {
         }
     }
     bail!(
-        "no tool could fetch it:{failures}\nCheck its name, build it, or log in. skopeo needs no engine: apt-get install skopeo. Or \
-         run `docker save -o image.tar {}` elsewhere, and name that file.",
+        "no tool could fetch it:{failures}\nCheck its name, build it, or log in. skopeo works without a container \
+         engine: apt-get install skopeo. Or run `docker save -o image.tar {}` elsewhere, and use that file.",
         quoted(reference)
     )
 }
 
 /// Asks for its configuration. As `docker run` does, an engine pulls only what it lacks.
 fn configuration(tool: &str, reference: &str) -> Result<Value> {
-    let read = |output: String| serde_json::from_str::<Value>(&output).context("its answer is not JSON");
+    let read = |output: String| serde_json::from_str::<Value>(&output).context("its output is not JSON");
     if tool == "skopeo" {
         return read(skopeo("inspect", "--tls-verify=false", reference, "--config").run()?);
     }

@@ -52,7 +52,7 @@ impl Limits {
     }
 
     pub fn too_many_bytes(self) -> String {
-        format!("the image has more than {}; {LIMIT_VARIABLE} sets that limit", shown(self.bytes))
+        format!("the image is larger than {}; set {LIMIT_VARIABLE} to raise the limit", shown(self.bytes))
     }
 }
 
@@ -138,7 +138,7 @@ fn read(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> 
     let mut plain = Hashed(unpacked_from(&mut packed)?, Some(Sha256::new()));
     loop {
         let (mut piece, mut length) = (vec![0; PIECE], 0);
-        while let count @ 1.. = plain.read(&mut piece[length..]).context("it is cut or damaged")? {
+        while let count @ 1.. = plain.read(&mut piece[length..]).context("it is truncated or damaged")? {
             length += count;
             if length == PIECE {
                 break;
@@ -157,7 +157,7 @@ fn read(blob: &Blob, expected: &str, sender: SyncSender<Vec<u8>>) -> Result<()> 
     io::copy(&mut packed, &mut io::sink())?;
     for (hash, expected) in [of_plain.zip(Some(expected)), packed.into_inner().1.zip(named)].into_iter().flatten() {
         let found = format!("{:x}", hash.finalize());
-        ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} in place of sha256:{expected:.12}");
+        ensure!(found == expected, "it has the wrong digest: sha256:{found:.12} instead of sha256:{expected:.12}");
     }
     Ok(())
 }
@@ -168,11 +168,14 @@ impl Unpacker<'_> {
         let ration = Cell::new(HEADER_MAX);
         let mut archive = tar::Archive::new(Rationed { inner: bytes, left: &ration });
         for entry in archive.entries()? {
-            let mut entry = entry.context("it is cut or damaged")?;
+            let mut entry = entry.context("it is truncated or damaged")?;
             let name = entry.path()?.into_owned();
             (self.bytes, self.entries) = (self.bytes.saturating_add(entry.size()), self.entries + 1);
             let most = self.limits.entries;
-            ensure!(self.entries <= most, "the image has more than {most} files; {LIMIT_VARIABLE} sets that limit");
+            ensure!(
+                self.entries <= most,
+                "the image has more than {most} files; set {LIMIT_VARIABLE} to raise the limit"
+            );
             ensure!(self.bytes <= self.limits.bytes, "{}: {}", name.display(), self.limits.too_many_bytes());
             ration.set(entry.size().saturating_add(HEADER_MAX));
             self.add(&mut entry, &name).with_context(|| name.display().to_string())?;
@@ -180,12 +183,12 @@ impl Unpacker<'_> {
             ration.set(HEADER_MAX);
         }
         // The digest includes the padding.
-        io::copy(&mut archive.into_inner(), &mut io::sink()).context("it goes on after its end")?;
+        io::copy(&mut archive.into_inner(), &mut io::sink()).context("it has trailing data")?;
         Ok(())
     }
 
     fn add(&mut self, entry: &mut Entry<'_, impl Read>, name: &Path) -> Result<()> {
-        ensure!(stays_inside(name), "this name leaves the image");
+        ensure!(stays_inside(name), "this path points outside the image");
         let kind = entry.header().entry_type();
         let Some((parent, base)) = name.parent().zip(name.file_name()).filter(|_| !kind.is_pax_global_extensions())
         else {
@@ -204,7 +207,7 @@ impl Unpacker<'_> {
             }
             EntryType::Link => {
                 let target = entry.link_name()?.context("this link has no target")?;
-                ensure!(stays_inside(&target), "this link leaves the image");
+                ensure!(stays_inside(&target), "this link points outside the image");
                 let first = resolve_parent(self.root, &target)?;
                 let linked =
                     if first == path { Ok(()) } else { self.replace(&path, |path| fs::hard_link(&first, path)) };
@@ -246,7 +249,7 @@ impl Unpacker<'_> {
         let (mut file, mut left) = (self.replace(path, |path| File::create_new(path))?, entry.size());
         while left > 0 {
             let count = entry.read(&mut self.buffer)?;
-            ensure!(count > 0, "the layer is cut within this file");
+            ensure!(count > 0, "the layer is truncated in this file");
             file.write_all(&self.buffer[..count])?;
             left = left.saturating_sub(count as u64);
         }
@@ -282,7 +285,7 @@ impl Unpacker<'_> {
         let list = |folder: &Path| fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
         let mut hidden = match &name.as_bytes()[WHITEOUT.len()..] {
             _ if name.as_bytes() == OPAQUE => list(folder)?,
-            b"" | b"." | b".." => bail!("this whiteout names nothing in its folder"),
+            b"" | b"." | b".." => bail!("this whiteout does not refer to an entry in its directory"),
             hidden => vec![folder.join(OsStr::from_bytes(hidden))],
         };
         while let Some(path) = hidden.pop() {

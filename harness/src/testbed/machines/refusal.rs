@@ -8,8 +8,8 @@ use nix::errno::Errno;
 use crate::host::containment::{remedy, restriction};
 
 /// No rights help against this.
-const LISTENER: &str = "a parent process listens to a seccomp filter already, and Linux allows only one such listener. \
-                        WSL 2 does that with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
+const LISTENER: &str = "a parent process already has a seccomp listener, and Linux allows only one. WSL 2 installs \
+    one with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
 
 /// A sentence for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Refusal {
         let error: io::Error = error.into();
         let why = match error.raw_os_error().map(Errno::from_raw) {
             // "No space left on device" would make people check their disks.
-            Some(Errno::ENOSPC) => "no more are allowed".to_owned(),
+            Some(Errno::ENOSPC) => "the limit has been reached".to_owned(),
             _ => error.to_string(),
         };
         Self(format!("nodes can't have their own machines here, because this user may not {step} ({why})"))
@@ -42,8 +42,8 @@ impl Refusal {
     /// The same, with the command that helps, if there is one.
     #[must_use]
     pub fn remedied(self) -> Self {
-        match remedy().filter(|_| !self.0.contains("seccomp filter already")) {
-            Some(command) => Self(format!("{}; this command allows it: {command}", self.with_restriction())),
+        match remedy().filter(|_| !self.0.contains("already has a seccomp listener")) {
+            Some(command) => Self(format!("{}; to allow it, run: {command}", self.with_restriction())),
             None => self,
         }
     }

@@ -34,7 +34,7 @@ pub fn examine() -> Result<(), Refusal> {
 /// # Panics
 /// If other threads exist, as [`contain`] does.
 pub fn examine_contained() -> Result<(), Refusal> {
-    let (mut here, mut there) = UnixStream::pair().map_err(|error| Refusal::of("open a pair of sockets", error))?;
+    let (mut here, mut there) = UnixStream::pair().map_err(|error| Refusal::of("create a socket pair", error))?;
     let code = contain(ContainmentMode::Auto, move || match examine() {
         Ok(()) => 0,
         Err(refusal) => {

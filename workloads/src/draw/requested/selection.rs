@@ -32,7 +32,8 @@ pub(in crate::draw) fn choose(setting: &Setting, wishes: &Wishes) -> Result<(Vec
     if !wishes.beyond_model && chosen.iter().any(|target| target.fault.class == MEMBERSHIP) {
         chosen.retain(|target| !target.fault.damages());
         if let Some(name) = requested.iter().find(|name| chosen.iter().all(|target| target.name != **name)) {
-            let what = format!("{name} and changes of the members could take the data of a majority");
+            let what =
+                format!("combining {name} with membership changes could destroy the data on a majority of nodes");
             return Err(DrawError(format!("{what}; choose one of them, or add --beyond-model")));
         }
     }
@@ -69,7 +70,7 @@ pub(in crate::draw) fn workload(name: &str, setting: &Setting) -> Result<&'stati
     }
     let fit: Vec<&str> = workloads::of(setting.asks).map(|workload| workload.name).collect();
     let system = &setting.algorithm;
-    Err(DrawError(format!("the workload {name} is not for {system}, which supports: {}", fit.join(", "))))
+    Err(DrawError(format!("the workload {name} does not apply to {system}, which supports: {}", fit.join(", "))))
 }
 
 /// The faults that a name, a class or `all` means, as far as they are possible here.
@@ -92,20 +93,20 @@ pub(in crate::draw) fn meant(
         return Err(unknown("fault", name, &nameable(setting)));
     }
     if name == crate::faults::Call::NAME && !setting.is_real() {
-        return Err(DrawError(format!("{name} needs a real system, and {} is none", setting.algorithm)));
+        return Err(DrawError(format!("{name} needs a real system, and {} is not one", setting.algorithm)));
     }
     let meant: Vec<&'static FaultEntry> = meant.into_iter().filter(|fault| matters(fault, setting)).collect();
     if meant.is_empty() {
         let system = &setting.algorithm;
         if [ADMIN, ACTION, "shutdown"].contains(&name) {
-            let why = if setting.is_real() { "its description names no [[action]]" } else { "it is not a real system" };
-            return Err(DrawError(format!("{name} is impossible for {system}: {why}")));
+            let why = if setting.is_real() { "its description has no [[action]]" } else { "it is not a real system" };
+            return Err(DrawError(format!("{name} is not available for {system}: {why}")));
         }
         if is_of_class(name, MEMBERSHIP) {
             let why = if setting.is_real() { "its description has no [membership]" } else { "it is not a real system" };
-            return Err(DrawError(format!("{name} is impossible for {system}: {why}")));
+            return Err(DrawError(format!("{name} is not available for {system}: {why}")));
         }
-        let what = format!("{name} would have no effect: nodes of {system} send nothing to each other");
+        let what = format!("{name} would have no effect: {system} nodes send nothing to each other");
         return Err(DrawError(format!("{what}; use kill or pause")));
     }
     let allowed = |fault: &&FaultEntry| possible(fault) && (wishes.beyond_model || (fault.within)(setting));
@@ -200,8 +201,8 @@ fn impossible(name: &str, setting: &Setting) -> DrawError {
     let system = &setting.algorithm;
     let lasts = find(name).is_some_and(|fault| !fault.ends_lives() && ![MEMBERSHIP, VERSION].contains(&fault.class));
     DrawError(match setting.crashes == Crashes::Recover || lasts {
-        true => format!("{name} would have no effect: nodes of {system} store nothing"),
-        false => format!("{name} is impossible: nodes of {system} don't come back after a crash"),
+        true => format!("{name} would have no effect: {system} nodes store nothing"),
+        false => format!("{name} is not available: {system} nodes don't restart after a crash"),
     })
 }
 

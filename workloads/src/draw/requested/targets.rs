@@ -28,7 +28,7 @@ pub(in crate::draw) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> 
     let whole_name = aim.as_ref().map_or(name.to_owned(), |aim| format!("{name}:{aim}"));
     let owners = setting.features.roles.iter().filter(|role| role.actions.iter().any(|action| action == name));
     if aim.is_some() && setting.features.action(name).is_some() && owners.count() < 2 {
-        return Err(DrawError(format!("{text}: the description says where {name} runs; write {name}")));
+        return Err(DrawError(format!("{text}: the description already sets where {name} runs; write {name}")));
     }
     let (mut targets, mut refusal) = (Vec::new(), None);
     for (at, of_role) in setting.by_role().iter().enumerate() {
@@ -40,7 +40,11 @@ pub(in crate::draw) fn meant(text: &str, setting: &Setting, wishes: &Wishes) -> 
             let crashes = find(name).is_some_and(FaultEntry::ends_lives);
             let place = role.filter(|role| setting.has_roles() && crashes && role.faulty_max == 0);
             refusal.get_or_insert(place.map_or(why, |role| {
-                format!("{whole_name} is outside the model: `faulty` lets no node of {} crash; change it, or add --beyond-model", role.name)
+                format!(
+                    "{whole_name} is outside the model: `faulty` does not allow any node of {} to crash; change \
+                    it, or add --beyond-model",
+                    role.name
+                )
             }));
             Vec::new()
         });
@@ -99,5 +103,5 @@ fn completed(aim: Aim, setting: &Setting) -> Result<Aim, String> {
     };
     setting.check_aim(&aim)?;
     let is_alone = aim.peer.as_ref() == Some(&aim.role) && setting.role(&aim.role)?.nodes.len() < 2;
-    if is_alone { Err(format!("{} has a single node, which has no link to itself", aim.role)) } else { Ok(aim) }
+    if is_alone { Err(format!("{} has a single node, so there are no links within it", aim.role)) } else { Ok(aim) }
 }

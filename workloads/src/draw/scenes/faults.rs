@@ -54,7 +54,7 @@ impl Draft<'_> {
             "pause" => Kind::Pause { node },
             "stutter" => self.stutter(node, lasts_us),
             name => {
-                assert!(fault.ends_lives(), "{name} has no place in a scene");
+                assert!(fault.ends_lives(), "{name} can't be used in a scene");
                 let (down_us, up_us) = (self.between(STEP), self.between(STEP));
                 self.crash(name, node, down_us, up_us, lasts_us)
             }

@@ -90,8 +90,8 @@ fn a_plan_that_damages_a_majority_or_makes_no_sense_is_refused() {
         (&[r#"{"power-failure":{"nodes":["n1","n2","n3"]}}"#], "kills 3 nodes"),
         (&[r#"{"power-failure":{"nodes":["n1","n4"]}}"#], "unknown node n4"),
         (&[r#"{"power-failure":{"keep_ppm":1000001}}"#], "more than 100 %"),
-        (&[r#"{"crash-at-io":{"node":"n1","at":{"call":"sync","nth":0}}}"#], "counts begin at 1"),
-        (&[r#"{"read-error":{"node":"n1","file":"/data/log"}}"#], "no file matches"),
+        (&[r#"{"crash-at-io":{"node":"n1","at":{"call":"sync","nth":0}}}"#], "counts start at 1"),
+        (&[r#"{"read-error":{"node":"n1","file":"/data/log"}}"#], "can't match any file"),
         (&[r#"{"clock-drift":{"node":"n1","rate_ppm":-1000001}}"#], "rate_ppm must be"),
         (&[r#"{"clock-jump":{"node":"n9","offset_us":1}}"#], "unknown node n9"),
     ] {

@@ -153,9 +153,9 @@ fn what_a_cluster_lacks_is_refused_by_name() {
     for (setting, nemesis, words) in [
         (three_roles(2), "kill:dv", "no role dv; did you mean db?"),
         (three_roles(2), "kill:db.patron", "db has no process patron; did you mean patroni?"),
-        (three_roles(2), "partition:db.pool", "can't hit a single process"),
+        (three_roles(2), "partition:db.pool", "can't target a single process"),
         (three_roles(2), "kill:db/dcs", "write kill:db"),
-        (three_roles(2), "kill:client", "lets no node of client crash"),
+        (three_roles(2), "kill:client", "does not allow any node of client to crash"),
         (three_roles(1), "partition:db/db", "a single node"),
         (three_roles(2), "membership:db", "has no [membership]"),
         (three_roles(2), "partition:db-dcs", "write partition:db/dcs"),
@@ -164,9 +164,9 @@ fn what_a_cluster_lacks_is_refused_by_name() {
         (three_roles(2), "kill=db", "write kill:db"),
         (three_roles(2), "kil:db", "did you mean kill?"),
         (one_role(2), "membership", "at least 3 nodes"),
-        (one_role(3), "membership,wipe", "the data of a majority"),
+        (one_role(3), "membership,wipe", "the data on a majority"),
         (one_role(3), "downgrade", "upgrade.downgrade = true"),
-        (setting(3), "upgrade", "don't come back"),
+        (setting(3), "upgrade", "don't restart"),
         (setting(3), "kill:db", "no role db"),
     ] {
         let workload = if setting.is_real() { "g-set" } else { "broadcast" }.to_owned();
@@ -186,9 +186,12 @@ fn a_written_plan_is_checked_role_by_role() {
         ),
         (r#""on":"db","fault":{"kill-all":{}}"#, ""),
         (r#""fault":{"kill-all":{}}"#, "outside the model of fifo in the role dcs"),
-        (r#""on":"db.pool","fault":{"kill":{"node":"dcs1"}}"#, "dcs1 has another role"),
-        (r#""on":"db/dcs","fault":{"partition":{"cut":[["db1","client1"]]}}"#, "from db1 to client1 is not"),
-        (r#""fault":{"action":{"name":"switch","node":"dcs1"}}"#, "no action of the role dcs"),
+        (r#""on":"db.pool","fault":{"kill":{"node":"dcs1"}}"#, "dcs1 has a different role"),
+        (
+            r#""on":"db/dcs","fault":{"partition":{"cut":[["db1","client1"]]}}"#,
+            "does not include the link from db1 to client1",
+        ),
+        (r#""fault":{"action":{"name":"switch","node":"dcs1"}}"#, "not an action of the role dcs"),
         (r#""fault":{"leave":{"node":"db1"}}"#, "needs [membership]"),
         (
             r#""fault":{"join":{"node":"dcs1"}}},{"id":2,"when":{"at_us":0},"fault":{"join":{"node":"dcs2"}}"#,

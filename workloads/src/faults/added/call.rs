@@ -132,9 +132,9 @@ impl Definition for Call {
     const ENTRY: FaultEntry = FaultEntry {
         name: Self::NAME,
         class: "connection",
-        what: "one remote call is lost, late, or gets a wrong reply; chosen by name only",
+        what: "one remote call is lost, delayed, or gets a wrong reply; used only if you select it by name",
         parameters: "links, name, port, during, nth, server, caller, hold",
-        evidence: "the call, the true reply, what the caller got, and the retry",
+        evidence: "the call, the server's reply, what the caller received, and the retry",
         within: fair_loss,
     };
     const TRAITS: Traits = ON_LINKS.or(LASTS).or(NEEDS_PACKETS);
@@ -153,15 +153,17 @@ impl Definition for Call {
 
     fn check(&self) -> Result<(), String> {
         let mistake = match self.caller {
-            _ if self.nth == 0 => "nth counts from 1",
+            _ if self.nth == 0 => "nth must be at least 1",
             _ if self.name.as_ref().is_some_and(|name| name.is_empty() || name.len() > NAME_MAX) => {
-                "a name has 1 to 1000 bytes"
+                "the name must be 1 to 1000 bytes long"
             }
-            Response::Status(..400 | 600..) => "the status has to be an error, from 400 to 599",
+            Response::Status(..400 | 600..) => "the status must be an error code from 400 to 599",
             Response::Bytes(_) | Response::Slices | Response::Reply if self.server != Delivery::Now => {
-                "there is only a reply if `server` is \"now\""
+                "the caller can get the reply only if `server` is \"now\""
             }
-            Response::Reply if self.hold.is_none() => "the true reply is no fault without `hold`",
+            Response::Reply if self.hold.is_none() => {
+                "passing on the server's reply is not a fault unless you set `hold`"
+            }
             _ => return Ok(()),
         };
         Err(mistake.to_owned())

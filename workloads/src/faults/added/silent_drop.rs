@@ -19,7 +19,8 @@ impl Definition for SilentDrop {
     const ENTRY: FaultEntry = FaultEntry {
         name: "silent-drop",
         class: "connection",
-        what: "like half-open, but afterwards the open end is reset only when it next sends; chosen by name only",
+        what: "like half-open, but afterwards the open end is reset only when it next sends; used only if you select \
+            it by name",
         parameters: "links",
         evidence: "closed connections and lost packets on each link",
         within: fair_loss,

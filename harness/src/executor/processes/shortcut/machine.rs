@@ -60,7 +60,7 @@ impl ReusedMachine {
         let (network, disks) = (network::open(setup, RunClock::start())?, Disks::single(plan)?);
         disks.of(0).inspect(|disk| disk.restore(files));
         let mut command = Berth::prepare(&network, &disks, setup, (launch, view), 0)?
-            .context("it is no machine")?
+            .context("it is not a machine")?
             .without_disk()
             .command()?;
         furnish(&mut command, launch, &place);
@@ -73,7 +73,7 @@ impl ReusedMachine {
         let (Channel { input, output }, family) = (Channel::open(command)?, Family::found(command));
         pass_on(command, input);
         let cluster = (Membership { names: &plan.nodes, node: 0, is_new: false }, view);
-        let logs = launch.real.as_ref().context("it is no real system")?.logs_of(cluster, &place.data, place.stderr);
+        let logs = launch.real.as_ref().context("it is not a real system")?.logs_of(cluster, &place.data, place.stderr);
         let (life, files, deadline) =
             (NextLife { boot_id: String::new(), fork_server: None }, files.clone(), Instant::now());
         Ok(Self {

@@ -20,7 +20,7 @@ const CHOICE: &str = "one_of";
 /// The largest weight.
 const WEIGHT_MAX: i64 = 1_000_000;
 /// What to do if the suspicion is wrong.
-const LITERALLY: &str = "to send it as it is, write { one_of = [...] } around it";
+const LITERALLY: &str = "to send it literally, wrap it in { one_of = [...] }";
 
 /// The template of a request.
 pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mistake> {
@@ -47,9 +47,9 @@ fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
     let meant = match (key, value) {
         ("type", toml::Value::String(_)) | ("final" | "reads", toml::Value::Boolean(_)) => None,
         ("weight", toml::Value::Integer(0..=WEIGHT_MAX)) => None,
-        ("type", _) => return Err("`type` is a text, such as \"transfer\"".to_owned()),
-        ("final" | "reads", _) => return Err(format!("`{key}` is true or false")),
-        ("weight", _) => return Err(format!("`weight` is a whole number from 0 to {WEIGHT_MAX}")),
+        ("type", _) => return Err("`type` must be a string, such as \"transfer\"".to_owned()),
+        ("final" | "reads", _) => return Err(format!("`{key}` must be true or false")),
+        ("weight", _) => return Err(format!("`weight` must be a whole number from 0 to {WEIGHT_MAX}")),
         ("readonly" | "read-only" | "read_only", toml::Value::Boolean(_)) => Some("reads"),
         ("finale" | "finals" | "finally" | "finl" | "fianl" | "read", toml::Value::Boolean(_)) => {
             alike(&["final", "reads"])
@@ -69,7 +69,7 @@ fn json(value: &toml::Value, is_literal: bool) -> Result<Value, String> {
         toml::Value::Float(number) if number.is_finite() => (*number).into(),
         toml::Value::Boolean(truth) => (*truth).into(),
         toml::Value::Float(_) | toml::Value::Datetime(_) => {
-            return Err(format!("JSON has no {value}; put it in quotes"));
+            return Err(format!("JSON can't represent {value}; put it in quotes"));
         }
         toml::Value::Array(items) => items.iter().map(|item| json(item, is_literal)).collect::<Result<_, _>>()?,
         toml::Value::Table(fields) => {
@@ -95,7 +95,7 @@ fn check_text(text: &str) -> Result<(), String> {
             Err(format!("{text:?} is not a range; write two whole numbers, such as \"0..4\" ({LITERALLY})"))
         }
         (_, Some(word)) if word != "number" && !word.is_empty() && word.chars().all(char::is_alphabetic) => {
-            Err(format!("unknown word {text}; a request only has {{number}} ({LITERALLY})"))
+            Err(format!("unknown placeholder {text}; requests support only {{number}} ({LITERALLY})"))
         }
         _ => Ok(()),
     }

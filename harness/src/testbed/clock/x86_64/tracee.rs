@@ -35,7 +35,7 @@ impl Tracee {
     pub fn start_loader(self) -> io::Result<()> {
         let registers = ptrace::getregs(self.0)?;
         if registers.rsp <= u32::MAX.into() {
-            return Err(io::Error::other("it has 32 bits"));
+            return Err(io::Error::other("it is a 32-bit program"));
         }
         let vdso = self.find_vdso(registers.rsp)?;
         let Patch { loader, clock_gettime, .. } = self.patch_for(vdso)?;

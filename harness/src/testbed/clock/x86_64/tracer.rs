@@ -161,7 +161,7 @@ impl Tracer {
         let _ = layout::read(&self.file, UNREACHED)
             .and_then(|count| layout::write(&self.file, UNREACHED, count.saturating_add(1)));
         if !std::mem::replace(&mut self.has_warned, true) {
-            note(&format!("warning: a program keeps the true clock, because {why}"));
+            note(&format!("warning: a program still sees the real clock, because {why}"));
         }
     }
 }

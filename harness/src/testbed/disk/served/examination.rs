@@ -30,7 +30,7 @@ pub(crate) fn examine() -> Result<(), String> {
             };
             return Err(format!("{DEVICE} {why}; a container needs --device {DEVICE}"));
         }
-        try_one().map_err(|error| format!("a disk could not be served: {error}"))
+        try_one().map_err(|error| format!("failed to serve a FUSE disk: {error}"))
     });
     found.clone()
 }
@@ -57,7 +57,7 @@ fn try_one() -> io::Result<()> {
     }
     let lost = disk.damage(0, &Kind::PowerFailure { nodes: Vec::new(), keep_ppm: 0, wait_us: 0 }, None);
     match lost.iter().any(|lost| lost["file"] == "kept") {
-        true => Err(io::Error::other("a call of `sync` did not reach it")),
+        true => Err(io::Error::other("a `sync` call did not reach it")),
         false => Ok(()),
     }
 }
