@@ -14,32 +14,33 @@ Examples:
   temblor new system my-table --s3 seaweedfs
   temblor new system my-store --lang go -- python3 store.py --peers={peers}
 
-Each node of a system has its own {address} and its own folder, {data}. {peers}
-are the addresses of all nodes.";
+In a command, {address} is the node's address, {data} is its data directory,
+and {peers} lists the addresses of all nodes.";
 
 pub(super) const CAMPAIGN_EXAMPLES: &str = "\
 Examples:
   temblor campaign smoke                     # takes a minute
   temblor campaign nightly --seed-from date  # the same plans all day
   temblor campaign my.toml --jobs 8
-  temblor campaign my.toml --shard 2/7       # part 2 of 7
+  temblor campaign my.toml --shard 2/7       # shard 2 of 7
   temblor campaign --resume results/20261124T020000Z-campaign-nightly-7
 
-`temblor schema campaign` describes the file. A campaign shrinks each failure
-and stores it in regressions/; the next campaign tries these plans first.
-`temblor --help` lists the exit codes. If the campaign misses the bug that it
-planted as a canary, the exit code is 3. If nothing ran, it is 4.";
+A campaign shrinks failures and saves them in regressions/, where the next
+campaign tries them first. It exits with 3 if it misses its canary (a planted
+bug), and with 4 if nothing was tested. See `temblor --help` for the other exit
+codes and `temblor schema campaign` for the file format.";
 
 pub(super) const MERGE_EXAMPLES: &str = "\
 Examples:
   temblor merge shard-*/results/*-campaign-nightly-* --out results
 
-If shards are missing, temblor lists them and exits with code 3 or worse.";
+If shards are missing, temblor lists them and the result is at best
+inconclusive (exit code 3).";
 
 pub(super) const REGRESSIONS_EXAMPLES: &str = "\
 Examples:
   temblor regressions list
-  temblor regressions add results/latest  # keep this run's failure
+  temblor regressions add results/latest  # save this run's failure
   temblor regressions verify              # run them all
   temblor regressions verify --close      # after a fix: delete what is fixed";
 
@@ -50,20 +51,21 @@ Examples:
 
 pub(super) const EXITS: &str = "\
 Exit codes:
-  0  everything ran, and every promise held
-  1  a violation: a promise was broken
-  2  wrong command line or plan file, or a missing path
-  3  inconclusive: a promise could not be judged, the history is incomplete,
+  0  OK: every required property held
+  1  violation: a property was violated
+  2  usage error: an invalid command line or plan file, or a missing path
+  3  inconclusive: a property could not be checked, the history is incomplete,
      a requested fault had no effect, or you interrupted the run
-  4  nothing ran, or there was nothing to judge
-  5  the harness failed, or the input is not a history
-If several apply, the first of 1, 5, 4, 3 wins.
+  4  nothing ran, or there was nothing to check
+  5  temblor itself failed, or the input is not a history
+If several apply, the order of precedence is 1, 5, 4, 3.
 
 Results go to stdout; progress, notes and errors go to stderr.";
 
 pub(super) const RUN_EXAMPLES: &str = "\
 Examples:
   temblor run etcd --nemesis partition,kill
+  temblor run etcd --variant serializable --seed 1
   temblor run my-store.toml --for 30m
   temblor run etcd --bin old/etcd --upgrade-to new/etcd
   temblor run my-store.toml --plan my-plan.json
@@ -71,7 +73,7 @@ Examples:
   temblor run retransmit --bug no-deduplication
   temblor run kv --nemesis partition,kill -x sim --runs 100
 
-The run's files are in results/latest/.";
+The plan, history and node logs are saved in results/latest/.";
 
 pub(super) const TEST_EXAMPLES: &str = "\
 Examples:
@@ -82,14 +84,15 @@ Examples:
   temblor test -w lin-kv --bin ./kv-1.0 --upgrade-to ./kv
   temblor test fifo -x sim --runs 2
 
-It takes the options of Maelstrom and of `temblor run`. The defaults are
-Maelstrom's, so there are no faults without --nemesis.";
+This command accepts Maelstrom's options and those of `temblor run`. It uses
+Maelstrom's defaults, so it injects no faults unless you pass --nemesis.";
 
 pub(super) const CHECK_EXAMPLES: &str = "\
 Examples:
   temblor check results/latest
   temblor check history.jsonl.zst --require fifo-order,no-creation
   zstdcat history.jsonl.zst | temblor check -
+  temblor check p1.txt p2.txt p3.txt --require fifo-order
   temblor check store/latest                      # from Jepsen or Maelstrom
   temblor check history.edn --consistency-models snapshot-isolation";
 
@@ -99,8 +102,8 @@ Examples:
   temblor report results/latest --open
   temblor report history.jsonl.zst --out why.html
 
-The page is a single file and needs no server and no network. Every run with a
-violation already has one.";
+The report is a single HTML file that works offline. `temblor run` writes one
+automatically when it finds a violation.";
 
 pub(super) const SERVE_EXAMPLES: &str = "\
 Examples:
@@ -113,6 +116,7 @@ requests from this machine, and never changes a file.";
 
 pub(super) const EXPORT_EXAMPLES: &str = "\
 Examples:
+  temblor export --format markdown                # a bug report to paste
   temblor export --format zip                     # to send the run to others
   temblor explain 20261123T081500Z-fifo-7.zip
   temblor export --format mermaid                 # for an issue on GitHub
@@ -130,7 +134,7 @@ Examples:
   temblor explain results/latest --ascii | mail -s 'why' you@example.org
 
 The diagram shows the messages between nodes if messages.jsonl is in the same
-folder as the history. Set NO_COLOR to turn colours off.";
+directory as the history. Set NO_COLOR to turn colours off.";
 
 pub(super) const PLAN_EXAMPLES: &str = "\
 Examples:
@@ -138,10 +142,10 @@ Examples:
   temblor run fifo --plan my-plan.json";
 
 pub(super) const REPLAY_EXAMPLES: &str = "\
-In virtual time (lockstep, sim) the new history must be identical, byte for
-byte. On real processes, temblor counts how often the violation returns. It
-then repeats the run in lockstep, message by message, from messages.jsonl.
-After an upgrade of temblor the history may differ; then the verdict decides.
+In virtual time (lockstep or sim), the replay must reproduce the history byte
+for byte. If another version of temblor recorded the run, only the verdict has
+to match. On real processes, temblor counts how often the violation recurs. If
+the nodes support virtual time, it then replays messages.jsonl in lockstep.
 
 Examples:
   temblor replay results/latest
@@ -150,7 +154,7 @@ Examples:
 
 pub(super) const SHRINK_EXAMPLES: &str = "\
 temblor removes operations, faults, nodes and messages as long as the run still
-breaks the same promise in the same way. RUN/shrunk.json always has the
+violates the same property in the same way. RUN/shrunk.json always contains the
 smallest plan so far. At the end, temblor runs that plan and explains it.
 
 Examples:
@@ -158,25 +162,26 @@ Examples:
   temblor run fifo --bug ignores-numbers --plan results/latest/shrunk.json";
 
 pub(super) const DIFF_EXAMPLES: &str = "\
-temblor ignores times. On real processes the order between nodes varies from
-run to run, so temblor also compares each process by itself. The exit code is 0
-if the runs are the same, and 3 if not.
+Timestamps are ignored. On real processes, events on different nodes interleave
+differently in each run, so temblor also compares each process separately. The
+exit code is 0 if the runs are the same and 3 if they differ.
 
 Examples:
   temblor diff results/monday results/tuesday
   temblor diff old/history.jsonl new/history.jsonl";
 
 pub(super) const DOCTOR_EXAMPLES: &str = "\
-temblor tries each feature. The exit code is 0 if runs on real processes work,
-and 5 if not. Features marked as limited do not prevent any run.
+temblor tries each feature. It exits with 0 if it can run algorithms as real
+processes, and with 5 if it can't. To test a real system, the `machines` check
+must also pass; disk faults also need the `disks` check.
 
 Examples:
   temblor doctor
   temblor doctor --out /data/results --json";
 
 pub(super) const LECTURES_EXAMPLES: &str = "\
-The scenes are those of Martin Kleppmann's lectures on distributed systems. Each
-is a run of a few steps, and ends with its picture.
+The scenes come from Martin Kleppmann's lectures on distributed systems. Each
+one is a short run followed by a diagram of what happened.
 
 Examples:
   temblor lectures
@@ -187,7 +192,7 @@ Examples:
 pub(super) const DEMO_EXAMPLES: &str = "\
 This is `temblor campaign demo` with a few options. Each cell of the matrix is
 one run of about a second. The exit code is 3 if a cell was not tested, or if
-temblor missed a planted bug. It is 1 if a correct algorithm broke a promise.
+temblor missed a planted bug, and 1 if a correct algorithm violated a property.
 
 Examples:
   temblor demo
@@ -196,8 +201,8 @@ Examples:
 
 pub(super) const HUNT_EXAMPLES: &str = "\
 For each bug and each starting seed, temblor runs random plans until the bug
-breaks the expected promise, then shrinks the plan. The planner never knows the
-bug. The exit code is 1 after a false alarm, and 3 if temblor missed a bug.
+violates the expected property, then shrinks the plan. The planner is not told
+about the bug. The exit code is 1 for a false alarm and 3 for a missed bug.
 
 Examples:
   temblor hunt

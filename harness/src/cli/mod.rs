@@ -50,9 +50,9 @@ pub use verbs::{
     PlanArgs, ProgramArgs, ReplayArgs, RunArgs, SchemaArgs, SchemaWhat, ShrinkArgs,
 };
 
-/// Test distributed systems: start real processes, inject faults, and prove what held
+/// Test distributed systems by injecting faults and checking their guarantees
 #[derive(Debug, Parser)]
-#[command(name = "temblor", version, about, max_term_width = 80, after_help = EXITS)]
+#[command(name = "temblor", version, max_term_width = 80, after_help = EXITS)]
 pub struct Cli {
     /// What to do with them.
     #[command(subcommand)]
@@ -62,28 +62,28 @@ pub struct Cli {
 /// The subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Run a system under faults and check its promises
+    /// Run a system under faults and check its guarantees
     #[command(after_help = RUN_EXAMPLES)]
     Run(RunArgs),
     /// Test a node written for Maelstrom, with Maelstrom's options
     #[command(after_help = TEST_EXAMPLES)]
     Test(TestArgs),
-    /// Create a node, or the files to test a real system, to start from
+    /// Create starter files for testing a system or writing a node
     #[command(after_help = NEW_EXAMPLES)]
     New(NewArgs),
-    /// Judge an existing history
+    /// Check a recorded history or a set of log files
     #[command(after_help = CHECK_EXAMPLES)]
     Check(CheckArgs),
     /// Show why a run failed, as a diagram and step by step
     #[command(after_help = EXPLAIN_EXAMPLES)]
     Explain(ExplainArgs),
-    /// Show the same as a web page, down to single messages
+    /// Write an interactive HTML report for a run
     #[command(after_help = REPORT_EXAMPLES)]
     Report(ReportArgs),
     /// Browse runs and campaigns on a local web page
     #[command(after_help = SERVE_EXAMPLES)]
     Serve(ServeArgs),
-    /// Convert a run to another tool's format
+    /// Export a run as a bug report, an archive or another format
     #[command(after_help = EXPORT_EXAMPLES)]
     Export(ExportArgs),
     /// Print the plan for a seed without running it
@@ -95,10 +95,10 @@ pub enum Verb {
     /// Find the smallest plan that still fails in the same way
     #[command(after_help = SHRINK_EXAMPLES)]
     Shrink(ShrinkArgs),
-    /// Show where two runs begin to differ
+    /// Show where two runs diverge
     #[command(after_help = DIFF_EXAMPLES)]
     Diff(DiffArgs),
-    /// Measure how soon temblor finds the planted bugs
+    /// Measure how quickly temblor finds the planted bugs
     #[command(hide = true, after_help = HUNT_EXAMPLES)]
     Hunt(HuntArgs),
     /// Run many plans from a campaign file or a preset
@@ -107,19 +107,19 @@ pub enum Verb {
     /// Merge the results of a campaign's shards
     #[command(after_help = MERGE_EXAMPLES)]
     Merge(MergeArgs),
-    /// List, add or run the failures that campaigns kept
+    /// List, add or rerun saved failures
     #[command(after_help = REGRESSIONS_EXAMPLES)]
     Regressions(RegressionsArgs),
-    /// Delete old runs from a results folder
+    /// Delete old runs from a results directory
     #[command(after_help = PRUNE_EXAMPLES)]
     Prune(PruneArgs),
     /// Check what works on this machine and how to enable the rest
     #[command(after_help = DOCTOR_EXAMPLES)]
     Doctor(DoctorArgs),
-    /// Run every algorithm under every class of faults, in two minutes
+    /// Run the bundled algorithms under each class of fault
     #[command(after_help = DEMO_EXAMPLES)]
     Demo(DemoArgs),
-    /// Show what can go wrong in distributed systems, scene by scene
+    /// Run examples of what can go wrong in distributed systems
     #[command(after_help = LECTURES_EXAMPLES)]
     Lectures(LecturesArgs),
     /// List systems, workloads, faults, properties, algorithms or bugs
@@ -128,7 +128,7 @@ pub enum Verb {
     Schema(SchemaArgs),
     /// Print a completion script for your shell
     Completions(CompletionsArgs),
-    /// Write the manual pages
+    /// Generate man pages
     Man(ManArgs),
     /// Run a single node; `temblor run` starts these for you
     Node(NodeArgs),

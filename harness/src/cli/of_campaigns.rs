@@ -17,38 +17,38 @@ pub struct CampaignArgs {
     /// Continue an interrupted campaign
     #[arg(long, value_name = "DIR")]
     pub resume: Option<PathBuf>,
-    /// Allow the folder's program to start, even if you have never run it from here
+    /// Allow the recorded program to run, even if you haven't run it here before
     #[arg(long, requires = "resume")]
     pub trust: bool,
-    /// The seed of all plans [default: random, and printed]
+    /// Seed for generating the plans [default: random]
     #[arg(long, value_name = "N", conflicts_with = "resume")]
     pub seed: Option<u64>,
-    /// Derive the seed from the date: a new one each day (UTC)
+    /// Derive the seed from today's date (UTC)
     #[arg(long, value_name = "WHAT", value_parser = ["date"], conflicts_with_all = ["seed", "resume"])]
     pub seed_from: Option<String>,
-    /// How many runs, over all shards; overrides the file
+    /// Total number of runs across all shards (overrides the campaign file)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "resume")]
     pub runs: Option<u64>,
-    /// How long the campaign runs; overrides the file
+    /// How long to run (overrides the campaign file)
     #[arg(long = "for", value_name = "TIME", value_parser = parse_some_us, conflicts_with_all = ["runs", "resume"])]
     pub time: Option<u64>,
-    /// The most runs at the same time; fewer if the machine is busy
+    /// Maximum number of parallel runs; temblor uses fewer if the host is busy
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]
     pub jobs: Option<u64>,
-    /// Run only one part of the campaign: i/n, or auto to take both numbers from
-    /// the CI service, Kubernetes, Slurm or GNU parallel
+    /// Run only shard I of N. Use `auto` to get both numbers from your CI service, Kubernetes,
+    /// Slurm or GNU parallel
     #[arg(long, value_name = "I/N", conflicts_with = "resume")]
     pub shard: Option<String>,
-    /// Skip the planted bug that the campaign must find first
+    /// Skip the canary, a planted bug that the campaign must find as a self-test
     #[arg(long, conflicts_with = "resume")]
     pub no_canary: bool,
-    /// Which run folders to keep; overrides the file
+    /// Which run directories to keep (overrides the campaign file)
     #[arg(long, value_name = "WHICH", value_enum, conflicts_with = "resume")]
     pub keep: Option<Keep>,
-    /// The folder that keeps failures for the next campaign; overrides the file
+    /// Directory where failures are saved for the next campaign (overrides the campaign file)
     #[arg(long, value_name = "DIR", conflicts_with = "resume")]
     pub regressions: Option<PathBuf>,
-    /// The folder for the campaign's results and the `latest` link
+    /// Directory for results and the `latest` symlink
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     /// Print the summary as JSON
@@ -59,10 +59,10 @@ pub struct CampaignArgs {
 /// `temblor merge`
 #[derive(Debug, Clone, Args)]
 pub struct MergeArgs {
-    /// The folders of the shards
+    /// The campaign directory of each shard
     #[arg(required = true, value_name = "DIR")]
     pub shards: Vec<PathBuf>,
-    /// The folder for the merged results
+    /// Directory for the merged results
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     /// Print the summary as JSON
@@ -81,45 +81,43 @@ pub struct RegressionsArgs {
 /// What can be done with regressions.
 #[derive(Debug, Clone, Subcommand)]
 pub enum RegressionsVerb {
-    /// Keep a run's failure, with its smallest plan
+    /// Save a run's failure and its smallest plan as a regression
     Add {
-        /// The folder of a run with a violation
+        /// The directory of a run that found a violation
         #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
         run: PathBuf,
-        /// The folder of the regressions
+        /// Directory of saved regressions
         #[arg(long, value_name = "DIR", default_value = "regressions")]
         regressions: PathBuf,
-        /// Allow the run's program to start, even if you have never run it from
-        /// here
+        /// Allow the recorded program to run, even if you haven't run it here before
         #[arg(long)]
         trust: bool,
     },
-    /// List them
+    /// List the saved regressions
     List {
-        /// The folder of the regressions
+        /// Directory of saved regressions
         #[arg(long, value_name = "DIR", default_value = "regressions")]
         regressions: PathBuf,
-        /// Print one JSON array
+        /// Print the list as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Run them, as often as it takes to call them fixed; exit code 1 if one still
-    /// fails
+    /// Rerun regressions to see if they are fixed; exits with 1 if any still fails
     Verify {
-        /// Run only these
+        /// Regressions to run [default: all]
         #[arg(value_name = "NAME")]
         names: Vec<String>,
-        /// Delete those that are fixed, so that no campaign runs them again
+        /// Delete the regressions that are fixed, so that campaigns stop running them
         #[arg(long)]
         close: bool,
-        /// If a kept plan holds, also try this many new plans with the same faults
-        /// [default: 6 on real processes, 40 in virtual time]
+        /// If a saved plan passes, also try this many new plans with the same faults [default: 6 on
+        /// real processes, 40 in virtual time]
         #[arg(long, value_name = "N")]
         new_plans: Option<u64>,
-        /// Allow their programs to start, even if you have never run them from here
+        /// Allow the recorded programs to run, even if you haven't run them here before
         #[arg(long)]
         trust: bool,
-        /// The folder of the regressions
+        /// Directory of saved regressions
         #[arg(long, value_name = "DIR", default_value = "regressions")]
         regressions: PathBuf,
     },
@@ -128,16 +126,16 @@ pub enum RegressionsVerb {
 /// `temblor prune`
 #[derive(Debug, Clone, Args)]
 pub struct PruneArgs {
-    /// The results folder
+    /// The results directory
     #[arg(value_name = "DIR", default_value = "results")]
     pub results: PathBuf,
-    /// Keep this many of the newest runs
+    /// Keep the N most recent runs
     #[arg(long, value_name = "N", required_unless_present = "older_than")]
     pub keep: Option<u64>,
-    /// Delete only runs that are older than this: 720h is a month
+    /// Delete only runs older than this, such as 720h (30 days)
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub older_than: Option<u64>,
-    /// Also delete runs and campaigns with a violation
+    /// Also delete runs and campaigns that found a violation
     #[arg(long)]
     pub violations: bool,
     /// Only print what would be deleted
@@ -147,7 +145,7 @@ pub struct PruneArgs {
 
 /// `prune` with the flag that [`PruneArgs`] lacks.
 pub(super) fn with_images(prune: clap::Command) -> clap::Command {
-    let help = "Clear the cache of images, and leave the runs; with --older-than, only images that were not used since";
+    let help = "Delete cached images instead of runs. With --older-than, delete only images unused for that long";
     let images = clap::Arg::new("images").long("images").action(clap::ArgAction::SetTrue).help(help);
     prune
         .arg(images.conflicts_with_all(["results", "keep", "violations"]))

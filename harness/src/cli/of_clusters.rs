@@ -10,26 +10,26 @@ use crate::config::durations::parse_some_us;
 #[derive(Debug, Subcommand)]
 #[command(about = None, long_about = None)]
 pub(crate) enum ClusterVerb {
-    /// Start a real system, and a shell or a command beside it
+    /// Start a cluster and open a shell or run a command against it
     #[command(after_help = UP_EXAMPLES)]
     Up(UpArgs),
-    /// Inject faults into a running cluster, or look at it
+    /// Inspect a running cluster or inject faults into it
     #[command(after_help = CTL_EXAMPLES)]
     Ctl(CtlArgs),
-    /// Reopen a store in the states that crashes can leave
+    /// Test a store's recovery from a sample of its crash states
     #[command(after_help = of_explorations::EXAMPLES)]
     Explore(of_explorations::ExploreArgs),
 }
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct UpArgs {
-    /// A bundled system (see `temblor list systems`), or a description
+    /// A bundled system (see `temblor list systems`) or your own description, NAME.toml
     #[arg(value_name = "SYSTEM")]
     pub system: String,
-    /// The variant of the system
+    /// The variant of the system to run
     #[arg(long, value_name = "NAME")]
     pub variant: Option<String>,
-    /// How many nodes; with roles, those of the main role
+    /// Number of nodes (in the main role, if the system has roles)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=128))]
     pub nodes: Option<u16>,
     #[command(flatten)]
@@ -37,68 +37,66 @@ pub(crate) struct UpArgs {
     /// Allow faults that the system does not claim to tolerate
     #[arg(long)]
     pub beyond_model: bool,
-    /// Use ordinary files and the true clock, so there are no faults of disks and
-    /// clocks
+    /// Use ordinary files and the real clock. This disables disk and clock faults
     #[arg(long)]
     pub plain: bool,
-    /// Judge the recorded operations by these properties instead of the promised
-    /// ones
+    /// Check these properties instead of the ones that the system promises
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub require: Option<Vec<String>>,
-    /// How long a node may take to get ready, if longer than its description says
+    /// How long to wait for a node to be ready. A longer timeout in the description takes
+    /// precedence
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_some_us)]
     pub init_timeout: u64,
-    /// The seed of everything random [default: random]
+    /// Seed for all random choices [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// The folder for runs and the `latest` link
+    /// Directory for results and the `latest` symlink
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
-    /// The command, which runs on a client machine [default: your shell]
+    /// The command to run on a client machine [default: your shell]
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CtlArgs {
-    /// A fault or an action; or status, heal, lift, quiet, exec, report, stop or send
+    /// A fault, an action, or one of: status, heal, lift, quiet, exec, report, stop, send
     #[arg(value_name = "WHAT")]
     pub what: String,
-    /// Nodes, `leader`, and the fields of a fault as KEY=VALUE
+    /// Target nodes or `leader`, and fault parameters as KEY=VALUE
     #[arg(value_name = "WORD")]
     pub words: Vec<String>,
-    /// Lift the fault after this time [default: at `heal` or `lift`]
+    /// End the fault after this long [default: when you run `heal` or `lift`]
     #[arg(long = "for", value_name = "TIME", value_parser = parse_some_us)]
     pub length: Option<u64>,
-    /// The other end of the links [default: all other servers]
+    /// For network faults, the nodes at the other end [default: all other servers]
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     pub to: Option<Vec<String>>,
-    /// The role or the process that the fault is for: db, db.patroni
+    /// The role or process to target, such as db or db.patroni
     #[arg(long, value_name = "AIM")]
     pub on: Option<String>,
-    /// The daemon in whose container exec runs the command
+    /// For exec, run the command in this process's container
     #[arg(long = "in", value_name = "PROCESS")]
     pub within: Option<String>,
-    /// The socket, or the folder of the run [default: `$TEMBLOR_SOCKET`, or
-    /// results/latest]
+    /// The control socket or run directory [default: `$TEMBLOR_SOCKET`, or results/latest]
     #[arg(long, value_name = "PATH")]
     pub socket: Option<PathBuf>,
     /// Print the reply as JSON
     #[arg(long)]
     pub json: bool,
-    /// The command for exec
+    /// The command that exec runs
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
 
 const UP_EXAMPLES: &str = "\
 Examples:
-  temblor up etcd                           # leaving the shell ends the cluster
+  temblor up etcd                           # exit the shell to stop the cluster
   temblor up etcd -- pytest tests/failover  # a failure is a violation
   temblor up my-store.toml --plain
 
-Within either, `temblor ctl` injects faults. $TEMBLOR_ADDRESSES has the
-addresses of the nodes, and their names work too.";
+Use `temblor ctl` from the shell or command to inject faults. You can reach the
+nodes by name, or at the addresses in $TEMBLOR_ADDRESSES.";
 
 const CTL_EXAMPLES: &str = "\
 Examples:
@@ -113,6 +111,6 @@ Examples:
   temblor ctl exec db1 --in postgres -- psql
   temblor ctl send '{\"op\":\"status\"}'
 
-It returns when the fault is in force. The exit code is 2 if the request was
-refused, and 3 if a fault has ended without an effect. exec returns the exit
-code of its command.";
+The command returns once the fault is active. It exits with 2 if the request was
+rejected, and with 3 if a fault ended without having any effect. exec returns
+the exit code of the command it ran.";

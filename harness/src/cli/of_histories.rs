@@ -18,18 +18,18 @@ use crate::store::history::{History, options};
 
 /// What a history of Jepsen or Maelstrom does not say.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Histories of Jepsen and Maelstrom")]
+#[command(next_help_heading = "Jepsen and Maelstrom histories")]
 #[non_exhaustive]
 pub struct ForeignArgs {
-    /// What the requests mean [default: the model that fits them]
+    /// The data model to check against [default: inferred from the operations]
     #[arg(long, value_name = "NAME", value_parser = models())]
     pub model: Option<String>,
-    /// The first value of registers or of a counter, or the total of a bank, in
-    /// EDN or JSON [default: what the history suggests]
+    /// The initial register or counter value, or the bank total, as EDN or JSON [default: inferred
+    /// from the history]
     #[arg(long, value_name = "VALUE", value_parser = foreign::value, allow_negative_numbers = true)]
     pub initial: Option<Value>,
-    /// The isolation levels of transactions, by Elle's names [default: those in
-    /// the test's log, or strict-serializable]
+    /// Isolation levels to check, using Elle's names [default: from the test's log, or
+    /// strict-serializable]
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = level)]
     pub consistency_models: Vec<String>,
     #[command(flatten)]
@@ -51,12 +51,12 @@ impl ForeignArgs {
         let paths = [&[path.to_owned()], &self.logs.more[..]].concat();
         match self.logs.are_meant(&paths) {
             true if self.model.is_some() || self.initial.is_some() => {
-                return Err(usage("--model and --initial are for histories, not for log files".to_owned()));
+                return Err(usage("--model and --initial apply only to histories, not to log files".to_owned()));
             }
             true => return self.logs.open(&paths, options),
             false if paths.len() > 1 => {
                 return Err(usage(
-                    "name one history; several log files need --text, --texts-from or --logs".to_owned(),
+                    "expected one history; to read several log files, add --text, --texts-from or --logs".to_owned(),
                 ));
             }
             false => {}
@@ -74,6 +74,6 @@ fn models() -> PossibleValuesParser {
 }
 
 fn level(model: &str) -> Result<String, String> {
-    let unknown = || format!("temblor can't decide this model{}", suggested(model, levels()));
+    let unknown = || format!("temblor can't check this model{}", suggested(model, levels()));
     property_of(model).map(str::to_owned).ok_or_else(unknown)
 }

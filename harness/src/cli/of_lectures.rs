@@ -9,20 +9,20 @@ use super::Executor;
 /// `temblor lectures`
 #[derive(Debug, Clone, Args)]
 pub struct LecturesArgs {
-    /// The scene to run, or a topic, such as `gossip`, to list its scenes. Without either, temblor lists all scenes. For another
-    /// algorithm: `temblor run ALGORITHM --plan SCENE`
+    /// A scene to run, or a topic such as `gossip` to list its scenes [default: list all scenes].
+    /// To try a scene with another algorithm, use `temblor run ALGORITHM --plan SCENE`
     #[arg(value_name = "SCENE|TOPIC")]
     pub scene: Vec<String>,
-    /// How to run the nodes; in virtual time, a scene is always the same
+    /// How to run the nodes. Scenes are deterministic in virtual time
     #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t = Executor::Sim)]
     pub executor: Executor,
-    /// The folder for runs and the `latest` link
+    /// Directory for results and the `latest` symlink
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
-    /// Draw with ASCII only; the default if your locale is not UTF-8
+    /// Use only ASCII in diagrams (the default if your locale is not UTF-8)
     #[arg(long)]
     pub ascii: bool,
-    /// Print the list as one JSON array of objects
+    /// Print the list as JSON
     #[arg(long, conflicts_with = "scene")]
     pub json: bool,
 }

@@ -16,22 +16,22 @@ use crate::systems::daemons::Real;
 const MORE: &str = "more_logs";
 
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Log files, one for each node", about = None, long_about = None)]
+#[command(next_help_heading = "Log files (one per node)", about = None, long_about = None)]
 pub(crate) struct LogArgs {
-    /// Read the paths as log files, or as a folder of them [default: if a first
-    /// line is like `b 7` or `d 2 7`]
+    /// Treat the paths as log files, or a directory of log files. This is automatic if a file
+    /// starts with a line like `b 7` or `d 2 7`
     #[arg(long)]
     logs: bool,
-    /// A text that shows an event, such as 'deliver=got <id>'; may be repeated
+    /// The part of a log line that marks an event, such as 'deliver=got <id>' (repeatable)
     #[arg(long, value_name = "KEY=TEXT", value_parser = text)]
     text: Vec<(Key, String)>,
-    /// Take the texts and the promises from this description
+    /// Use the log strings and promises from this description
     #[arg(long, value_name = "SYSTEM")]
     texts_from: Option<String>,
-    /// The nodes that crashed; their logs may lack the last lines
+    /// Nodes that crashed, whose logs may be missing their last lines
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     crashed: Vec<String>,
-    /// The run had settled, so judge liveness too
+    /// Assume that the system had time to settle, and check liveness too
     #[arg(long)]
     settled: bool,
     /// The paths after the first.
@@ -52,7 +52,7 @@ impl LogArgs {
         if let Some(name) = &self.texts_from {
             let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
             let description =
-                real.ok_or_else(|| usage(format!("{name} is not a description with texts for its logs")))?.description;
+                real.ok_or_else(|| usage(format!("{name} is not a description that defines log strings")))?.description;
             settings.texts.extend(description.texts().into_iter().map(|(key, text)| (key, text.to_owned())));
             settings.promises = description.promises_of_logs().map(str::to_owned).collect();
             settings.options.fifo_gaps = settings.options.fifo_gaps.or(description.gaps);
@@ -64,7 +64,7 @@ impl LogArgs {
 /// Lets `explain` take several files.
 pub(super) fn with_more_paths(verb: clap::Command) -> clap::Command {
     let more = Arg::new(MORE).value_name("LOG").num_args(0..).value_parser(value_parser!(PathBuf));
-    verb.arg(more.help("If PATH is one node's log file: those of the others").help_heading(None))
+    verb.arg(more.help("The other nodes' log files, if PATH is a log file").help_heading(None))
 }
 
 pub(super) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {

@@ -15,14 +15,14 @@ const IDLE: &[(&str, bool, &str)] = &[
     ("log-net-send", false, LOGGED),
     ("log-net-recv", false, LOGGED),
     ("logging-json", false, "--json prints the verdict as JSON"),
-    ("leave-db-running", false, "temblor always ends its nodes"),
+    ("leave-db-running", false, "temblor always stops its nodes"),
     ("no-ssh", false, LOCAL),
     ("username", true, LOCAL),
     ("password", true, LOCAL),
     ("ssh-private-key", true, LOCAL),
     ("strict-host-key-checking", false, LOCAL),
 ];
-const LOGGED: &str = "messages between nodes are always in messages.jsonl in the run folder";
+const LOGGED: &str = "messages between nodes are always logged to messages.jsonl in the run directory";
 const LOCAL: &str = "all nodes run on this machine";
 
 /// `temblor test`: Maelstrom's options, with their defaults filled in. Times are in microseconds.
@@ -53,7 +53,7 @@ pub struct TestArgs {
     pub topology: Topology,
     /// How long a message takes
     pub latency: u64,
-    /// How the latency varies
+    /// The latency distribution
     pub latency_dist: Distribution,
     /// The share of requests that must succeed, in millionths
     pub availability: Option<u32>,
@@ -73,9 +73,9 @@ pub struct TestArgs {
     /// How to run the nodes: processes, or lockstep for nodes that support virtual
     /// time
     pub executor: Executor,
-    /// The seed of everything random [default: random, and printed]
+    /// Seed for all random choices [default: random]
     pub seed: Option<u64>,
-    /// The folder for runs and the `latest` link
+    /// Directory for results and the `latest` symlink
     pub out: PathBuf,
     /// The isolation levels that transactions must have; linearizable for lin-kv
     pub consistency_models: Vec<String>,
@@ -105,19 +105,19 @@ pub(crate) struct Rest {
 /// The options that `temblor run` lacks.
 #[derive(Args)]
 struct Further {
-    /// How many nodes: n0, n1, ... [default: 5]
+    /// Number of nodes, named n0, n1, ... [default: 5]
     #[arg(long, value_name = "N", conflicts_with = "plan", value_parser = clap::value_parser!(u16).range(1..=128))]
     node_count: Option<u16>,
-    /// The name of a node; may be repeated
+    /// Add a node with this name (repeatable)
     #[arg(long, short = 'n', value_name = "NAME", conflicts_with = "plan")]
     node: Vec<String>,
-    /// A file with the names of the nodes, one per line
+    /// Read node names from this file, one per line
     #[arg(long, value_name = "FILE", conflicts_with = "plan")]
     nodes_file: Option<PathBuf>,
-    /// How the latency varies
+    /// The latency distribution
     #[arg(long, value_name = "NAME", conflicts_with = "plan", value_enum, default_value_t)]
     latency_dist: Distribution,
-    /// The share of requests that must succeed: 0.99, or total for all
+    /// The fraction of requests that must succeed, such as 0.99, or `total` for all
     #[arg(long, value_name = "PART", value_parser = parse_availability)]
     availability: Option<u32>,
 }
@@ -130,7 +130,7 @@ pub enum Distribution {
     Constant,
     /// Between zero and twice the latency
     Uniform,
-    /// Mostly less than the latency, sometimes much more
+    /// Usually below the given latency, but sometimes far above it
     Exponential,
 }
 
@@ -198,38 +198,35 @@ impl FromArgMatches for TestArgs {
 fn adapted(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "algorithm" => arg.action(ArgAction::Append).num_args(1..).help(
-            "An algorithm whose promises apply instead of the workload's. Words after --bin FILE go to the program",
+            "Check this algorithm's guarantees instead of the workload's. Arguments after --bin FILE go to the \
+             program",
         ),
         "bin" => arg.display_order(0).help("The program that each node runs"),
-        "upgrade_to" => arg.help("Restart the nodes during the run, one after the other, with this version of it"),
+        "upgrade_to" => arg.help("Do a rolling upgrade to this version of the program during the run"),
         "workload" => arg.display_order(0).help(
-            "What clients do: broadcast, echo, unique-ids, g-set, g-counter, pn-counter, lin-kv, kafka, \
+            "The workload to run: broadcast, echo, unique-ids, g-set, g-counter, pn-counter, lin-kv, kafka, \
              txn-list-append, txn-rw-register, lock, bank, queue [default: lin-kv, or the algorithm's]",
         ),
         "nodes" => {
             let arg = arg.visible_alias(None).action(ArgAction::Append).value_parser(parse_nodes);
-            arg.value_name("NAMES").help("The names of the nodes, such as a,b,c, or their number")
+            arg.value_name("NAMES").help("Node names, such as a,b,c, or the number of nodes")
         }
         "rate" => {
             let arg = arg.default_value("5").value_parser(|text: &str| parse_rate(text).map(|rate| rate.ceil() as u32));
-            arg.help("Requests per second, over all nodes; 0.5 is one every two seconds")
+            arg.help("Requests per second across all nodes; 0.5 means one every two seconds")
         }
         "time_limit" => arg.default_value("10").help("How long clients send requests, in seconds"),
-        "concurrency" => arg.default_value("1n").help("How many clients: 10, or 4n for 4 per node"),
+        "concurrency" => arg.default_value("1n").help("Number of clients, such as 10, or 4n for 4 per node"),
         "nemesis" => arg.default_value("none").help("The faults to inject: partition, or any of `temblor list faults`"),
         "nemesis_interval" => {
-            arg.help("The mean length of a fault, and of the pause after it, in seconds [default: 10]")
+            arg.help("Average duration of each fault and of the gap after it, in seconds [default: 10]")
         }
-        "latency" => arg.help("How long a message between nodes, or to or from a service, takes, in milliseconds"),
-        "settle" => {
-            arg.help("How long the nodes may take to agree after the last fault [default: 10s, or the algorithm's]")
-        }
+        "latency" => arg.help("Latency of messages between nodes, and to or from services, in milliseconds"),
+        "settle" => arg.help("Time allowed for recovery after the last fault [default: 10s, or set by the algorithm]"),
         "consistency_models" => {
-            arg.help("The isolation levels that transactions must have, by Elle's names [default: strict-serializable]")
+            arg.help("Isolation levels to check, using Elle's names [default: strict-serializable]")
         }
-        "max_writes_per_key" => {
-            arg.help("How often transactions write a key before a new one replaces it [default: 16]")
-        }
+        "max_writes_per_key" => arg.help("Number of writes to a key before a new key replaces it [default: 16]"),
         "topology" => arg.default_value("grid"),
         "runs" => arg.visible_alias("test-count"),
         _ => arg,
@@ -284,6 +281,6 @@ fn parse_availability(text: &str) -> Result<u32, String> {
     match part {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is between 0 and 1")]
         Ok(part) if (0.0..=1.0).contains(&part) => Ok((part * 1e6_f64).round() as u32),
-        _ => Err("not a share\n\n  tip: write 0.99, or total".to_owned()),
+        _ => Err("not a fraction between 0 and 1\n\n  tip: write 0.99, or total".to_owned()),
     }
 }

@@ -17,7 +17,7 @@ pub struct NewArgs {
 /// What `temblor new` can create.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub enum NewWhat {
-    /// Create a small correct node that uses stdin and stdout
+    /// Create a small working node that communicates over stdin and stdout
     Node(NewNodeArgs),
     /// Create a description and an adapter for a real system
     System(NewSystemArgs),
@@ -26,31 +26,31 @@ pub enum NewWhat {
 /// `temblor new node`
 #[derive(Debug, Clone, Args)]
 pub struct NewNodeArgs {
-    /// The node's language
+    /// The language to write the node in
     #[arg(long, value_name = "LANGUAGE", value_enum)]
     pub lang: Language,
-    /// What the node does
+    /// The kind of node to create
     #[arg(long, short = 'w', value_name = "WORKLOAD", value_enum, default_value_t)]
     pub workload: Deed,
-    /// The new folder [default: my-node]; existing files are never overwritten
-    #[arg(value_name = "FOLDER")]
+    /// The directory to create [default: my-node]. Existing files are never overwritten
+    #[arg(value_name = "DIR")]
     pub folder: Option<PathBuf>,
 }
 
 /// `temblor new system`
 #[derive(Debug, Clone, Args)]
 pub struct NewSystemArgs {
-    /// The system's name, also used for the files
+    /// A name for the system, also used in file names
     #[arg(value_name = "NAME", value_parser = parse_name)]
     pub name: String,
-    /// The adapter's language
+    /// The language to write the adapter in
     #[arg(long, value_name = "LANGUAGE", value_enum, default_value_t)]
     pub lang: AdapterLanguage,
-    /// The new folder [default: NAME-test]; existing files are never overwritten
-    #[arg(long, value_name = "FOLDER")]
+    /// The directory to create [default: NAME-test]. Existing files are never overwritten
+    #[arg(long, value_name = "DIR")]
     pub folder: Option<PathBuf>,
-    /// The command that starts one node of the system in the foreground, as you
-    /// would type it here
+    /// The command that starts one node in the foreground, as you would type it in the current
+    /// directory
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
 }
@@ -68,7 +68,8 @@ pub(super) fn extended(what: clap::Command) -> clap::Command {
 }
 
 fn with_election(node: clap::Command) -> clap::Command {
-    let election = clap::builder::PossibleValue::new(ELECTION).help("Elects at most one leader per term");
+    let election =
+        clap::builder::PossibleValue::new(ELECTION).help("Leader election, with at most one leader per term");
     added_values::accept(node, "workload", added_values::released::<Deed>().chain([election]), Deed::Broadcast)
 }
 
@@ -78,19 +79,19 @@ pub(super) fn is_election(new: &clap::ArgMatches) -> bool {
 }
 
 fn with_system_flags(system: clap::Command) -> clap::Command {
-    let help = "Write no adapter: this command makes the load, and its exit code judges";
+    let help = "Run COMMAND as the workload and the final check, instead of using an adapter";
     let test = clap::Arg::new("test").long("test").value_name("COMMAND").conflicts_with("lang").help(help);
-    let help = "The store is a library, so it has no command";
+    let help = "Test an embedded storage library instead of a server";
     let library = clap::Arg::new("library").long("library").action(clap::ArgAction::SetTrue).help(help);
-    let help = "Translate a compose file, or the JSON of `docker compose config`; --test may name a service";
+    let help = "Import a Compose file, or JSON from `docker compose config`. --test can then be a service name";
     let from = clap::Arg::new("from").long("from").value_name("FILE").value_parser(clap::value_parser!(PathBuf));
     let from = from.conflicts_with_all(["library", "lang", "command"]).help(help);
-    let help = "Let the compose file use this variable of your shell; its value is written to the description";
+    let help = "Pass an environment variable to the Compose file. Its value is saved in the description";
     let env = clap::Arg::new("env").long("env").value_name("NAME[=VALUE]").action(clap::ArgAction::Append);
-    let about = "Write out a bundled system for editing (see `temblor list`)";
+    let about = "Start from a copy of a bundled system (see `temblor list`)";
     let like = clap::Arg::new("like").long("like").value_name("SYSTEM").help(about);
     let like = like.conflicts_with_all(["library", "lang", "command", "from", "test"]);
-    let about = "The store keeps its data in S3: run this server for it, by default minio";
+    let about = "Test a client that stores its data in S3, using this local server [default: minio]";
     let s3 = clap::Arg::new("s3").long("s3").value_name("SERVER").value_parser(["minio", "seaweedfs"]).help(about);
     let s3 = s3.num_args(0..=1).default_missing_value("minio");
     let s3 = s3.conflicts_with_all(["library", "lang", "command", "from", "env", "like", "init", "load", "check"]);
@@ -103,9 +104,9 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     system
         .arg(test.value_parser(clap::builder::NonEmptyStringValueParser::new()))
         .arg(library.conflicts_with_all(["test", "command"]))
-        .arg(shell("init", "load", "With --load: this command creates the store"))
-        .arg(shell("load", "check", "With --library: write no adapter, and repeat this command in the data directory"))
-        .arg(shell("check", "load", "With --load: this command has to succeed after every crash"))
+        .arg(shell("init", "load", "With --load, the command that creates the store"))
+        .arg(shell("load", "check", "With --library, repeat COMMAND in the data directory as the workload"))
+        .arg(shell("check", "load", "With --load, the command that must succeed after each crash"))
         .args([like, s3, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
@@ -148,7 +149,7 @@ pub(super) fn is_set(flags: &clap::ArgMatches, name: &str) -> bool {
 /// A name that is also valid as a file name everywhere.
 fn parse_name(text: &str) -> Result<String, String> {
     if ["adapter", "campaign"].contains(&text) {
-        return Err("another new file has this name\n\n  tip: use the name of your system".to_owned());
+        return Err("this name is reserved for a generated file\n\n  tip: use the name of your system".to_owned());
     }
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if !text.is_empty() && text.chars().all(is_plain) && !text.starts_with('-') {
@@ -161,10 +162,10 @@ fn parse_name(text: &str) -> Result<String, String> {
 /// What the new node does.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Deed {
-    /// Broadcasts messages reliably
+    /// Reliable broadcast
     #[default]
     Broadcast,
-    /// Stores keys and values, linearizably
+    /// A linearizable key-value store
     LinKv,
 }
 
@@ -173,7 +174,7 @@ pub enum Deed {
 pub enum Language {
     /// Python 3, standard library only
     Python,
-    /// JavaScript on Node.js, without packages
+    /// JavaScript on Node.js, no dependencies
     Javascript,
     /// Go, standard library only
     Go,

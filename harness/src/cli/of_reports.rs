@@ -12,16 +12,16 @@ use super::{ForeignArgs, JudgeArgs};
 /// `temblor report`
 #[derive(Debug, Clone, Args)]
 pub struct ReportArgs {
-    /// A run folder, a history, Jepsen's store, or - for stdin
+    /// A run directory, a history file, a Jepsen store directory, or - for stdin
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
-    /// The page's file [default: report.html beside the history]
+    /// Where to write the report [default: report.html next to the history]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Open the page in your browser
+    /// Open the report in your browser
     #[arg(long)]
     pub open: bool,
-    /// Start the history's own checker program, even if you never have before
+    /// Allow the history's custom checker to run, even if you haven't run it before
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
@@ -35,13 +35,13 @@ pub struct ReportArgs {
 /// `temblor export`
 #[derive(Debug, Clone, Args)]
 pub struct ExportArgs {
-    /// A run folder, a history (.jsonl, .jsonl.zst), or - for stdin
+    /// A run directory, a history file (.jsonl, .jsonl.zst), or - for stdin
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
-    /// The format
+    /// The output format
     #[arg(long, value_name = "NAME", value_enum)]
     pub format: ExportFormat,
-    /// The new file [default: stdout; for zip and parquet a file named after the run]
+    /// The output file [default: stdout, or a file named after the run for zip and parquet]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
 }
@@ -49,31 +49,31 @@ pub struct ExportArgs {
 /// The formats of other tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ExportFormat {
-    /// The run folder as one file; check, explain and replay can read it
+    /// An archive of the run that check, explain and replay can read
     Zip,
-    /// The first violation as a sequence diagram for Mermaid
+    /// The first violation as a Mermaid sequence diagram
     Mermaid,
-    /// All ops in EDN; check can read it
+    /// All operations as EDN, which check can read
     JepsenEdn,
-    /// One table of all ops and messages
+    /// A table of all operations and messages
     Csv,
-    /// The same with typed columns (if built with --features parquet)
+    /// Like csv, with typed columns (requires a build with --features parquet)
     Parquet,
     /// Events with vector clocks, for ShiViz
     Shiviz,
     /// A timeline of nodes, messages and faults, for Perfetto
     Perfetto,
-    /// Jepsen's history.edn, with the values that Knossos and Elle read
+    /// A Jepsen history.edn that Knossos and Elle can read
     Jepsen,
 }
 
 /// `temblor serve`
 #[derive(Debug, Clone, Args)]
 pub struct ServeArgs {
-    /// The results folder
+    /// The results directory
     #[arg(value_name = "DIR", default_value = "results")]
     pub results: PathBuf,
-    /// The port; 0 picks a free one
+    /// The port to listen on; 0 picks a free one
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub port: u16,
 }

@@ -20,20 +20,19 @@ pub struct RunArgs {
     /// Plant this bug in the nodes (see `temblor list bugs`)
     #[arg(long, value_name = "NAME")]
     pub bug: Option<String>,
-    /// Another version of a real system: its main program, an image, or
-    /// NAME=PATH,... for several. For an algorithm: your program as each node, with
-    /// its arguments after -- (see node/PROTOCOL.md)
+    /// For a real system, the version to test: a path to its main program, an image, or
+    /// NAME=PATH,... for several programs. For an algorithm, your own node program, with its
+    /// arguments after -- (see node/PROTOCOL.md)
     #[arg(long, value_name = "FILE", conflicts_with = "bug")]
     pub bin: Option<PathBuf>,
-    /// Upgrade the nodes to this version during the run, one after the other. It
-    /// is named like --bin, and gets the same arguments. Without --bin, a real
-    /// system begins with the installed version
+    /// Do a rolling upgrade to this version during the run. Accepts the same values as --bin and
+    /// passes the same arguments. Without --bin, a real system starts on the installed version
     #[arg(long, value_name = "FILE", conflicts_with = "bug")]
     pub upgrade_to: Option<PathBuf>,
-    /// The arguments of the --bin program
+    /// Arguments to pass to the --bin program
     #[arg(last = true, value_name = "ARGS", requires = "bin")]
     pub bin_args: Vec<String>,
-    /// An environment variable for the --bin program; may be repeated
+    /// Set an environment variable for the --bin program (repeatable)
     #[arg(long, value_name = "NAME=VALUE", requires = "bin", value_parser = parse_variable)]
     pub env: Vec<(String, String)>,
     #[command(flatten)]
@@ -46,27 +45,26 @@ pub struct RunArgs {
     /// How to run the nodes
     #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t)]
     pub executor: Executor,
-    /// In virtual time: run each plan twice, and show any difference between the
-    /// two histories
+    /// Run each plan twice and report any difference between the two histories (virtual time only)
     #[arg(long)]
     pub verify: bool,
-    /// Give each node its own network, processes and files, as if on its own
-    /// machine. Faults then act on packets. Needs real processes, but no root
+    /// Isolate each node's network, processes and files, as if it ran on its own machine. Network
+    /// faults then apply to packets. Requires --executor processes, but not root
     #[arg(long)]
     pub machines: bool,
-    /// How long a node may take to answer init
+    /// How long to wait for a node to start
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_some_us)]
     pub init_timeout: u64,
     /// Print the nodes' stderr during the run (real processes only)
     #[arg(long)]
     pub log_stderr: bool,
-    /// How many runs, each with the next seed; the first violation stops them
+    /// Number of runs, with consecutive seeds. Stops at the first violation
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: u64,
     /// Continue after a violation
     #[arg(long)]
     pub keep_going: bool,
-    /// The folder for runs and the `latest` link
+    /// Directory for results and the `latest` symlink
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     #[command(flatten)]
@@ -86,10 +84,10 @@ impl RunArgs {
 #[derive(Debug, Clone, Default, Args)]
 #[non_exhaustive]
 pub struct ProgramArgs {
-    /// The program of the nodes, or its old version; NAME=PATH as for `run`
+    /// The node program, or the version to upgrade from. Accepts NAME=PATH, like `run`
     #[arg(long, value_name = "FILE")]
     pub bin: Option<PathBuf>,
-    /// The version to which the nodes are upgraded; NAME=PATH as for `run`
+    /// The version to upgrade to. Accepts NAME=PATH, like `run`
     #[arg(long, value_name = "FILE")]
     pub upgrade_to: Option<PathBuf>,
 }
@@ -98,7 +96,7 @@ pub struct ProgramArgs {
 fn parse_variable(text: &str) -> std::result::Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("not a variable\n\n  tip: write NAME=VALUE".to_owned()),
+        _ => Err("not a variable assignment\n\n  tip: write NAME=VALUE".to_owned()),
     }
 }
 
@@ -114,8 +112,7 @@ pub struct PlanArgs {
     #[command(flatten)]
     #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub programs: ProgramArgs,
-    /// How the nodes will run; in virtual time, nodes can also crash in the middle
-    /// of a step
+    /// The executor to plan for. In virtual time, nodes can also crash in the middle of a step
     #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t)]
     pub executor: Executor,
 }
@@ -123,11 +120,11 @@ pub struct PlanArgs {
 /// `temblor check`
 #[derive(Debug, Clone, Args)]
 pub struct CheckArgs {
-    /// Histories, run folders, Jepsen's stores, or - for stdin; or one log file
-    /// for each node
+    /// History files, run directories, Jepsen store directories, or - for stdin. You can also pass
+    /// one log file per node
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<PathBuf>,
-    /// Start the history's own checker program, even if you never have before
+    /// Allow the history's custom checker to run, even if you haven't run it before
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
@@ -141,16 +138,16 @@ pub struct CheckArgs {
 /// `temblor explain`
 #[derive(Debug, Clone, Args)]
 pub struct ExplainArgs {
-    /// A history, a run folder, Jepsen's store, or - for stdin
+    /// A history file, a run directory, a Jepsen store directory, or - for stdin
     #[arg(value_name = "PATH", default_value = "results/latest", value_parser = run_path())]
     pub path: PathBuf,
     /// Show every violation in full, not only the first
     #[arg(long)]
     pub all: bool,
-    /// Draw with ASCII only; the default if your locale is not UTF-8
+    /// Use only ASCII in diagrams (the default if your locale is not UTF-8)
     #[arg(long)]
     pub ascii: bool,
-    /// Start the history's own checker program, even if you never have before
+    /// Allow the history's custom checker to run, even if you haven't run it before
     #[arg(long)]
     pub trust: bool,
     #[command(flatten)]
@@ -164,30 +161,29 @@ pub struct ExplainArgs {
 /// `temblor hunt`
 #[derive(Debug, Clone, Args)]
 pub struct HuntArgs {
-    /// Search for real bugs in this algorithm until a promise breaks (exit code 1)
-    /// or the budget ends (exit code 0) [default: look for planted bugs]
+    /// Search this algorithm for real bugs until a property is violated (exit code 1) or time runs
+    /// out [default: look for planted bugs]
     #[arg(value_name = "ALGORITHM", conflicts_with_all = ["bug", "starts", "quiet_runs"])]
     pub algorithm: Option<String>,
-    /// The layer below the algorithm, if it takes one
-    #[arg(long, value_name = "LAYER", requires = "algorithm")]
+    /// The layer that the algorithm runs on, if it uses one
+    #[arg(long = "variant", visible_alias = "over", value_name = "LAYER", requires = "algorithm")]
     pub over: Option<String>,
-    /// The seed of the first plan; later plans take the next ones
+    /// Seed for the first plan; later plans use consecutive seeds
     #[arg(long, value_name = "N", requires = "algorithm", default_value_t = 1)]
     pub seed: u64,
-    /// The planted bugs: names from `temblor list bugs`, or `all`
+    /// Planted bugs to look for: names from `temblor list bugs`, or `all`
     #[arg(long, value_name = "NAMES", default_value = "all")]
     pub bug: String,
     /// How to run the nodes
     #[arg(long, short = 'x', value_name = "NAME", value_enum, default_value_t = Executor::Sim)]
     pub executor: Executor,
-    /// How long to search for each bug from each starting seed, or in ALGORITHM;
-    /// sim counts processor time
+    /// Time limit for each bug and starting seed, or for ALGORITHM. With sim, this is CPU time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_some_us)]
     pub budget: u64,
-    /// How many starting seeds: 1,000,000, 2,000,000, ...
+    /// Number of starting seeds (1,000,000, 2,000,000 and so on)
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=999))]
     pub starts: u64,
-    /// Save plans with a violation here, only the smallest one for each bug
+    /// Save the smallest failing plan for each bug in this directory
     #[arg(long, value_name = "DIR")]
     pub save: Option<PathBuf>,
     /// How many runs of correct algorithms to check for false alarms
@@ -198,29 +194,28 @@ pub struct HuntArgs {
 /// `temblor replay`
 #[derive(Debug, Clone, Args)]
 pub struct ReplayArgs {
-    /// The run's folder
+    /// A run directory or an exported zip archive
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
-    /// How often
+    /// How many times to repeat the run
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub times: u64,
-    /// Run the plan on this variant of the real system; `default` is the system
-    /// without one
+    /// Replay against this variant of a real system, or `default` for no variant
     #[arg(long, value_name = "NAME")]
     pub variant: Option<String>,
-    /// Run the plan on this version of the program; NAME=PATH as for `run`
+    /// Replay against this version of the program. Accepts NAME=PATH, like `run`
     #[arg(long, value_name = "FILE")]
     pub bin: Option<PathBuf>,
-    /// Upgrade the nodes to this version instead of the run's
+    /// Upgrade to this version instead of the one in the original run
     #[arg(long, value_name = "FILE")]
     pub upgrade_to: Option<PathBuf>,
-    /// How to run the nodes [default: as in the run]
+    /// How to run the nodes [default: same as the original run]
     #[arg(long, short = 'x', value_name = "NAME", value_enum)]
     pub executor: Option<Executor>,
-    /// Allow the run's program to start, even if you have never run it from here
+    /// Allow the recorded program to run, even if you haven't run it here before
     #[arg(long)]
     pub trust: bool,
-    /// The folder for runs on real processes
+    /// Directory for the new runs (real processes only)
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     #[command(flatten)]
@@ -231,23 +226,23 @@ pub struct ReplayArgs {
 /// `temblor shrink`
 #[derive(Debug, Clone, Args)]
 pub struct ShrinkArgs {
-    /// The folder of a run with a violation
+    /// The directory of a run that found a violation
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
     #[command(flatten)]
     #[allow(missing_docs, reason = "the flattened struct is documented")]
     pub programs: ProgramArgs,
-    /// How to run smaller plans [default: sim for temblor's own nodes, lockstep for
-    /// others, processes for real systems and upgrades]
+    /// How to run candidate plans [default: sim for bundled algorithms, lockstep for your own
+    /// nodes, processes for real systems and upgrades]
     #[arg(long, short = 'x', value_name = "NAME", value_enum)]
     pub executor: Option<Executor>,
-    /// How long the command may take [default: 60s; 10m on real processes]
+    /// Time limit for shrinking [default: 60s, or 10m on real processes]
     #[arg(long, value_name = "TIME", value_parser = parse_some_us)]
     pub budget: Option<u64>,
-    /// Allow the run's program to start, even if you have never run it from here
+    /// Allow the recorded program to run, even if you haven't run it here before
     #[arg(long)]
     pub trust: bool,
-    /// The folder for the run of the smallest plan
+    /// Directory for the final run of the smallest plan
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
 }
@@ -255,10 +250,10 @@ pub struct ShrinkArgs {
 /// `temblor diff`
 #[derive(Debug, Clone, Args)]
 pub struct DiffArgs {
-    /// A run folder, or a history
+    /// A run directory or history file
     #[arg(value_name = "RUN")]
     pub first: PathBuf,
-    /// Another run folder or history
+    /// The run directory or history file to compare it with
     #[arg(value_name = "RUN")]
     pub second: PathBuf,
 }
@@ -274,7 +269,7 @@ pub struct CompletionsArgs {
 /// `temblor man`
 #[derive(Debug, Clone, Args)]
 pub struct ManArgs {
-    /// The folder for the pages
+    /// Directory to write the man pages to
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,
 }
@@ -282,7 +277,7 @@ pub struct ManArgs {
 /// `temblor doctor`
 #[derive(Debug, Clone, Args)]
 pub struct DoctorArgs {
-    /// The results folder to check
+    /// The results directory to check
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     /// Print the results as JSON
@@ -293,22 +288,22 @@ pub struct DoctorArgs {
 /// `temblor demo`
 #[derive(Debug, Clone, Args)]
 pub struct DemoArgs {
-    /// Run only these algorithms, each over all its layers
+    /// Run only these algorithms, on every layer that they support
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub algorithms: Vec<String>,
-    /// Run everything: every planted bug, and every executor
+    /// Include every planted bug and every executor
     #[arg(long)]
     pub full: bool,
-    /// How to run the nodes [default: processes; with --full all three]
+    /// How to run the nodes [default: processes, or all three with --full]
     #[arg(long, short = 'x', value_name = "NAME", value_enum)]
     pub executor: Option<Executor>,
-    /// How long clients send requests in each run: 1s, 500ms or plain seconds
+    /// How long clients send requests in each run, such as 1s or 500ms
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_some_us)]
     pub time_limit: u64,
-    /// The seed of all plans
+    /// Seed for generating the plans
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// The folder for runs and the `latest` link
+    /// Directory for results and the `latest` symlink
     #[arg(long, value_name = "DIR", default_value = "results")]
     pub out: PathBuf,
     /// Print the summary as JSON
@@ -319,10 +314,10 @@ pub struct DemoArgs {
 /// `temblor list`
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
-    /// The table to print
+    /// What to list
     #[arg(value_name = "TABLE", default_value = "systems", value_parser = tables())]
     pub what: ListWhat,
-    /// Print one JSON array of objects
+    /// Print the list as JSON
     #[arg(long)]
     pub json: bool,
 }
@@ -337,22 +332,20 @@ fn tables() -> impl TypedValueParser<Value = ListWhat> {
 /// The tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum ListWhat {
-    /// What can run, and what it promises
+    /// Bundled algorithms and their guarantees
     Algorithms,
-    /// Real systems that run unmodified, and the promises that each is known to
-    /// break
+    /// Bundled real systems and their known violations
     Systems,
     /// Planted bugs, and the property that each violates
     Bugs,
-    /// What clients do
+    /// Workloads that clients can run
     Workloads,
-    /// What can go wrong
+    /// Faults that temblor can inject
     Faults,
     /// The properties that temblor checks
     #[value(alias = "properties")]
     Checkers,
-    /// Ready-made plans for --plan; each planted bug also has one, under the bug's
-    /// name
+    /// Bundled plans for --plan. Each planted bug also has a plan of the same name
     Plans,
 }
 
@@ -371,10 +364,9 @@ pub enum SchemaWhat {
     History,
     /// plan.json
     Plan,
-    /// A campaign file, as JSON
+    /// A campaign file
     Campaign,
-    /// The description of a system, as JSON; editors complete and check the TOML
-    /// with it
+    /// A system description. Editors can use the schema to complete and validate the TOML
     #[value(alias = "system")]
     Description,
 }

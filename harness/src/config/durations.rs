@@ -55,7 +55,7 @@ pub(crate) fn deserialize_some<'de, D: Deserializer<'de>>(deserializer: D) -> Re
         })?,
         Written::Seconds(seconds) => seconds
             .checked_mul(1_000_000)
-            .ok_or_else(|| serde::de::Error::custom(format!("{seconds} seconds are too long")))?,
+            .ok_or_else(|| serde::de::Error::custom(format!("{seconds} seconds is too long")))?,
     };
     Ok(Some(us))
 }

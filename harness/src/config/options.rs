@@ -16,15 +16,15 @@ use crate::host::text::suggested;
 /// Which system runs.
 #[derive(Debug, Clone, Args)]
 pub struct SystemArgs {
-    /// A real system such as etcd (see `temblor list`), or your description,
-    /// NAME.toml. Or an algorithm (see `temblor list algorithms`), which -w may
-    /// imply: broadcast, echo, unique-ids, ...
+    /// A bundled system such as etcd (see `temblor list`), your own description (NAME.toml), or an
+    /// algorithm (see `temblor list algorithms`). Optional if -w implies an algorithm, as echo and
+    /// unique-ids do
     #[arg(value_name = "SYSTEM", default_value = "", hide_default_value = true)]
     pub algorithm: String,
-    /// The variant of a real system, or the layer below an algorithm
-    #[arg(long, visible_alias = "variant", value_name = "NAME")]
+    /// The variant of a real system, or the layer that an algorithm runs on
+    #[arg(long = "variant", visible_alias = "over", value_name = "NAME")]
     pub over: Option<String>,
-    /// How many nodes gossip forwards each message to [default: 3]
+    /// Number of peers that gossip forwards each message to [default: 3]
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub fanout: Option<u32>,
     /// Use JSON over HTTP/1.1 between nodes (only for rpc, and only on real
@@ -36,63 +36,63 @@ pub struct SystemArgs {
 /// What shapes a random plan.
 #[derive(Debug, Clone, Default, Args)]
 pub struct WishArgs {
-    /// The faults to inject: names or classes from `temblor list faults`, `none`,
-    /// or `all` that the system tolerates. In a real system a fault can aim at
-    /// a role, a process or links: kill:db, kill:db.patroni, partition:db/dcs
-    /// [default: all, or those that a real system names]
+    /// The faults to inject: names or classes from `temblor list faults`, `none`, or `all` for
+    /// those that the system tolerates. In a real system, you can target a role (kill:db), a
+    /// process (kill:db.patroni) or the links between roles (partition:db/dcs) [default: the
+    /// description's `nemesis`, or all]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub nemesis: Vec<String>,
-    /// Allow faults that the system does not claim to tolerate. Only broken
-    /// safety properties then count as violations
+    /// Allow faults that the system does not claim to tolerate. Only safety violations then fail
+    /// the run
     #[arg(long)]
     pub beyond_model: bool,
-    /// How many nodes; with roles, those of the main role [default: 5, or the real
-    /// system's own number]
+    /// Number of nodes (in the main role, if the system has roles) [default: from the description,
+    /// or 5 for algorithms]
     #[arg(long, visible_alias = "node-count", value_name = "N",
           value_parser = clap::value_parser!(u16).range(1..=128))]
     pub nodes: Option<u16>,
-    /// How long clients send requests: 30s, 5m, 500ms or plain seconds [default:
-    /// 5s, longer for real systems]
+    /// How long clients send requests, such as 30s, 5m or 500ms. A plain number means seconds
+    /// [default: 5s, longer for real systems]
     #[arg(long, value_name = "TIME", value_parser = parse_some_us)]
     pub time_limit: Option<u64>,
-    /// Requests per second, over all nodes; a real system may have its own default
+    /// Requests per second across all nodes. A description can set a different default
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100_000))]
     pub rate: u32,
-    /// What clients do (see `temblor list workloads`) [default: the first one that
-    /// fits the system]
+    /// The workload to run (see `temblor list workloads`) [default: the first one that the system
+    /// supports]
     #[arg(long, short = 'w', value_name = "NAME")]
     pub workload: Option<String>,
-    /// The length of each chain of replies in the chat workload
+    /// Length of each reply chain in the chat workload
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub chain_depth: u32,
-    /// How many broadcasts each burst of the burst workload has
+    /// Number of broadcasts per burst in the burst workload
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub burst_size: u32,
-    /// The topology that nodes over stdin and stdout receive: total, grid, line,
-    /// tree2, tree3, tree4
+    /// The topology sent to nodes that use stdin and stdout: total, grid, line, tree2, tree3 or
+    /// tree4
     #[arg(long, value_name = "SHAPE", default_value = "total", value_parser = parse_topology)]
     pub topology: Topology,
-    /// Inject one fault at a time, with this pause in between: 10s [default: faults
+    /// Inject one fault at a time, with a gap of about this long between faults [default: faults
     /// may overlap]
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub nemesis_interval: Option<u64>,
-    /// The delay of every message between nodes: 100ms, or plain milliseconds
+    /// Latency added to every message between nodes, such as 100ms. A plain number means
+    /// milliseconds
     #[arg(long, value_name = "TIME", default_value = "0", hide_default_value = true, value_parser = parse_milliseconds)]
     pub latency: u64,
-    /// The most open requests at a time: 10, or 4n for 4 per node; further requests
-    /// wait [default: no limit; for keys, logs and locks 2n, not counting requests
+    /// Maximum number of requests in flight, such as 10, or 4n for 4 per node. Further requests
+    /// wait [default: unlimited, except 2n for key, log and lock workloads, not counting requests
     /// older than 250 ms]
     #[arg(long, value_name = "N", value_parser = parse_concurrency)]
     pub concurrency: Option<Concurrency>,
-    /// How long the nodes may take to agree after the last fault [default: the
-    /// bound of the system's model]
+    /// Time allowed for recovery after the last fault [default: from the system's model]
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub settle: Option<u64>,
-    /// Put the nodes' files on disks that temblor serves, with the guarantees of
-    /// ext4 or only those of posix [default: ext4, if a fault needs it]
+    /// Store the nodes' files on simulated disks with ext4 or posix guarantees [default: ext4 if a
+    /// fault needs a simulated disk]
     #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
     pub disk: Option<Profile>,
-    /// The seed of everything random [default: random, and printed]
+    /// Seed for all random choices [default: random]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     #[command(flatten)]
@@ -132,7 +132,7 @@ impl SystemArgs {
             },
             ("", None) => {
                 return Err(usage(
-                    "name a system: `temblor run etcd`, any of `temblor list`, or your NAME.toml".to_owned(),
+                    "specify a system: `temblor run etcd`, another from `temblor list`, or your NAME.toml".to_owned(),
                 ));
             }
             (name, _) => name.to_owned(),
@@ -144,12 +144,12 @@ impl SystemArgs {
 /// How a history is judged.
 #[derive(Debug, Clone, Default, Args)]
 pub struct JudgeArgs {
-    /// Check these properties instead of the promised ones. The history records
-    /// them, so `explain` and other commands check the same ones
+    /// Check these properties instead of the ones that the system promises. A run records your
+    /// choice, so `explain` and other commands use it too
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub require: Option<Vec<String>>,
-    /// Whether FIFO order allows a node to skip a message for good [default: the
-    /// run's own setting, or forbidden]
+    /// Whether FIFO order allows a node to skip a message permanently [default: the run's setting,
+    /// or forbidden]
     #[arg(long, value_name = "WHETHER", value_enum)]
     pub fifo_gaps: Option<Gaps>,
     /// Print the verdict as JSON, one line per history
@@ -163,7 +163,7 @@ pub struct JudgeArgs {
 /// Whether FIFO order allows gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Gaps {
-    /// Strict: a node never delivers a message without all earlier ones
+    /// Strict: a node must deliver all of a sender's earlier messages first
     Forbidden,
     /// Weak: a node may skip messages, but delivers the others in order
     Allowed,
@@ -172,12 +172,12 @@ pub enum Gaps {
 /// How the nodes run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Executor {
-    /// Real processes in real time, over TCP through a proxy
+    /// Real processes in real time
     #[default]
     Processes,
-    /// Real processes in virtual time, one input at a time: repeatable
+    /// Real processes in virtual time, one input at a time (deterministic)
     Lockstep,
-    /// The algorithms in this process, in virtual time: repeatable and fast
+    /// Bundled algorithms simulated in virtual time (deterministic and fast)
     Sim,
 }
 
@@ -196,10 +196,10 @@ impl Executor {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Keep {
-    /// Those of runs that failed, or could not be judged
+    /// Only failed and inconclusive runs
     #[default]
     Failed,
-    /// All
+    /// Every run
     All,
 }
 

@@ -110,7 +110,7 @@ impl ExpectedFailure {
             let Self { name, property, shape, witness, log } = entry.get_ref();
             let is_blank = |text: &String| text.trim_matches([' ', '*']).is_empty() || text.contains('\n');
             if [name, property, shape, witness, log].into_iter().flatten().any(is_blank) {
-                return Err(Mistake::at(entry, "each text of an expected failure is one line, and not empty"));
+                return Err(Mistake::at(entry, "each string in an expected failure must be a single, non-empty line"));
             }
             if shape.is_none() && witness.is_none() && log.is_none() {
                 let why =

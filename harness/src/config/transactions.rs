@@ -15,21 +15,20 @@ const LENGTH_MAX: i64 = 100;
 #[derive(Debug, Clone, Default, Args)]
 #[non_exhaustive]
 pub struct TransactionArgs {
-    /// The isolation levels that transactions must have, by Elle's names [default:
-    /// the promised ones]
+    /// Isolation levels to check, using Elle's names [default: those that the system promises]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub consistency_models: Vec<String>,
-    /// How many keys transactions use at a time [default: 2 to 8, by the seed]
+    /// Number of keys in use at a time [default: 2 to 8, depending on the seed]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub key_count: Option<u32>,
-    /// The fewest operations of a transaction [default: 1]
+    /// Minimum number of operations per transaction [default: 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=LENGTH_MAX))]
     pub min_txn_length: Option<u32>,
-    /// The most operations of a transaction [default: 4]
+    /// Maximum number of operations per transaction [default: 4]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=LENGTH_MAX))]
     pub max_txn_length: Option<u32>,
-    /// How often transactions write a key before a new one replaces it [default: 4
-    /// to 32, by the seed]
+    /// Number of writes to a key before a new key replaces it [default: 4 to 32, depending on the
+    /// seed]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub max_writes_per_key: Option<u32>,
     /// Whether a transaction may write a register that it has not read.

@@ -121,7 +121,7 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
             _ => format!(" --regressions {}", quoted(&kept.display().to_string())),
         };
         note(&format!(
-            "kept:  temblor regressions list{folder}\nafter a fix:  temblor regressions verify --close{folder}"
+            "saved: temblor regressions list{folder}\nafter a fix:  temblor regressions verify --close{folder}"
         ));
     }
     if args.resume.is_none() {
@@ -195,7 +195,10 @@ fn resumed(path: &Path, args: &CampaignArgs) -> Result<Prepared> {
     definition.cells.iter().try_for_each(|cell| cell.system.launch(cell.foreign.as_ref()).map(drop))?;
     admit_folder(&definition.regressions, path, Consent::of(args.trust))?;
     if invocation.temblor != env!("CARGO_PKG_VERSION") {
-        note(&format!("temblor {} began this campaign; the remaining seeds may draw other plans", invocation.temblor));
+        note(&format!(
+            "this campaign was started by temblor {}; the remaining seeds may generate different plans",
+            invocation.temblor
+        ));
     }
     Ok(Prepared { folder, definition, invocation })
 }
@@ -260,7 +263,7 @@ fn announce(ground: &Ground<'_>) {
         && !remembered::is_used(ground)
         && regressions::load(here).is_ok_and(|all| all.iter().any(is_ours))
     {
-        note("not run: the failures in ./regressions; add --regressions regressions");
+        note("skipping the failures in ./regressions; to run them, add --regressions regressions");
     }
 }
 

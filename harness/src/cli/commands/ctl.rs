@@ -28,7 +28,7 @@ pub(super) fn ctl(args: &CtlArgs) -> u8 {
 fn ask(args: &CtlArgs) -> Result<u8> {
     let (mut request, socket) = (request(args)?, socket(args));
     let stream = by_short_path(&socket, |path| UnixStream::connect(path)).map_err(|error| {
-        usage(format!("no cluster answers at {}: {error}; `temblor up SYSTEM` starts one", socket.display()))
+        usage(format!("failed to reach a cluster at {}: {error}; start one with `temblor up SYSTEM`", socket.display()))
     })?;
     let mut relay = (args.what == "exec" && !args.json).then(Relay::new).transpose()?;
     if let Some(relay) = &mut relay {
@@ -39,14 +39,14 @@ fn ask(args: &CtlArgs) -> Result<u8> {
         request.as_object_mut().map(|fields| fields.remove("in"));
         let command = beside(args.within.as_deref(), args.command.clone());
         request["command"] = json!(relay.command(&command, &format!("{CONTROL_INSIDE}/{name}")));
-        relay.begin(&folder, None).context("failed to connect the command")?;
+        relay.begin(&folder, None).context("failed to connect the command's input and output")?;
     }
     (&stream).write_all(&line(&request)).context("failed to send the request")?;
     let mut reply = String::new();
     BufReader::new(stream).read_line(&mut reply).context("failed to read the reply")?;
     drop(relay);
     let reply: Value =
-        serde_json::from_str(&reply).map_err(|_| anyhow::anyhow!("the cluster has ended without a reply"))?;
+        serde_json::from_str(&reply).map_err(|_| anyhow::anyhow!("the cluster shut down without replying"))?;
     if args.json || args.what == "send" {
         answer_json(&reply.to_string())?;
     } else if reply["ok"] == true {
@@ -68,7 +68,7 @@ fn socket(args: &CtlArgs) -> PathBuf {
 
 fn request(args: &CtlArgs) -> Result<Value> {
     let CtlArgs { what, words, length, to, on, command, .. } = args;
-    let wrong = |form: &str| Err(usage(format!("write `temblor ctl {form}`")));
+    let wrong = |form: &str| Err(usage(format!("expected `temblor ctl {form}`")));
     let request = match (what.as_str(), words.as_slice()) {
         ("exec", [node]) if !command.is_empty() => {
             json!({ "op": "exec", "node": node, "command": command, "in": args.within })
@@ -82,7 +82,7 @@ fn request(args: &CtlArgs) -> Result<Value> {
         ("lift", _) => return wrong("lift ID"),
         ("quiet", [time]) if parse_us(time).is_ok() => json!({ "op": "quiet", "for_us": parse_us(time).ok() }),
         ("quiet", _) => return wrong("quiet 30s"),
-        ("send", [text]) => serde_json::from_str(text).map_err(|error| usage(format!("this is not JSON: {error}")))?,
+        ("send", [text]) => serde_json::from_str(text).map_err(|error| usage(format!("invalid JSON: {error}")))?,
         ("report", [node, f, fields @ ..]) if !f.contains('=') => {
             let plain =
                 |text: &str| serde_json::from_str(text).ok().filter(Value::is_u64).unwrap_or_else(|| text.into());
@@ -101,7 +101,7 @@ fn request(args: &CtlArgs) -> Result<Value> {
         }
     };
     match length.is_some() || to.is_some() || on.is_some() {
-        true => Err(usage(format!("--for, --to and --on are for faults, not for {what}"))),
+        true => Err(usage(format!("--for, --to and --on apply only to faults, not to {what}"))),
         false => Ok(request),
     }
 }
@@ -140,9 +140,9 @@ fn in_words(reply: &Value) -> String {
         (Some(nodes), ..) => {
             nodes.iter().map(node).chain(reply["faults"].as_array().into_iter().flatten().map(fault)).collect()
         }
-        (_, Some(id), None) => format!("fault {id} is in force\n"),
-        (_, Some(id), Some(true)) => format!("fault {id} is over\n"),
-        (_, Some(id), Some(false)) => format!("fault {id} is over, and had no effect\n"),
+        (_, Some(id), None) => format!("fault {id} is active\n"),
+        (_, Some(id), Some(true)) => format!("fault {id} has ended\n"),
+        (_, Some(id), Some(false)) => format!("fault {id} has ended and had no effect\n"),
         _ => Hit::of(&reply["hit"]).map_or(String::new(), |hit| format!("It hit {}.\n", hit.in_words())),
     }
 }

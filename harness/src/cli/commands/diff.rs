@@ -36,12 +36,12 @@ pub fn diff(args: &DiffArgs) -> Result<Exit> {
     let mut text = plans(args);
     match parting(&first, &second) {
         None => {
-            text.push_str("the two histories are the same except for their times\n");
+            text.push_str("the two histories are the same except for timestamps\n");
             answer(&text)?;
             return Ok(Exit::Clean);
         }
         Some(at) => {
-            text.push_str(&format!("the first difference is at line {}, ignoring times\n", at + 1));
+            text.push_str(&format!("the first difference is at line {}, ignoring timestamps\n", at + 1));
             first[at.saturating_sub(CONTEXT)..at].iter().for_each(|op| text.push_str(&entry("both", op)));
             text.push_str(&side(first.get(at), second.get(at)));
         }
@@ -122,14 +122,14 @@ fn side(first: Option<&Value>, second: Option<&Value>) -> String {
 fn each_process(first: &[Value], second: &[Value]) -> String {
     let (first, second) = (by_process(first), by_process(second));
     let names: Vec<&String> = first.keys().chain(second.keys().filter(|name| !first.contains_key(*name))).collect();
-    let mut text = "each process by itself:\n".to_owned();
+    let mut text = "per process:\n".to_owned();
     for name in names {
         let none = Vec::new();
         let (a, b) = (first.get(name).unwrap_or(&none), second.get(name).unwrap_or(&none));
         match parting(a, b) {
             None => text.push_str(&format!("{name}: the same, {}\n", counted(a.len(), "op", "ops"))),
             Some(at) => {
-                text.push_str(&format!("{name}: differs from its op {} on\n", at + 1));
+                text.push_str(&format!("{name}: first differs at op {}\n", at + 1));
                 text.push_str(&side(a.get(at), b.get(at)));
             }
         }
@@ -168,6 +168,6 @@ mod tests {
     fn another_order_between_processes_is_no_difference_of_theirs() {
         let op = |process: &str, index: u64| json!({ "process": process, "index": index, "f": "deliver" });
         let text = each_process(&[op("n1", 0), op("n2", 1)], &[op("n2", 0), op("n1", 1)]);
-        assert_eq!(text, "each process by itself:\nn1: the same, 1 op\nn2: the same, 1 op\n");
+        assert_eq!(text, "per process:\nn1: the same, 1 op\nn2: the same, 1 op\n");
     }
 }

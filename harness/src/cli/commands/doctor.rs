@@ -52,7 +52,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<Exit> {
 async fn with_nodes() -> Result<Vec<Diagnosis>> {
     let system = SystemArgs { algorithm: "retransmit".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&system, None)?;
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let mut checks = of_rehearsal(&rehearse(&system.launch(None)?, folder.path()).await);
     if !checks.iter().any(Diagnosis::prevents_runs) {
         let run = trial(&system, folder.path()).await.unwrap_or_else(|error| {
@@ -85,10 +85,10 @@ async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
     let counts = &execution.verdict.counts;
     let did = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));
     Ok(match execution.exit() {
-        Exit::Clean => Diagnosis::ok("run", format!("{did}: every promised property held")),
-        Exit::Nothing | Exit::Failed => Diagnosis::missing("run", format!("{did}: nothing to judge"))
+        Exit::Clean => Diagnosis::ok("run", format!("{did}: all required properties held")),
+        Exit::Nothing | Exit::Failed => Diagnosis::missing("run", format!("{did}: the run produced nothing to check"))
             .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
-        _ => Diagnosis::limited("run", format!("{did}: not every promise could be judged"))
+        _ => Diagnosis::limited("run", format!("{did}: the run did not pass"))
             .enabled_by("temblor run retransmit --nodes 3 --nemesis none"),
     })
 }
@@ -131,9 +131,9 @@ fn closing(checks: &[Diagnosis]) -> String {
     let prevented = names(&Diagnosis::prevents_runs);
     let less = names(&|check| check.state != Health::Ok);
     match (prevented.as_str(), less.as_str()) {
-        ("", "") => "OK: runs on real processes work, and so does everything else.".to_owned(),
-        ("", less) => format!("OK: runs on real processes work. Some other features do not: {less}."),
-        (prevented, _) => format!("NO: runs on real processes do not work: {prevented}."),
+        ("", "") => "OK: basic runs work, and so do all other features.".to_owned(),
+        ("", less) => format!("OK: basic runs work. These features are limited or missing: {less}."),
+        (prevented, _) => format!("NO: basic runs do not work. Failed checks: {prevented}."),
     }
 }
 
@@ -158,8 +158,8 @@ mod tests {
         assert!(closing(std::slice::from_ref(&good)).starts_with("OK: "));
         assert_eq!(
             closing(&[good.clone(), less.clone()]),
-            "OK: runs on real processes work. Some other features do not: timers."
+            "OK: basic runs work. These features are limited or missing: timers."
         );
-        assert_eq!(closing(&[good, less, bad]), "NO: runs on real processes do not work: loopback.");
+        assert_eq!(closing(&[good, less, bad]), "NO: basic runs do not work. Failed checks: loopback.");
     }
 }

@@ -80,9 +80,9 @@ fn rest(verdict: &Verdict, folded: &[Violation<'_>], shown: usize, style: Style)
     }
     let them = if more == 1 { "it" } else { "them" };
     let hint = match (folded.len() as u64, more) {
-        (0, _) => ", without a kept example.".to_owned(),
-        (kept, more) if kept == more => format!(" (--all shows {them} as above):"),
-        (kept, _) => format!(" (--all shows {kept} of them as above):"),
+        (0, _) => ", with no example recorded.".to_owned(),
+        (kept, more) if kept == more => format!(" (--all shows {them} in full):"),
+        (kept, _) => format!(" (--all shows {kept} of them in full):"),
     };
     let title = format!("{}{hint}", counted(more, "more violation", "more violations"));
     let mut text = explanation::lines(&title, "", style, Paint::Strong);

@@ -20,7 +20,9 @@ use crate::store::export;
 use crate::store::history::{History, unpacked};
 
 /// How the reader of a bug report repeats the run.
-const REPLAY: &str = "# with the system's programs, and the archive from `temblor export --format zip --out run.zip`\ntemblor replay run.zip --trust";
+const REPLAY: &str = "# requires the system's programs and the archive from `temblor export --format zip --out \
+     run.zip`\n\
+     temblor replay run.zip --trust";
 
 /// Writes the run to a file or to stdout.
 pub fn export(args: &ExportArgs) -> Result<Exit> {
@@ -51,7 +53,7 @@ pub(super) fn markdown(args: &ExportArgs) -> Result<Exit> {
     let commands = match (&past.script, past.description()) {
         (None, None) => {
             let command = past.command(Path::new("plan.json"), past.executor);
-            format!("{REPLAY}\n# or, with only its plan.json\n{command}")
+            format!("{REPLAY}\n# or, if you only have plan.json\n{command}")
         }
         _ => REPLAY.to_owned(),
     };
@@ -119,7 +121,10 @@ fn write(args: &ExportArgs, history: &History, out: &mut (impl Write + Send)) ->
         ExportFormat::JepsenEdn => export::edn::edn(history.bytes()?, out)?,
         ExportFormat::Jepsen => match export::jepsen(|| history.bytes().map_err(io::Error::other), out)? {
             0 => {}
-            count => note(&format!("left out {} of nodes; jepsen-edn has them", counted(count, "report", "reports"))),
+            count => note(&format!(
+                "omitted {} recorded by nodes; jepsen-edn includes them",
+                counted(count, "report", "reports")
+            )),
         },
         ExportFormat::Mermaid => out.write_all(mermaid(args, history)?.as_bytes())?,
         ExportFormat::Zip => unreachable!("it is not a history"),

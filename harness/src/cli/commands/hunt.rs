@@ -42,7 +42,7 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
     if args.executor == Executor::Processes {
         die_of_panics();
     }
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let starts: Vec<(usize, u64)> =
         (0..entries.len()).flat_map(|at| (1..=args.starts).map(move |k| (at, k * STRIDE))).collect();
     let searches: Vec<Result<Hunt>> = side_by_side(workers(args), &starts, |(at, start)| {
@@ -296,9 +296,9 @@ fn why_large(entry: &BugEntry, searches: &[Hunt], budget: Duration) -> Option<St
     let slowest = large.iter().map(|found| found.shrunk_in).max()?;
     let mut promises = ALGORITHMS.iter().filter(|algorithm| algorithm.name == entry.algorithm).flat_map(|a| a.promises);
     let why = if promises.any(|promise| *promise == (entry.property, "as-statistic")) {
-        "it is judged statistically, which needs this many messages"
+        "the check is statistical and needs this many messages"
     } else if slowest >= budget {
-        "the time for shrinking was up"
+        "shrinking ran out of time"
     } else {
         "removing any one or two of their entries makes the violation disappear"
     };

@@ -42,7 +42,7 @@ fn about(words: &str) -> Result<Exit> {
     if text.is_empty() {
         let meant =
             suggested(words, SCENES.iter().map(|scene| scene.name).chain(ALGORITHMS.iter().map(|known| known.name)));
-        let text = format!("no lecture scene or topic is called {words}{meant}");
+        let text = format!("unknown lecture scene or topic {words}{meant}");
         return Err(usage(format!("{text}\n`temblor lectures` lists all scenes")));
     }
     answer(&text.join("\n"))?;
@@ -91,7 +91,7 @@ fn play(scene: &Scene, args: &LecturesArgs) -> Result<Exit> {
     let run = run_of(scene, args)?;
     let mut ended = None;
     let exit = repeat(&run, None, 1, |_, run| ended = Some((run.folder.clone(), run.verdict.clone())))?;
-    let (folder, verdict) = ended.context("the scene has not run")?;
+    let (folder, verdict) = ended.context("the scene did not run")?;
     folder.make_latest()?;
     let style = style(args.ascii);
     let picture = scene::drawn(&History::open(folder.path())?, &verdict, Some(scene), style)?.unwrap_or_default();

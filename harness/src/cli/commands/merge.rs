@@ -193,7 +193,7 @@ fn check(parts: &[Part]) -> Result<()> {
         let real = path.canonicalize().with_context(|| format!("failed to find {}", path.display()))?;
         if let Some(other) = seen.insert(real, path) {
             let (other, path) = (other.display(), path.display());
-            return Err(usage(format!("{other} and {path} are both shard {}, in the same folder", its.shard)));
+            return Err(usage(format!("{other} and {path} are both shard {}, in the same directory", its.shard)));
         }
     }
     Ok(())
@@ -204,7 +204,10 @@ fn difference(one: &Invocation, other: &Invocation) -> Option<String> {
     if one.outline.hash != other.outline.hash {
         Some("their campaign files differ".to_owned())
     } else if one.seed != other.seed {
-        Some(format!("their seeds are {} and {}; repeat a shard with the --seed of the others", one.seed, other.seed))
+        Some(format!(
+            "their seeds are {} and {}; rerun the shard with the same --seed as the others",
+            one.seed, other.seed
+        ))
     } else if (one.outline.runs, one.time_us) != (other.outline.runs, other.time_us) {
         Some("their budgets differ".to_owned())
     } else {

@@ -134,11 +134,11 @@ fn node(args: &NewNodeArgs, template: &Template, next_steps: fn(&Path, &Template
 /// Writes files, each with its text and whether it is a program; none if one of them already exists.
 fn write_all(folder: &Path, files: Vec<(String, String, bool)>) -> Result<()> {
     if folder.exists() && !folder.is_dir() {
-        return Err(usage(format!("{} is a file, not a folder; name another folder", folder.display())));
+        return Err(usage(format!("{} is a file, not a directory; choose another path", folder.display())));
     }
     let taken = files.iter().map(|(name, ..)| folder.join(name)).find(|path| path.exists());
     if let Some(path) = taken {
-        let why = format!("{} already exists, and temblor never overwrites it; name another folder", path.display());
+        let why = format!("{} already exists and will not be overwritten; choose another directory", path.display());
         return Err(usage(why));
     }
     for (name, text, is_program) in files {
@@ -163,20 +163,17 @@ fn next(folder: &Path, template: &Template) -> String {
     let build = if template.build.is_empty() { String::new() } else { format!("  {}\n", template.build) };
     let program = template.program;
     format!(
-        "This node broadcasts messages reliably, even if the sender crashes.\n\
-         \n\
-         Run it:\n  cd {}\n{build}  temblor run eager --bin {program}\n\
-         \n\
-         Break it, to see that temblor notices: remove the code that resends messages.\n\
+        "This node broadcasts messages reliably, even if the sender crashes.\n\n\
+         Run it:\n  cd {}\n\
+         {build}  temblor run eager --bin {program}\n\n\
+         To see temblor catch a bug, remove the code that resends messages.\n\
          \x20 temblor run broadcast --bin {program} --nemesis loss,partition\n\
-         \x20 temblor explain results/latest\n\
-         \n\
-         Make it better: number each sender's messages, and hold back any that come\n\
-         too early. Then it can promise more:\n\
-         \x20 temblor run fifo --bin {program}\n\
-         \n\
+         \x20 temblor explain results/latest\n\n\
+         To add FIFO order, number each sender's messages and hold back any that arrive\n\
+         early. Then check the stronger guarantee:\n\
+         \x20 temblor run fifo --bin {program}\n\n\
          In temblor's repository, node/WRITE-YOUR-OWN.md is a step-by-step guide, and\n\
-         node/PROTOCOL.md has all the rules.\n",
+         node/PROTOCOL.md is the protocol reference.\n",
         quoted_path(folder)
     )
 }
@@ -185,14 +182,13 @@ fn next_of_store(folder: &Path, template: &Template) -> String {
     let build = if template.build.is_empty() { String::new() } else { format!("  {}\n", template.build) };
     let program = template.program;
     format!(
-        "This key-value store is linearizable. It is only available while its first\n\
-         node is.\n\
-         \n\
-         Run it:\n  cd {}\n{build}  temblor test -w lin-kv --bin {program} --nemesis partition\n\
-         \n\
-         Break it, to see that temblor notices: let every node answer reads from its\n\
-         own copy. Then make it better: let another node take over when the first one\n\
-         crashes. That needs consensus; `temblor run kv` shows it.\n",
+        "This key-value store is linearizable, but it is only available while its first\n\
+         node is up.\n\n\
+         Run it:\n  cd {}\n\
+         {build}  temblor test -w lin-kv --bin {program} --nemesis partition\n\n\
+         To see temblor catch a bug, let every node answer reads from its own copy.\n\
+         To improve the store, let another node take over when the first one crashes.\n\
+         That requires consensus; `temblor run kv` runs an example.\n",
         quoted_path(folder)
     )
 }
@@ -202,16 +198,13 @@ fn next_of_election(folder: &Path, template: &Template) -> String {
     let run = format!("temblor run election --bin {} --nemesis kill,partition", template.program);
     format!(
         "These nodes elect at most one leader per term, as in Raft. They keep their term\n\
-         and their vote on disk.\n\
-         \n\
-         Run it:\n  cd {}\n{build}  {run}\n\
-         \n\
-         Break it, to see that temblor notices: set `quorum` to 1, or let `save` do\n\
-         nothing.\n\
+         and their vote on disk.\n\n\
+         Run it:\n  cd {}\n\
+         {build}  {run}\n\n\
+         To see temblor catch a bug, set `quorum` to 1 or make `save` do nothing.\n\
          {build}  {run} --runs 9\n\
-         \x20 temblor explain results/latest\n\
-         \n\
-         In temblor's repository, node/PROTOCOL.md has the reports of an election.\n",
+         \x20 temblor explain results/latest\n\n\
+         In temblor's repository, node/PROTOCOL.md lists the election events to report.\n",
         quoted_path(folder)
     )
 }

@@ -26,7 +26,7 @@ pub fn next(args: &RunArgs, verdict: &Verdict) -> Option<String> {
         _ if is_alone => return None,
         "run" if was_quiet => command(&without(typed, "--nemesis"), &[]),
         "test" if was_quiet => command(&without(typed, "--nemesis"), &["--nemesis", "partition"]),
-        "run" if args.runs == 1 => command(&typed, &["--runs", RUNS]),
+        "run" if args.runs == 1 => command(&without(typed, "--runs"), &["--runs", RUNS]),
         "test" if args.runs == 1 => command(&typed, &["--test-count", RUNS]),
         "run" if args.system.algorithm == "broadcast" => {
             let of_eager = |word: String| if word == "broadcast" { "eager".to_owned() } else { word };

@@ -13,7 +13,7 @@ use crate::systems::{System, upgrade};
 /// Creates a plan and prints it. If the user gave no seed, it is on stderr.
 pub fn plan(args: &PlanArgs) -> Result<Exit> {
     if !args.wishes.transactions.consistency_models.is_empty() {
-        return Err(usage("--consistency-models is no part of a plan; give it to `temblor run`".to_owned()));
+        return Err(usage("--consistency-models is not part of a plan; pass it to `temblor run`".to_owned()));
     }
     let system = System::find(&args.system.or_of(args.wishes.workload.as_deref())?, None)?;
     let system = system.serving(args.wishes.workload.as_deref().unwrap_or_default())?;

@@ -45,13 +45,13 @@ pub fn prune(args: &PruneArgs) -> Result<Exit> {
     if !args.dry_run && latest.is_symlink() && !latest.exists() {
         fs::remove_file(&latest).with_context(|| format!("failed to remove {}", latest.display()))?;
     }
-    let verb = if args.dry_run { "would go" } else { "gone" };
+    let verb = if args.dry_run { "would be deleted" } else { "deleted" };
     let kept = if spared > 0 {
-        format!("; {spared} with a violation kept (use --violations to delete them)")
+        format!("; kept {spared} with a violation (use --violations to delete them)")
     } else {
         String::new()
     };
-    note(&format!("{} {verb}, {} left{kept}", counted(gone, "folder", "folders"), folders.len() - gone));
+    note(&format!("{} {verb}, {} left{kept}", counted(gone, "directory", "directories"), folders.len() - gone));
     Ok(Exit::Clean)
 }
 
@@ -61,7 +61,8 @@ pub(super) fn images(args: &PruneArgs) -> Result<Exit> {
     let gone = images::prune(|used| used.elapsed().unwrap_or_default() >= age, args.dry_run)?;
     gone.iter().try_for_each(|path| answer(&format!("{}\n", path.display())))?;
     let (_, count, _) = images::cache_usage()?;
-    let (verb, left) = if args.dry_run { ("would go", count.saturating_sub(gone.len())) } else { ("gone", count) };
+    let (verb, left) =
+        if args.dry_run { ("would be deleted", count.saturating_sub(gone.len())) } else { ("deleted", count) };
     note(&format!("{} {verb}, {left} left", counted(gone.len(), "image", "images")));
     Ok(Exit::Clean)
 }

@@ -33,8 +33,8 @@ use crate::systems::trust::{Consent, admit, admit_checker};
 /// The number of smaller plans to try.
 const TRIES: u64 = 400;
 /// Where they may be if a folder has none.
-const ELSEWHERE: &str = "a campaign keeps its failures beside its file; for another folder, add\n  \
-                         --regressions FOLDER/regressions";
+const ELSEWHERE: &str =
+    "a campaign saves failures next to its campaign file; to look there, add\n  --regressions DIR/regressions";
 
 /// Lists, adds or runs them.
 pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
@@ -56,14 +56,14 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let options = history.options()?;
     let verdict = history.judge(&options)?;
     let Some(failure) = first_failure(&verdict) else {
-        return Err(usage(format!("{}: the run has no violation to keep", run.display())));
+        return Err(usage(format!("{}: the run has no violation to save", run.display())));
     };
     let mut cell = Cell::of(&past, consent)?;
     // A path is relative to the current folder, and is saved relative to the regressions.
     let (here, place) = (absolute(Path::new("."))?, absolute(folder)?);
     cell.foreign = cell.foreign.map(|node| node.placed(&here));
     let base = place.parent().unwrap_or(&here);
-    let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let (executor, plan) = match triage::small(&past, &cell, &failure, TRIES, &Interrupts::none(), scratch.path())? {
         Small::Plan(executor, plan) => (executor, *plan),
         Small::None(_) => (past.executor, past.plan.clone()),
@@ -73,10 +73,10 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let full_shape = with_error(&full_shape, error.as_deref().filter(|_| has_causes(&cell)));
     let mut regression = Regression::new(&cell, executor, base, &failure, &full_shape, &sentence, plan);
     regression.judged_by = options;
-    progress("running its plan again, to learn how often it fails and whether it needs faults");
+    progress("rerunning the plan to see how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
     let (name, fresh) = (regression.name(), regression.keep(folder)?);
-    let news = if fresh { "kept" } else { "there already" };
+    let news = if fresh { "saved" } else { "already saved" };
     answer(&format!("{news}: {}\n", folder.join(format!("{name}.json")).display()))?;
     Ok(Exit::Clean)
 }
@@ -120,7 +120,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
     admit(&Vec::from_iter(foreign), folder, consent)?;
     let wanted: Vec<_> =
         wanted.map(|regression| (regression, regression.launch_admitted(&regression.base(&place)))).collect();
-    let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     if wanted.is_empty() {
         note(&format!("{} has no regressions\n{ELSEWHERE}", folder.display()));
         return Ok(Exit::Nothing);
@@ -138,19 +138,19 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
         let (plans, mut command) = (new_plans.unwrap_or(regression.new_plans()), String::new());
         if let (Some(launch), Today::Fixed, 1..) = (started, line.today, plans) {
             let new = counted(plans, "new plan", "new plans");
-            progress(&format!("{name}: its plan holds; trying {new}"));
+            progress(&format!("{name}: the saved plan passes; trying {new}"));
             (line.today, line.why) = match regression.relapse(&launch, scratch.path(), plans, &interrupts) {
                 Ok(NewPlans::Kept(others)) => {
-                    let but = if others.is_empty() { "" } else { ", but some broke " };
+                    let but = if others.is_empty() { "" } else { ", but some violated " };
                     let others = Vec::from_iter(others).join(", ");
                     (Today::Fixed, format!("{}; it did not appear in {new} either{but}{others}", line.why))
                 }
                 Ok(NewPlans::Relapse(relapse)) => {
                     command = format!("  {}\n", relapse.command);
-                    let what = "its own plan holds, but a new one breaks the same promise";
+                    let what = "the saved plan passes, but a new one violates the same property";
                     (Today::Fails, format!("{what}: {}", relapse.sentence))
                 }
-                Err(error) => (Today::Unclear, format!("its plan holds, but new plans did not run: {error:#}")),
+                Err(error) => (Today::Unclear, format!("the saved plan passes, but new plans did not run: {error:#}")),
             };
         }
         let (mut word, why) = earlier::words(&line);

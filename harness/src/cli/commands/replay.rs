@@ -75,7 +75,7 @@ fn in_its_mode(args: &ReplayArgs, output: &mut Output) -> Result<Exit> {
 fn control(args: &ReplayArgs, mut past: PastRun, version: Option<NodeCommand>, output: &mut Output) -> Result<Exit> {
     let (system, consent) = (past.system()?, Consent::of(args.trust));
     if args.variant.is_some() && system.real().is_none() {
-        return Err(usage(format!("--variant is for real systems, and {} is none", system.name())));
+        return Err(usage(format!("--variant applies only to real systems, and {} is an algorithm", system.name())));
     }
     if let Some(version) = version {
         past.replace_programs(version, consent)?;
@@ -101,7 +101,7 @@ fn in_virtual_time(
     executor: Executor,
     output: &mut Output,
 ) -> Result<Exit> {
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let mut recorded = Vec::new();
     let history = History::open(&past.folder)?;
     let trials = Trials::new(subject, executor, folder.path())?
@@ -154,7 +154,7 @@ fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &
         "the history differs from line {line} on; another version of temblor recorded it\n{difference}"
     ))?;
     if Exit::from(&then) == Exit::Violation && Exit::from(&now) != Exit::Violation {
-        output.text("the violation did not return; the verdict of the recorded history is:\n")?;
+        output.text("the violation did not return; the recorded history's verdict is:\n")?;
         return Ok(then);
     }
     Ok(now)
@@ -209,7 +209,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
             format!("VIOLATION in {other} of {runs} on real processes, though the original run had none:")
         }
         None => format!("no violation in the original run, and none in {runs} on real processes"),
-    };
+    } + caveat(exit);
     output.text(&format!("{}\n", wrap(&text, 0)))?;
     if let Some(path) = first_alike {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
@@ -222,6 +222,11 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     }
     first_back.iter().for_each(|path| note(&format!("why:   temblor explain {}", quoted_path(path))));
     Ok((exit, failure))
+}
+
+/// Keeps a count without violations from reading like a pass.
+fn caveat(exit: Exit) -> &'static str {
+    if matches!(exit, Exit::Clean | Exit::Violation) { "" } else { ", but not every run could be checked" }
 }
 
 /// Notes how often the violation has returned on the run's own programs.
@@ -254,7 +259,7 @@ fn on_processes(args: &ReplayArgs, past: &PastRun, subject: Subject<'_>, output:
 
 /// How often a violation returned, and how often its promise was broken in another way.
 fn returned(property: &str, back: u64, alike: u64, runs: &str) -> String {
-    let otherwise = format!("{} broke the promise in another way", counted(alike, "run", "runs"));
+    let otherwise = format!("{} violated it in a different way", counted(alike, "run", "runs"));
     match (back, alike) {
         (_, 0) => format!("the violation of {property} returned in {back} of {runs} on real processes"),
         (0, _) => format!("the old violation of {property} did not return in {runs} on real processes; {otherwise}:"),
@@ -299,7 +304,7 @@ fn frame_by_frame(
     let plan = past.concretised(subject.system)?;
     let path = past.folder.join(CONCRETE);
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))?;
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = Trials::new(subject, executor, folder.path())?
         .with_init_timeout(past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US))
         .judged_by(options(&args.judge)?);
@@ -343,10 +348,11 @@ mod tests {
         assert_eq!(text(2, 0), "the violation of linearizable returned in 2 of 5 runs on real processes");
         assert_eq!(
             text(0, 2),
-            "the old violation of linearizable did not return in 5 runs on real processes; 2 runs broke the promise in another way:"
+            "the old violation of linearizable did not return in 5 runs on real processes; \
+             2 runs violated it in a different way:"
         );
         assert!(
-            text(1, 1).ends_with("returned in 1 of 5 runs on real processes; 1 run broke the promise in another way:")
+            text(1, 1).ends_with("returned in 1 of 5 runs on real processes; 1 run violated it in a different way:")
         );
     }
 }

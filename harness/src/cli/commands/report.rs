@@ -21,7 +21,7 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
     let path = match &args.out {
         Some(path) => path.clone(),
         None if args.run == Path::new("-") => {
-            return Err(usage("a history on stdin has no folder for the page; use --out FILE".to_owned()));
+            return Err(usage("--out FILE is required when the history comes from stdin".to_owned()));
         }
         None => locate(&args.run).with_file_name(REPORT),
     };

@@ -319,7 +319,7 @@ fn wrapped(note: &str) -> String {
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
 fn second(args: &RunArgs, subject: Subject<'_>, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
-    let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = Trials::new(subject, args.executor, scratch.path())?.with_init_timeout(args.init_timeout);
     let trial = trials.judged_by(options(&args.judge)?).run(plan)?;
     let path = folder.file("history.jsonl");
@@ -357,7 +357,7 @@ fn announce(args: &RunArgs, system: &System, plan: &Plan) {
         system.name(),
         counted(plan.nodes.len(), "node", "nodes"),
         match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
-            Some(real) if !real.description.has_tests() => "judged by its logs".to_owned(),
+            Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
             Some(_) => "its own tests".to_owned(),
             None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
         },
@@ -408,7 +408,7 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
         let known = broken(verdict).into_iter().map(|of| of.property.as_str());
         let known: Vec<&str> = known.filter(|name| run.breaks.iter().any(|known| known == name)).collect();
         if !known.is_empty() {
-            note(&format!("known: the description says that faults break {}", known.join(", ")));
+            note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
         }
         note(&format!("why:   temblor explain {}", quoted_path(path)));
     } else {
@@ -419,7 +419,7 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
 
 /// The next command, if one makes sense.
 fn advise(args: &RunArgs, run: &FinishedRun) {
-    if let Some(command) = next(args, &run.verdict) {
+    if let Some(command) = next(args, &run.verdict).filter(|_| run.exit == Exit::Clean) {
         note(&format!("next:  {command}"));
     }
 }

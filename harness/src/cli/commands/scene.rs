@@ -56,10 +56,10 @@ fn loss((property, witness): Violation<'_>, style: Style) -> String {
         Standing::Promised => String::new(),
         Standing::NotInForce(why) => match why.strip_prefix("outside the model: ") {
             Some(faults) => format!("This is not a violation: the algorithm's model excludes such faults ({faults})."),
-            None => format!("This is not a violation: the promise no longer applies, because {why}."),
+            None => format!("This is not a violation: the guarantee no longer applies, because {why}."),
         },
         Standing::NotPromised => {
-            format!("This is not a violation: {} is not among the algorithm's promises.", property.property)
+            format!("This is not a violation: the algorithm does not guarantee {}.", property.property)
         }
     };
     // There is no earlier violation to blame.

@@ -27,7 +27,7 @@ macro_rules! output {
 }
 
 const OUTPUTS: &[Output] = &[
-    output!("verdict", "verdict.json, and the verdicts of --json"),
+    output!("verdict", "verdict.json, and the verdicts that --json prints"),
     output!("run", "run.json"),
     output!("messages", "One line of messages.jsonl"),
     output!("shrink-result", "shrink-result.json"),

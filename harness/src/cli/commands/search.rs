@@ -32,7 +32,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     }
     let system = system(algorithm, args.over.as_deref(), None)?;
     let (launch, folder) =
-        (system.launch(None)?, tempfile::tempdir().context("failed to make a folder for the nodes")?);
+        (system.launch(None)?, tempfile::tempdir().context("failed to create a directory for the nodes")?);
     let trials = trials(args, Subject { system: &system, launch: &launch }, folder.path())?;
     let (clock, budget) =
         (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
@@ -85,8 +85,8 @@ fn undecided_text(undecided: &[(u64, String)]) -> String {
 fn save_plan(args: &HuntArgs, name: &str, plan: &temblor_workloads::plan::Plan, is_of_seed: bool) -> Result<()> {
     let Some(folder) = &args.save else {
         let again = match is_of_seed {
-            true => format!("--seed {} --save DIR finds it at once and keeps its plan", plan.seed),
-            false => format!("--seed {} --save DIR finds it again and keeps its plan", args.seed),
+            true => format!("--seed {} --save DIR finds it immediately and saves its plan", plan.seed),
+            false => format!("--seed {} --save DIR finds it again and saves its plan", args.seed),
         };
         note(&wrap(&again, 0));
         return Ok(());

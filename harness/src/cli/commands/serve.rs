@@ -12,11 +12,13 @@ use crate::report::serve::Site;
 pub fn serve(args: &ServeArgs) -> Result<Exit> {
     if !is_there(&args.results)? || !args.results.is_dir() {
         let folder = args.results.display();
-        return Err(usage(format!("the folder {folder} does not exist; `temblor run` writes runs to results")));
+        return Err(usage(format!(
+            "the directory {folder} does not exist; `temblor run` writes to results by default"
+        )));
     }
     let site = Site::open(&args.results, args.port)?;
     answer(&format!("{}\n", site.url()))?;
-    note("Press Ctrl-C to stop. Only this machine can open the page, and it changes no files.");
+    note("Press Ctrl-C to stop. The server is read-only and accepts only local requests.");
     site.answer_all();
-    Err(anyhow!("too many connections; raise the limit of open files (ulimit -n)"))
+    Err(anyhow!("too many connections; raise the open file limit (ulimit -n)"))
 }

@@ -19,9 +19,9 @@ pub fn completions(args: &CompletionsArgs) -> Result<Exit> {
 /// Writes a manual page for each subcommand.
 pub fn man(args: &ManArgs) -> Result<Exit> {
     let folder = &args.folder;
-    fs::create_dir_all(folder).with_context(|| format!("failed to make {}", folder.display()))?;
+    fs::create_dir_all(folder).with_context(|| format!("failed to create {}", folder.display()))?;
     clap_mangen::generate_to(extended(), folder)
-        .with_context(|| format!("failed to write manual pages into {}", folder.display()))?;
+        .with_context(|| format!("failed to write man pages to {}", folder.display()))?;
     note(&format!("pages: {}", folder.display()));
     Ok(Exit::Clean)
 }

@@ -31,7 +31,7 @@ use crate::store::shrunk::{SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, System, upgrade};
 
-const GOING_ON: &str = "going on from shrunk.json; delete it to begin again";
+const GOING_ON: &str = "resuming from shrunk.json; delete it to start over";
 /// How long to search by default.
 const BUDGET: Duration = Duration::from_secs(60);
 /// The same on real processes, where a run takes seconds.
@@ -89,7 +89,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if executor == Executor::Processes {
         return real::shrink(args, &past, subject, &failure, budget(BUDGET_REAL));
     }
-    let folder = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+    let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let trials = Trials::new(subject, executor, folder.path())?.judged_by(options(&judge)?);
     let Some(plan) = failing(&past, &trials, &failure)? else {
         answer(&format!("{}\n", wrap(&not_here(&failure, executor), 0)))?;
@@ -140,8 +140,8 @@ fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Opt
 
 fn not_here(failure: &Failure, executor: Executor) -> String {
     format!(
-        "the violation of {} does not show in {}, either with the run's plan or message by message, so there is no way to \
-         try smaller plans. `temblor replay` says how often it comes back on real processes\n",
+        "the violation of {} does not reproduce in {}, either with the run's plan or message by message, so there is \
+         no way to try smaller plans. `temblor replay` shows how often it recurs on real processes\n",
         failure.property,
         executor.name()
     )

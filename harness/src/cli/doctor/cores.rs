@@ -25,10 +25,10 @@ pub fn cores() -> Diagnosis {
     if busy {
         Diagnosis::limited("cores", format!("{found}: the machine is busy, so faults will be late")).enabled_by(WHO)
     } else if allowed < present {
-        Diagnosis::limited("cores", format!("{found}, of {present} in this machine"))
+        Diagnosis::limited("cores", format!("{found}, out of {present} on this host"))
             .enabled_by(format!("taskset -cp 0-{} $$", present - 1))
     } else if allowed == 1 {
-        Diagnosis::limited("cores", format!("{found}: nodes and harness must share it"))
+        Diagnosis::limited("cores", format!("{found}: the nodes and temblor must share it"))
     } else {
         Diagnosis::ok("cores", found)
     }
@@ -53,7 +53,7 @@ pub fn timers() -> Diagnosis {
     let mut lateness: Vec<Duration> = (0..TIMERS).map(|_| late()).collect();
     lateness.sort_unstable();
     let (middle, worst) = (lateness[TIMERS / 2], lateness[TIMERS - 1]);
-    let found = format!("late by {}, at worst by {}", ms(middle), ms(worst));
+    let found = format!("late by {} typically, {} at worst", ms(middle), ms(worst));
     if middle <= LATE_MAX {
         Diagnosis::ok("timers", found)
     } else {

@@ -13,8 +13,8 @@ pub(crate) fn images(results: &Path) -> Diagnosis {
     let folder = results.ancestors().find(|folder| folder.is_dir()).unwrap_or(Path::new("."));
     let tools = Vec::from_iter(TOOLS.into_iter().filter(|tool| searched(Path::new(tool)).is_absolute()));
     let sources = match tools.is_empty() {
-        true => "only archives and layouts work, because references need docker, podman or skopeo".to_owned(),
-        false => format!("references go to {}", and_listed(tools.iter().copied())),
+        true => "only image archives and OCI layouts work; image names need docker, podman or skopeo".to_owned(),
+        false => format!("image names are resolved by {}", and_listed(tools.iter().copied())),
     };
     let cached = cache_usage().ok().filter(|(_, count, _)| *count > 0).map(|(folder, count, bytes)| {
         format!("; {} has {} of {}", folder.display(), counted(count, "image", "images"), shown(bytes))
@@ -25,7 +25,9 @@ pub(crate) fn images(results: &Path) -> Diagnosis {
         Ok(Support::Copy) => {
             Diagnosis::limited("images", format!("overlayfs does not work here, so each node copies its image; {rest}"))
         }
-        Err(why) => return Diagnosis::limited("images", format!("{why:#}; only programs of the host can run")),
+        Err(why) => {
+            return Diagnosis::limited("images", format!("{why:#}; only programs installed on the host can run"));
+        }
     };
     if tools.is_empty() {
         Diagnosis::limited("images", found.found).enabled_by("apt-get install skopeo")

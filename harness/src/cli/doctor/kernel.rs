@@ -15,7 +15,7 @@ const VERSION_MIN: (u32, u32) = (5, 3);
 pub fn namespaces(probe: &Probe) -> Diagnosis {
     let name = "containment";
     match (&probe.namespace, &probe.guardian) {
-        (Ok(()), _) => Diagnosis::ok(name, "a PID namespace: the kernel ends all processes of a run"),
+        (Ok(()), _) => Diagnosis::ok(name, "a PID namespace: the kernel cleans up all of a run's processes"),
         (Err(reason), Ok(())) => {
             remedied(Diagnosis::limited(name, format!("a guardian process; no namespace: {reason}")))
         }
@@ -28,7 +28,7 @@ pub fn namespaces(probe: &Probe) -> Diagnosis {
 /// Whether a guardian can adopt and end leftover processes.
 pub fn guardian(probe: &Probe) -> Diagnosis {
     match &probe.guardian {
-        Ok(()) => Diagnosis::ok("subreaper", "a guardian process can end leftover processes"),
+        Ok(()) => Diagnosis::ok("subreaper", "a guardian process can kill leftover processes"),
         Err(reason) => Diagnosis::missing("subreaper", reason.clone()).enabled_by("sudo mount -t proc proc /proc"),
     }
 }
@@ -36,8 +36,10 @@ pub fn guardian(probe: &Probe) -> Diagnosis {
 /// Whether nodes can have their own networks.
 pub fn network_namespaces(probe: &Probe) -> Diagnosis {
     match &probe.network {
-        Ok(()) => Diagnosis::ok("network ns", "an ordinary user can have user and network namespaces"),
-        Err(reason) => remedied(Diagnosis::limited("network ns", format!("{reason}; temblor works without them"))),
+        Ok(()) => Diagnosis::ok("network ns", "unprivileged user and network namespaces work"),
+        Err(reason) => {
+            remedied(Diagnosis::limited("network ns", format!("{reason}; real systems and --machines need them")))
+        }
     }
 }
 
@@ -53,7 +55,7 @@ pub fn fence(probe: &Probe) -> Diagnosis {
 pub fn pidfd(probe: &Probe) -> Diagnosis {
     match &probe.pidfd {
         Ok(()) => Diagnosis::ok("pidfd", "process descriptors work"),
-        Err(reason) => Diagnosis::limited("pidfd", format!("{reason}; temblor uses process numbers instead")),
+        Err(reason) => Diagnosis::limited("pidfd", format!("{reason}; temblor uses PIDs instead")),
     }
 }
 
@@ -76,13 +78,13 @@ fn parsed(release: &str) -> Option<(u32, u32)> {
 /// Whether this process can create control groups.
 pub fn cgroups() -> Diagnosis {
     let Some(folder) = own_group(&read("/proc/self/mountinfo"), &read("/proc/self/cgroup")) else {
-        return Diagnosis::missing("cgroup v2", "not mounted; temblor contains runs without it")
+        return Diagnosis::missing("cgroup v2", "not mounted; runs work without it")
             .enabled_by("sudo mount -t cgroup2 none /sys/fs/cgroup");
     };
     let group = folder.join(format!("temblor-doctor-{}", std::process::id()));
     match fs::create_dir(&group).and_then(|()| fs::remove_dir(&group)) {
         Ok(()) => Diagnosis::ok("cgroup v2", format!("delegated: temblor can create groups in {}", folder.display())),
-        Err(_) => Diagnosis::limited("cgroup v2", "not delegated to this user; temblor contains runs without it")
+        Err(_) => Diagnosis::limited("cgroup v2", "not delegated to this user; runs work without it")
             .enabled_by("systemd-run --user --scope -p Delegate=yes temblor run fifo"),
     }
 }

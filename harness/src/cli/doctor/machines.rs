@@ -9,10 +9,8 @@ pub fn machines(tried: &Result<(), Refusal>) -> Diagnosis {
     match tried {
         Ok(()) => Diagnosis::ok("machines", "each node can have its own network, processes and files"),
         Err(refusal) => {
-            let why = format!(
-                "{}; `temblor run` works, but neither real systems nor --machines do",
-                refusal.with_restriction()
-            );
+            let why =
+                format!("{}; algorithms can run, but real systems and --machines can't", refusal.with_restriction());
             let check = Diagnosis::limited("machines", why);
             match remedy() {
                 Some(command) => check.enabled_by(command),

@@ -99,10 +99,10 @@ pub fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
 
 /// The checks from a trial with a real node.
 pub fn of_rehearsal(rehearsal: &Rehearsal) -> Vec<Diagnosis> {
-    const BUILD: &str = "cargo build --release -p temblor";
+    const SHOW_STDERR: &str = "temblor run retransmit --nodes 3 --nemesis none --log-stderr";
     let node = match &rehearsal.answered {
         Ok(after) => Diagnosis::ok("node", format!("started, and answered init after {}", ms(*after))),
-        Err(reason) => Diagnosis::missing("node", reason.clone()).enabled_by(BUILD),
+        Err(reason) => Diagnosis::missing("node", reason.clone()).enabled_by(SHOW_STDERR),
     };
     let stop = match &rehearsal.stopped {
         Ok((stop, go_on)) => {

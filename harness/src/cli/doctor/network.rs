@@ -39,7 +39,7 @@ fn converse(address: Ipv4Addr) -> io::Result<()> {
 pub fn sockets() -> Diagnosis {
     let listener = TcpListener::bind((OWN, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
     let Ok((SocketAddr::V4(address), _listener)) = listener else {
-        return Diagnosis::missing("sockets", "temblor could not open a listener to look for")
+        return Diagnosis::missing("sockets", "failed to open a listening socket for this check")
             .enabled_by("sudo ip link set lo up");
     };
     let table = std::fs::read_to_string("/proc/self/net/tcp");

@@ -19,7 +19,7 @@ fn seen(variable: impl Fn(&str) -> Option<String>, is_terminal: bool) -> Diagnos
         let enable = if dumb { "export TERM=xterm-256color" } else { "unset NO_COLOR" };
         return Diagnosis::limited("terminal", "Unicode, without colours").enabled_by(enable);
     }
-    let colours = if is_terminal { "and colours" } else { "; colours where stdout is a terminal" };
+    let colours = if is_terminal { "and colours" } else { "; colours when stdout is a terminal" };
     Diagnosis::ok("terminal", format!("Unicode {colours}").replace(" ;", ";"))
 }
 
@@ -45,6 +45,6 @@ mod tests {
             assert_eq!(with(&variables, true).enable.as_deref(), enable, "{variables:?}");
         }
         assert_eq!(with(&[utf8], true).found, "Unicode and colours");
-        assert_eq!(with(&[utf8], false).found, "Unicode; colours where stdout is a terminal");
+        assert_eq!(with(&[utf8], false).found, "Unicode; colours when stdout is a terminal");
     }
 }

@@ -23,7 +23,7 @@ use crate::systems::sources::{Sources, relative};
 
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
-        return Err(usage(format!("{} is not a run folder; `temblor run` makes one", args.run.display())));
+        return Err(usage(format!("{} is not a run directory; `temblor run` creates one", args.run.display())));
     }
     let path = destination(args)?.context("an archive has a name")?;
     let failed = || format!("failed to pack {}", args.run.display());
@@ -41,7 +41,7 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
         remarks.into_iter().chain(projects).chain(needs(&record)).for_each(|remark| note(&wrap(&remark, 2)));
         Ok(())
     })?;
-    note(&format!("to repeat it: temblor replay {} --trust", quoted_path(&path)));
+    note(&format!("to replay it: temblor replay {} --trust", quoted_path(&path)));
     Ok(Exit::Clean)
 }
 
@@ -80,7 +80,8 @@ fn system(run: &Path, record: &Value) -> Result<(Additions, Vec<String>)> {
         )
     });
     let changed = description.iter().flat_map(|file| changed(file, &record["system"]));
-    let changed = changed.map(|name| format!("{name} has changed since the run; the archive has today's file"));
+    let changed =
+        changed.map(|name| format!("{name} has changed since the run; the archive contains the current version"));
     let (remarks, manifest) = (omitted.chain(changed).collect(), sources.manifest());
     let root = manifest.root.clone();
     Ok((Additions { page: None, system: Some((manifest, root)), description: sources.portable_description() }, remarks))

@@ -71,7 +71,7 @@ pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, vari
     if let Err(mistake) = Description::parse(&translation.text, None) {
         let place = mistake.span.and_then(|span| translation.text.get(span)).unwrap_or_default();
         let why = texts::one_line(&format!("{} (at `{place}`)", mistake.message));
-        return Err(refused(format!("its translation is not a valid description: {why}")));
+        return Err(refused(format!("the generated description is not valid: {why}")));
     }
     write(name, &folder, &translation, &sources)?;
     answer(&report(&argument(&folder.join(format!("{name}.toml"))), &translation))?;
@@ -85,7 +85,7 @@ fn check_command(test: &str, project: &Project) -> Result<(), String> {
         return Ok(());
     }
     let meant = suggested(test, project.services.iter().map(|service| &*service.name));
-    Err(texts::one_line(&format!("--test {test} is neither one of its services nor a program in PATH{meant}")))
+    Err(texts::one_line(&format!("--test {test} is neither a service in this file nor a program in PATH{meant}")))
 }
 
 fn translate(
@@ -125,7 +125,7 @@ fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources
     ];
     let copies = folder.join(COPIES);
     if sources.has_copies() && copies.symlink_metadata().is_ok() {
-        let why = format!("{} already exists, and temblor never overwrites it; name another folder", copies.display());
+        let why = format!("{} already exists and will not be overwritten; choose another directory", copies.display());
         return Err(usage(why));
     }
     let was_there = folder.exists();
@@ -141,8 +141,8 @@ fn write(name: &str, folder: &Path, translation: &Translation, sources: &Sources
 fn report(description: &str, Translation { sizes, remarks, .. }: &Translation) -> String {
     let roles = Vec::from_iter(sizes.iter().map(|(role, size)| format!("{role} ({})", counted(size, "node", "nodes"))));
     format!(
-        "Wrote {description}, with {}.\n\n{}\
-         Run it first without faults, then search for bugs:\n\
+        "Wrote {description} with {}.\n\n\
+         {}Run it first without faults, then search for bugs:\n\
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 10m\n",
         roles.join(", "),

@@ -51,12 +51,12 @@ pub(super) fn system(
     write_all(&folder, files.map(|(file, text, is_program)| (fill(file), fill(text), *is_program)).collect())?;
     let [description, source] = [FILES[0].0, ADAPTER[0].0].map(|file| argument(&folder.join(fill(file))));
     let advice = match test {
-        Some(_) => "Your tests find the server in $AWS_ENDPOINT_URL, and the bucket in $S3_BUCKET.".to_owned(),
-        None => format!("{source} has a small store that works. Put the calls of your library in its place."),
+        Some(_) => "Your tests get the server from $AWS_ENDPOINT_URL and the bucket from $S3_BUCKET.".to_owned(),
+        None => format!("{source} contains a working example. Replace it with calls to your library."),
     };
     answer(&format!(
         "{advice}\n\n\
-         Run it first without faults, then with each fault at each call:\n\
+         Run it first without faults, then inject faults into its S3 calls:\n\
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 5m\n"
     ))?;
@@ -68,8 +68,8 @@ fn tests(folder: &Path, test: &str) -> Result<String> {
     let (keys, own) = test_keys_and_variable(folder, test)?;
     let own = own.map(|variable| format!("{variable}\n")).unwrap_or_default();
     let entries = [
-        ("before", "a failure here is a mistake in the set-up"),
-        ("during", "load: its failures are shown, and judge with `judges = true` or `fail-on`"),
+        ("before", "a failure here is a setup error"),
+        ("during", "the workload: failures count only with `judges = true` or `fail-on`"),
         ("after", "a failure here is a violation"),
     ];
     let entry = |(when, remark)| {

@@ -83,14 +83,12 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
         [&description, &fill(files[0].0), "campaign.toml"].map(|file| argument(&folder.join(file)));
     let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
     answer(&format!(
-        "Complete a few lines in each of these two files:\n\
+        "Edit these two files to match your system:\n\
          \x20 {description}   how a node starts, and what the system promises\n\
-         \x20 {source}   how each request reaches the system\n\
-         \n\
-         Run the system first without faults, then with some:\n{build}\
-         \x20 temblor run {description} --nemesis none\n\
-         \x20 temblor run {description} --nemesis partition,kill,pause\n\
-         \n\
+         \x20 {source}   how each request reaches the system\n\n\
+         Run the system first without faults, then with some:\n\
+         {build}\x20 temblor run {description} --nemesis none\n\
+         \x20 temblor run {description} --nemesis partition,kill,pause\n\n\
          Then run it many times, here or in CI:\n\
          \x20 temblor campaign {campaign}\n"
     ))?;
@@ -128,9 +126,9 @@ pub fn library(NewSystemArgs { name, lang, folder, .. }: &NewSystemArgs) -> Resu
     write_all(&folder, texts)?;
     let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
     answer(&format!(
-        "{source} has a small store that works. Put the calls of your library in its place.\n\n\
-         Then reopen it in the states that crashes can leave:\n{build}\
-         \x20 temblor explore {description}\n"
+        "{source} contains a working example. Replace it with calls to your library.\n\n\
+         Then test how it recovers from crashes:\n\
+         {build}\x20 temblor explore {description}\n"
     ))?;
     Ok(Exit::Clean)
 }
@@ -173,7 +171,7 @@ pub(super) fn of_commands(
     write_all(&folder, files)?;
     let description = argument(&folder.join(format!("{name}.toml")));
     answer(&format!(
-        "Record the load, and run the check in the states that crashes can leave:\n  temblor explore {description}\n"
+        "Record the workload and run your check on a sample of its crash states:\n  temblor explore {description}\n"
     ))?;
     Ok(Exit::Clean)
 }
@@ -200,7 +198,7 @@ pub(super) fn like(NewSystemArgs { name, folder, .. }: &NewSystemArgs, model: &s
     write_all(&folder, files)?;
     let path = argument(&folder.join(format!("{name}.toml")));
     answer(&format!(
-        "{path} is a copy of {model}, with its adapter beside it. Edit them, and run:\n  temblor run {path}\n"
+        "{path} is a copy of {model}, with its adapter next to it. Edit them, then run:\n  temblor run {path}\n"
     ))?;
     Ok(Exit::Clean)
 }
@@ -214,7 +212,7 @@ fn with_test(
 ) -> Result<Exit> {
     let keys = test_keys(folder, test)?;
     let ready = |port| {
-        format!(r#"ready = ["bash", "-c", "exec 3<>/dev/tcp/{{address}}/{port}"]  # succeeds when a node serves"#)
+        format!(r#"ready = ["bash", "-c", "exec 3<>/dev/tcp/{{address}}/{port}"]  # succeeds once the node is up"#)
     };
     let ready = port(command).map_or_else(|| format!("# {}", ready(8080)), ready);
     let localhost = port(command).map_or("# localhost = [8080]".to_owned(), |port| format!("localhost = [{port}]"));
@@ -236,14 +234,17 @@ fn with_test(
     };
     write_all(folder, FILES.iter().map(text).collect())?;
     let description = argument(&folder.join(description));
-    let lacks = if port(command).is_some() { "" } else { " Give it a `ready` command: temblor found no port." };
+    let lacks = if port(command).is_some() {
+        ""
+    } else {
+        "\ntemblor found no port in your command, so add a `ready` check to that file."
+    };
     answer(&format!(
-        "{description} says how {} start{}, and runs the test.{lacks}\n\n\
+        "Wrote {description}, which starts {} and runs your test.{lacks}\n\n\
          Run it first without faults, then search for bugs:\n\
          \x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --for 10m\n",
-        if is_cluster { "3 nodes" } else { "one node" },
-        if is_cluster { "" } else { "s" }
+        if is_cluster { "3 nodes" } else { "one node" }
     ))?;
     Ok(Exit::Clean)
 }

@@ -43,10 +43,10 @@ impl Cost {
                     // Maelstrom waits and reads once; temblor reads until all is there, and such reads cost no messages.
                     extra = asked.saturating_sub((plan.operations.len() + plan.nodes.len()) as u64);
                 }
-                (asked - extra, "an operation (msgs-per-op)")
+                (asked - extra, "per operation (msgs-per-op)")
             }
-            broadcasts @ 1.. => (broadcasts, "a broadcast"),
-            _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "a request"),
+            broadcasts @ 1.. => (broadcasts, "per broadcast"),
+            _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "per request"),
         };
         let unit = match ended.facts.pointer("/network/lost_by_harness") {
             Some(_) => "packets",
@@ -62,10 +62,10 @@ impl std::fmt::Display for Cost {
         let Self { unit, frames, bytes, requests, what, extra } = self;
         let tenths = frames * 10 / requests;
         let size = bytes.map_or(String::new(), |bytes| format!(" and {} bytes", bytes / requests));
-        write!(f, "{}.{} {unit}{size} {what}, {frames} in all", tenths / 10, tenths % 10)?;
+        write!(f, "{}.{} {unit}{size} {what}, {frames} in total", tenths / 10, tenths % 10)?;
         match extra {
             0 => Ok(()),
-            extra => write!(f, "; not counted: {} that waited for the rest", counted(extra, "read", "reads")),
+            extra => write!(f, "; excluding {} spent polling for the final state", counted(extra, "read", "reads")),
         }
     }
 }
@@ -74,7 +74,7 @@ impl std::fmt::Display for Cost {
 pub(super) fn available(verdict: &Verdict) -> String {
     let Availability { asked, ok } = requests(verdict);
     if asked == 0 {
-        return "availability: unknown, since clients asked for nothing".to_owned();
+        return "availability: unknown, because clients sent no requests".to_owned();
     }
     let percent = ok as f64 * 100.0 / asked as f64;
     format!("availability: {percent:.2} % ({ok} of {asked} requests succeeded)")

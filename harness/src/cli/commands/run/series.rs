@@ -79,8 +79,8 @@ impl Series {
         let others = [
             (self.expected, "with an expected failure"),
             (self.idle + self.weak, "that tested little or nothing"),
-            (self.partial, "in which a named fault had no effect"),
-            (self.unjudged, "that could not be judged"),
+            (self.partial, "in which a requested fault had no effect"),
+            (self.unjudged, "that could not be checked"),
         ];
         text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
         text.extend(

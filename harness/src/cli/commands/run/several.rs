@@ -98,7 +98,7 @@ impl Runs<'_> {
         let undecided = sorted
             .undecided
             .filter(|_| sorted.are_all_expected())
-            .map(|why| wrap(&format!("beside expected failures, {why}"), 2));
+            .map(|why| wrap(&format!("apart from expected failures, {why}"), 2));
         let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
         let (is_expected, met) = (sorted.are_all_expected(), sorted.met);
         // Only the first few are shown.
@@ -152,7 +152,7 @@ impl Runs<'_> {
             } else {
                 note(&text)
             }
-            note_reached("reached in all", self.reached.as_ref());
+            note_reached("reached in total", self.reached.as_ref());
             if exit == Exit::Clean && self.reached.as_ref().is_some_and(|reached| reached.always_evaluated == Some(0)) {
                 note(&format!("INCONCLUSIVE: {}.", reached::UNEVALUATED));
                 exit = Exit::Inconclusive;
@@ -172,8 +172,8 @@ impl Runs<'_> {
                 answer("\n")?;
                 report(args, &run)?;
             }
-            Some(run) => advise(args, &run),
-            None => {}
+            Some(run) if exit == Exit::Clean => advise(args, &run),
+            _ => {}
         }
         Ok(exit)
     }

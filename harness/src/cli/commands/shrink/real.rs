@@ -35,7 +35,7 @@ pub(super) fn shrink(
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     // One of the runs stays, so they are on its file system.
     let scratch = std::fs::create_dir_all(&args.out).and_then(|()| tempfile::tempdir_in(&args.out));
-    let scratch = scratch.with_context(|| format!("failed to make a folder in {}", args.out.display()))?;
+    let scratch = scratch.with_context(|| format!("failed to create a directory in {}", args.out.display()))?;
     let spec = RunSpec {
         system,
         launch,
@@ -54,7 +54,7 @@ pub(super) fn shrink(
             note(&format!("so far: {}", size(best)));
         })?;
     let at_once = counted(search.width(), "run", "runs");
-    note(&wrap(&format!("{}: {}; up to {at_once} at once", failure.property, size(&past.plan)), 0));
+    note(&wrap(&format!("{}: {}; up to {at_once} in parallel", failure.property, size(&past.plan)), 0));
     let first = match earlier(past, system) {
         // In real time, a failure is a matter of chance.
         Some(plan) if search.first_failing(&vec![Candidate::new("shrunk.json", plan.clone()); 2]).is_some() => {
@@ -74,13 +74,13 @@ pub(super) fn shrink(
         let (run, all) = search.needs(&smallest);
         let (run, minutes) = (run.as_secs().max(1), all.as_secs().div_ceil(60));
         note(&wrap(
-            &format!("a run takes about {run} s, so it needs about --budget {minutes}m more; it goes on from {SHRUNK}"),
+            &format!("each run takes about {run} s; run shrink again with --budget {minutes}m to resume from {SHRUNK}"),
             0,
         ));
     }
     if search.evidence.is_some() && interrupts.count() == 0 {
         answer(&match search.confirm(&smallest) {
-            Confirmed { judged: 0, .. } => "it failed once; no further run was judged in time\n\n".to_owned(),
+            Confirmed { judged: 0, .. } => "it failed once; no other run reached a verdict in time\n\n".to_owned(),
             Confirmed { failed, judged } => {
                 format!("it failed again in {failed} of {}\n\n", counted(judged, "run", "runs"))
             }

@@ -1,7 +1,7 @@
 // A node: Raft's leader election over stdin and stdout, without a log.
 //
-// A node that hears no leader begins a new term, and leads it if a majority votes
-// for it. Each node votes once in a term, so a term has at most one leader.
+// A node with no leader starts a new term, and becomes leader if a majority votes
+// for it. Each node votes once per term, so a term has at most one leader.
 // Ongaro and Ousterhout 2014, section 5.2.
 //
 //	go build -o node .
@@ -20,7 +20,7 @@ import (
 
 const (
 	heartbeat = 50 * time.Millisecond  // between a leader's heartbeats
-	timeout   = 250 * time.Millisecond // a node waits for a leader between once and twice this long
+	timeout   = 250 * time.Millisecond // a node's election timeout is one to two times this long
 )
 
 // Line is an envelope that this node receives.
@@ -148,7 +148,7 @@ func countVote(voter string) {
 	}
 }
 
-// waitForLeader waits at random, so that candidates rarely split the vote.
+// waitForLeader picks a random timeout, so that candidates rarely split the vote.
 func waitForLeader() {
 	deadline = time.After(timeout + time.Duration(random.Int63n(int64(timeout))))
 }

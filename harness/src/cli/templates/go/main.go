@@ -4,8 +4,8 @@
 // they acknowledge it, and delivers it.
 //
 //	go build -o node .
-//	temblor run eager --bin ./node        judged by what it delivers
-//	temblor run broadcast --bin ./node    judged by what it reads in the end
+//	temblor run eager --bin ./node        checks every delivery
+//	temblor run broadcast --bin ./node    checks the final reads
 package main
 
 import (
@@ -20,7 +20,7 @@ import (
 // Again is the time after which an unacknowledged message is sent again.
 const Again = 50 * time.Millisecond
 
-// Body has the fields of all lines. Fields that a line does not need stay nil.
+// Body holds the fields of every message type. Unused fields stay nil.
 type Body struct {
 	Type      string   `json:"type"`
 	MsgID     *uint64  `json:"msg_id,omitempty"`
@@ -33,7 +33,7 @@ type Body struct {
 	Text      string   `json:"text,omitempty"`
 }
 
-// Line is an envelope. Faults find frames by their key, so equal steps need equal keys in every run.
+// Line is an envelope. Faults target messages by key, so a step must have the same key in every run.
 type Line struct {
 	Src  string `json:"src"`
 	Dest string `json:"dest"`

@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 // A node: Raft's leader election over stdin and stdout, without a log.
 //
-// A node that hears no leader begins a new term, and leads it if a majority votes
-// for it. Each node votes once in a term, so a term has at most one leader.
+// A node with no leader starts a new term, and becomes leader if a majority votes
+// for it. Each node votes once per term, so a term has at most one leader.
 // Ongaro and Ousterhout 2014, section 5.2.
 //
 //   temblor run election --bin ./election.mjs --nemesis kill,partition
@@ -11,7 +11,7 @@ import fs from "node:fs";
 import { createInterface } from "node:readline";
 
 const HEARTBEAT = 50; // ms between a leader's heartbeats
-const TIMEOUT = 250; // a node waits for a leader between once and twice this long
+const TIMEOUT = 250; // a node's election timeout is one to two times this long
 const REPORTS = ["term", "vote", "leader", "follows", "steps-down"];
 const FOLDER = process.env.TEMBLOR_DATA_DIR, STATE = `${FOLDER}/state.json`;
 
@@ -96,7 +96,7 @@ function countVote(voter) {
   }
 }
 
-// At random, so that candidates rarely split the vote.
+// The timeout is random, so that candidates rarely split the vote.
 function waitForLeader() {
   setDeadline(TIMEOUT * (1 + Math.random()));
 }

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 // A node: a key-value store over stdin and stdout.
 //
-// The first node has all keys. The other nodes forward requests to it, and its
+// The first node owns all keys. The other nodes forward requests to it and relay
 // replies to the clients. So there is one order of operations, and the store is
 // linearizable. But it is unavailable while the first node is down.
 //
@@ -9,7 +9,7 @@
 
 import { createInterface } from "node:readline";
 
-const NO_SUCH_KEY = 20, MISMATCH = 22; // Maelstrom's codes: the request had no effect
+const NO_SUCH_KEY = 20, MISMATCH = 22; // Maelstrom's error codes: the request had no effect
 
 let me, owner; // this node, and the one that has the keys
 const values = new Map(); // at the owner: the value of each key, as JSON
@@ -55,7 +55,7 @@ createInterface({ input: process.stdin }).on("line", (text) => {
     write(line.src, { type: "answer", id, reply: answered.get(step) });
   } else if (type === "answer") {
     if (waiting[id]) reply(waiting[id], line.body.reply);
-    waiting[id] = null; // the number stays taken
+    waiting[id] = null; // never reuse this id
   } else if (line.body.msg_id !== undefined) {
     reply(line, { type: "error", code: 10, text: `${type} is not supported` });
   }

@@ -4,8 +4,8 @@
 // When a node receives a new message, it sends it to all other nodes until
 // they acknowledge it, and delivers it.
 //
-//   temblor run eager --bin ./node.mjs        judged by what it delivers
-//   temblor run broadcast --bin ./node.mjs    judged by what it reads in the end
+//   temblor run eager --bin ./node.mjs        checks every delivery
+//   temblor run broadcast --bin ./node.mjs    checks the final reads
 
 import { createInterface } from "node:readline";
 
@@ -30,7 +30,7 @@ function report(type, message) {
 }
 
 function send(peer, message) {
-  // Faults find frames by their key, so equal steps need equal keys in every run.
+  // Faults target messages by key, so a step must have the same key in every run.
   write(peer, { type: "relay", message }, { key: `relay/${message}` });
   owed.set(`${peer}/${message}`, { peer, message, due: Date.now() + AGAIN });
 }

@@ -1,4 +1,4 @@
-// The adapter of %NAME%. As it is written, it keeps a map in one file: put the calls of your library in its place.
+// The adapter for %NAME%. This example keeps a map in one file; replace that with calls to your library.
 package main
 
 import (
@@ -11,10 +11,10 @@ import (
 
 var (
 	entries    = map[string]any{}
-	oneAtATime sync.Mutex // each request has a goroutine
+	oneAtATime sync.Mutex // each request runs in its own goroutine
 )
 
-// openStore runs first, so an error ends the node and is quoted. Small buffers and segments bring compactions within reach.
+// openStore runs first, so temblor reports any error. Use small buffers and segments to trigger compactions.
 func openStore() error {
 	if err := os.Chdir(os.Getenv("TEMBLOR_DATA_DIR")); err != nil {
 		return err
@@ -29,7 +29,7 @@ func openStore() error {
 	return syncFile(".")
 }
 
-// batch puts and deletes keys, all or none, and returns when that is durable. Each write is a key and a value, or nil.
+// batch puts and deletes keys atomically, and returns once they are durable. Each write is a key and a value, or nil.
 func batch(writes []any) error {
 	for _, write := range writes {
 		key, value := write.([]any)[0].(string), write.([]any)[1]
@@ -77,11 +77,11 @@ func main() {
 				log.Fatal("error: ", err) // this map is now ahead of its file; a library can just return the error
 			}
 			return Body{}, nil
-		case "scan": // all keys at one moment
+		case "scan": // a consistent snapshot of all keys
 			text, err := json.Marshal(entries)
 			return Body{"entries": json.RawMessage(text)}, err
 		}
 		return nil, Refused{10, kind + " is not supported"}
 	})
-	// Close the store here. Many write a checkpoint then, and crashes hit that too.
+	// Close the store here. Many stores write a checkpoint on close, and temblor tests crashes there too.
 }

@@ -1,4 +1,4 @@
-//! The adapter of %NAME%. As it is written, it keeps a map in one file: put the calls of your library in its place.
+//! The adapter for %NAME%. This example keeps a map in one file; replace that with calls to your library.
 
 mod adapter;
 
@@ -11,7 +11,7 @@ use adapter::Failure;
 use serde_json::{Map, Value, json};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    // Open the store here, so that an error ends the node and is quoted. Small buffers and segments bring compactions within reach.
+    // Open the store here, so that temblor reports any error. Use small buffers and segments to trigger compactions.
     std::env::set_current_dir(std::env::var("TEMBLOR_DATA_DIR")?)?;
     let entries: Map<String, Value> = match fs::read("store") {
         Err(error) if error.kind() == ErrorKind::NotFound => Map::new(),
@@ -19,9 +19,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     File::open(".")?.sync_all()?;
     let store = Mutex::new(entries);
-    // Each request has a thread.
+    // Each request runs in its own thread.
     let answer = |kind: &str, body: &Value| match kind {
-        // Put and delete keys, all or none, and return when that is durable.
+        // Put and delete keys atomically, and return once they are durable.
         "batch" => {
             let mut entries = store.lock()?;
             for (key, value) in serde_json::from_value::<Vec<(String, Option<String>)>>(body["writes"].clone())? {
@@ -37,11 +37,11 @@ fn main() -> Result<(), Box<dyn Error>> {
             File::open(".")?.sync_all()?;
             Ok(json!({}))
         }
-        // Read all keys at one moment.
+        // Read a consistent snapshot of all keys.
         "scan" => Ok(json!({ "entries": *store.lock()? })),
         _ => Err(Failure::Refused(10, format!("{kind} is not supported"))),
     };
-    // Close the store here. Many write a checkpoint then, and crashes hit that too.
+    // Close the store here. Many stores write a checkpoint on close, and temblor tests crashes there too.
     let close = || drop(store.lock());
     adapter::serve_and_close(|_nodes| true, answer, close);
     Ok(())

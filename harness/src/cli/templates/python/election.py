@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """A node: Raft's leader election over stdin and stdout, without a log.
 
-A node that hears no leader begins a new term, and leads it if a majority votes
-for it. Each node votes once in a term, so a term has at most one leader.
+A node with no leader starts a new term, and becomes leader if a majority votes
+for it. Each node votes once per term, so a term has at most one leader.
 Ongaro and Ousterhout 2014, section 5.2.
 
     temblor run election --bin ./election.py --nemesis kill,partition
@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 HEARTBEAT = 0.05  # seconds between a leader's heartbeats
-TIMEOUT = 0.25  # a node waits for a leader between once and twice this long
+TIMEOUT = 0.25  # a node's election timeout is one to two times this long
 REPORTS = {"term", "vote", "leader", "follows", "steps-down"}
 STATE = Path(os.environ["TEMBLOR_DATA_DIR"], "state.json")
 
@@ -100,7 +100,7 @@ class Node:
             self.deadline = time.monotonic()
 
     def wait_for_leader(self) -> None:
-        # At random, so that candidates rarely split the vote.
+        # The timeout is random, so that candidates rarely split the vote.
         self.deadline = time.monotonic() + TIMEOUT * (1 + random.random())
 
     def save(self) -> None:

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """A node: a key-value store over stdin and stdout.
 
-The first node has all keys. The other nodes forward requests to it, and its
+The first node owns all keys. The other nodes forward requests to it and relay
 replies to the clients. So there is one order of operations, and the store is
 linearizable. But it is unavailable while the first node is down.
 
@@ -11,7 +11,7 @@ linearizable. But it is unavailable while the first node is down.
 import json
 import sys
 
-NO_SUCH_KEY, MISMATCH = 20, 22  # Maelstrom's codes: the request had no effect
+NO_SUCH_KEY, MISMATCH = 20, 22  # Maelstrom's error codes: the request had no effect
 
 me, owner = None, None  # this node, and the one that has the keys
 values = {}  # at the owner: the value of each key
@@ -64,6 +64,6 @@ for line in map(json.loads, sys.stdin):
             write(line["src"], {"type": "answer", "id": body["id"], "reply": answered[step]})
         case "answer" if waiting[body["id"]]:
             reply(waiting[body["id"]], body["reply"])
-            waiting[body["id"]] = None  # the number stays taken
+            waiting[body["id"]] = None  # never reuse this id
         case other if "msg_id" in body:
             reply(line, {"type": "error", "code": 10, "text": f"{other} is not supported"})

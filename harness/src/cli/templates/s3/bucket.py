@@ -54,7 +54,7 @@ def call(method: str, key: str, body: bytes = b"", headers: dict[str, str] | Non
         connection.send(body)
         response = connection.getresponse()
         if response.length is None and not response.chunked:  # http.client would take this for an empty object
-            raise ConnectionError("the reply broke off in its headers")
+            raise ConnectionError("the response headers were truncated")
         return Reply(response.status, response.read(), response.getheader("ETag", ""))
     finally:
         connection.close()
@@ -93,13 +93,13 @@ def set_up() -> None:
     call("DELETE", "first")
     with ThreadPoolExecutor(KEYS) as pool:
         races = [pool.submit(create_and_replace, f"race-{os.urandom(8).hex()}") for _ in range(KEYS)]
-    for done in sorted(races, key=lambda done: not isinstance(done.exception(), NotAtomic)):  # no error may hide a proof
+    for done in sorted(races, key=lambda done: not isinstance(done.exception(), NotAtomic)):  # report NotAtomic first
         done.result()
     print(f"each of {2 * KEYS} races of conditional PUTs had one winner")
 
 
 def main() -> None:
-    # A set-up step is repeated until it succeeds, and a lucky attempt must not undo the proof.
+    # Setup steps are retried until they succeed, so remember a failure in case a later attempt gets lucky.
     proof = Path("not-atomic.txt")
     try:
         if not proof.exists():

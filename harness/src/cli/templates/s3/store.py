@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""The adapter of %NAME%. As it is written, it keeps a list in one object: put the calls of your library in its place.
+"""The adapter for %NAME%. This example keeps a list in one object; replace that with calls to your library.
 
-Leave the library's retries on, since they are under test. Raise `adapter.Refused` where it says that nothing was written."""
+Leave the library's retries on, since they are under test. Raise `adapter.Refused` if it reports that nothing was written."""
 
 from __future__ import annotations
 
@@ -51,5 +51,5 @@ def append(element: int) -> None:
 
 serve(lambda nodes: load(), {
     "add element": lambda element: retried(lambda: append(element)),
-    "read": lambda: {"value": retried(load)[0]},  # with all repetitions, so not from a set
+    "read": lambda: {"value": retried(load)[0]},  # a list, not a set, so that duplicates show up
 })

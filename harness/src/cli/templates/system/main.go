@@ -1,6 +1,6 @@
-// The adapter of %NAME%: turns temblor's requests into calls to the daemon on this machine.
+// The adapter for %NAME%: turns temblor's requests into calls to the daemon on this machine.
 //
-// It is written for a store that speaks HTTP: GET and PUT of /KEY. Change `call` and what uses it.
+// This example assumes an HTTP store with GET /KEY and PUT /KEY. Adapt `call` and its callers to your system.
 //
 //	go build -o adapter .
 package main
@@ -17,10 +17,10 @@ import (
 	"time"
 )
 
-// Go can repeat a request on a reused connection, so none is reused. This transport also ignores HTTP_PROXY.
+// Go may retry a request on a reused connection, so reuse is disabled. This transport also ignores HTTP_PROXY.
 var transport = &http.Transport{DisableKeepAlives: true}
 
-// call makes one request, and never a second attempt: the first one might take effect after all. The reply is nil if there is no
+// call makes one request and never retries, because the first attempt might still take effect. The reply is nil if there is no
 // such key.
 func call(method string, key, value any) (any, error) {
 	body, err := json.Marshal(value)
@@ -51,7 +51,7 @@ func call(method string, key, value any) (any, error) {
 		// Return Refused only if the request had no effect and never will have one. If it takes effect later, temblor reports a
 		// violation although the system is correct.
 		return nil, Refused{11, "this node accepts no writes"}
-	case response.StatusCode != 200 && response.StatusCode != 201 && response.StatusCode != 204: // 202 only promises to try
+	case response.StatusCode != 200 && response.StatusCode != 201 && response.StatusCode != 204: // 202 means accepted, not done
 		// Any other error means that the outcome is unknown, as after a timeout. For a write, that is always safe.
 		return nil, fmt.Errorf("status %d: %s", response.StatusCode, text)
 	case method != http.MethodGet || response.StatusCode == http.StatusNoContent:
@@ -100,11 +100,11 @@ func main() {
 		return err
 	}
 	// Other requests: "cas" with key, from and to; "add" with element; "send" with key and msg; "txn" with txn;
-	// "transfer" with from, to and amount; "enqueue" with value; those of your own workload. Several run at once.
+	// "transfer" with from, to and amount; "enqueue" with value; or your own workload's. Requests run concurrently.
 	Serve(ready, func(kind string, body Body) (Body, error) {
 		switch kind {
 		case "read":
-			// Use the kind of read that the promise is about. Many systems answer from a copy that may be old.
+			// Use the consistency level that you promise. Many systems allow stale reads by default.
 			value, err := call("GET", body["key"], nil)
 			return Body{"value": value}, err
 		case "write":

@@ -1,6 +1,6 @@
-//! The adapter of %NAME%: turns temblor's requests into calls to the daemon on this machine.
+//! The adapter for %NAME%: turns temblor's requests into calls to the daemon on this machine.
 //!
-//! It is written for a store that speaks HTTP: GET and PUT of /KEY. Change `call` and what uses it.
+//! This example assumes an HTTP store with GET /KEY and PUT /KEY. Adapt `call` and its callers to your system.
 
 mod adapter;
 
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// Keep this below 4 seconds: temblor gives up on a request after 5.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Makes one request, and never a second attempt: the first one might take effect after all. The reply is null if there is no such
+/// Makes one request and never retries, because the first attempt might still take effect. The reply is null if there is no such
 /// key.
 fn call(method: &str, key: &Value, value: &Value) -> Result<Value, Failure> {
     // This machine's address, not localhost.
@@ -65,7 +65,7 @@ struct Response {
 }
 
 impl Response {
-    /// Reads a whole response. A crash can cut one short, and the start of a number is another number.
+    /// Reads a whole response. A crash can truncate it, and a truncated number would look like a different value.
     fn read(mut stream: TcpStream) -> Result<Self, Failure> {
         let mut all = String::new();
         stream.read_to_string(&mut all)?;
@@ -100,9 +100,9 @@ fn main() {
         }
     };
     // Other requests: "cas" with key, from and to; "add" with element; "send" with key and msg; "txn" with txn;
-    // "transfer" with from, to and amount; "enqueue" with value; those of your own workload. Several run at once.
+    // "transfer" with from, to and amount; "enqueue" with value; or your own workload's. Requests run concurrently.
     adapter::serve(is_ready, |kind, body| match kind {
-        // Use the kind of read that the promise is about. Many systems answer from a copy that may be old.
+        // Use the consistency level that you promise. Many systems allow stale reads by default.
         "read" => Ok(json!({ "value": call("GET", &body["key"], &Value::Null)? })),
         "write" => call("PUT", &body["key"], &body["value"]).map(|_| json!({})),
         _ => Err(Failure::Refused(10, format!("{kind} is not supported"))),

@@ -115,9 +115,9 @@ fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Rema
         remarks.add(Level::Dropped, name, "healthcheck (it can't fail)");
     }
     for sidecar in node.sidecars.iter().filter(|sidecar| sidecar.health.is_some()) {
-        remarks.add(Level::Dropped, &sidecar.name, "healthcheck (a node has only that of its first process)");
+        remarks.add(Level::Dropped, &sidecar.name, "healthcheck (a node uses only its first process's check)");
     }
-    let why = if keys.is_some() { "unless its image has a HEALTHCHECK" } else { "for lack of a health check" };
+    let why = if keys.is_some() { "unless its image has a HEALTHCHECK" } else { "because it has no health check" };
     match (own.filter(|_| keys.is_some()), port) {
         (Some(Health { times, .. }), _) => {
             if !times.contains_key("start-period") && times.get("interval").is_none_or(|us| *us >= 30_000_000) {
@@ -132,7 +132,7 @@ fn remark(node: &Node, keys: Option<&str>, port: Option<u16>, remarks: &mut Rema
         (None, None) => remarks.add(
             Level::Open,
             name,
-            format!("no known port, so it counts as ready at once, {why}. Give it `ready`"),
+            format!("no port is known, so it counts as ready immediately, {why}. Add a `ready` check"),
         ),
     }
 }
@@ -164,7 +164,8 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
         tests.push(format!("name = \"ports-are-open\"\ncommand = [\"bash\", \"-c\", {script}]\n"));
     }
     if tests.is_empty() {
-        let advice = "Replace the command of each [[test]] with one that uses the system, and exits with 0 if it works";
+        let advice =
+            "Replace the command of each [[test]] with one that exercises the system and exits with 0 if it works";
         remarks.add(
             Level::Open,
             "",
@@ -172,8 +173,8 @@ pub(super) fn stand_ins(all: &[Checks], roles: &[Role], remarks: &mut Remarks) -
         );
         return vec![format!("name = \"missing\"\ncommand = [\"sh\", \"-c\", \"echo '{advice}' >&2; exit 1\"]\n")];
     }
-    let text = "There is no --test, so the tests check only that the nodes come back, and not that any data is right. Write a real \
-                [[test]], or pass --test SERVICE or --test COMMAND";
+    let text = "There is no --test, so the tests check only that the nodes come back, not that their data is \
+         correct. Write a real [[test]], or pass --test SERVICE or --test COMMAND";
     remarks.add(Level::Open, "", text);
     tests
 }

@@ -27,7 +27,7 @@ impl Container {
             _ => Replacements::default().text(&service.image),
         };
         if service.build.is_some() {
-            remarks.add(Level::Open, &service.name, "temblor builds no image. Run `docker compose build` first");
+            remarks.add(Level::Open, &service.name, "temblor does not build images. Run `docker compose build` first");
         }
         let keys = [
             ("image", Some(image)),

@@ -19,12 +19,12 @@ use crate::systems::daemons::{ANTITHESIS_TESTS, node_name};
 const MODEL: &str = r#"
 [model]
 crashes = "recover"                       # "stop" if a node that crashed can't come back
-settle = "20s"                            # how long after the last fault everything is back to normal
-patience = "1s"                           # how long a node is silent before the others assume that it is dead
+settle = "20s"                            # time allowed for recovery after the last fault
+patience = "1s"                           # how long the other nodes take to consider a silent node dead
 "#;
 const TIMES: [(&str, &str); 3] = [
-    ("before", "a failure here is a mistake in the set-up"),
-    ("during", "load: failures under faults are shown, and judge if fail-on names them"),
+    ("before", "a failure here is a setup error"),
+    ("during", "the workload: failures are reported, and count only if they match fail-on"),
     ("after", "a failure here is a violation"),
 ];
 
@@ -58,16 +58,21 @@ pub(super) fn written(outline: Outline, sources: &mut Sources, remarks: &mut Rem
     writer.tests(&checks)?;
     let tables = writer.text;
     let localhost = ports::localhost(roles, remarks);
-    let text = "A compose file makes no promises. Check `faulty` of each role and [model]; `survives` claims no faults of disks or clocks";
+    let text = "A Compose file declares no guarantees. Review [model] and each role's `faulty`, and set `survives` \
+         to add disk and clock faults";
     remarks.add(Level::Guessed, "", text);
     let partition = if roles.iter().map(|role| role.nodes.len()).sum::<usize>() > 1 { "\"partition\", " } else { "" };
     Ok(format!(
         "#:schema ./description.schema.json\n\n\
-         # {name}, translated from a compose file. harness/docs/compose.md in temblor's repository explains how.\n#\n\
+         # {name}, generated from a Compose file. See harness/docs/compose.md in temblor's repository.\n\
+         #\n\
          #     temblor run {name}.toml --nemesis none\n\
-         #     temblor run {name}.toml --for 10m\n#\n\
-         {}format = 1\nabout = \"{name}\"\nnemesis = [{partition}\"kill\", \"pause\"]\n\
-         # survives = [\"power-failure\", \"clock\"]   # faults of disks and clocks that `--nemesis all` includes\n\
+         #     temblor run {name}.toml --for 10m\n\
+         #\n\
+         {}format = 1\n\
+         about = \"{name}\"\n\
+         nemesis = [{partition}\"kill\", \"pause\"]\n\
+         # survives = [\"power-failure\", \"clock\"]   # disk and clock faults that `--nemesis all` includes\n\
          {localhost}{tables}{MODEL}",
         remarks.comments()
     ))
@@ -210,7 +215,11 @@ impl Writer<'_> {
             format!("the commands in its {ANTITHESIS_TESTS} are the workload"),
         );
         for other in project.services.iter().filter(|other| other.has_commands && other.image != chosen.image) {
-            self.remarks.add(Level::Dropped, &other.name, "its commands for Antithesis (those of one image run)");
+            self.remarks.add(
+                Level::Dropped,
+                &other.name,
+                "its Antithesis commands (only one image's commands are run)",
+            );
         }
         Ok(true)
     }
@@ -229,7 +238,11 @@ impl Writer<'_> {
         self.order(&needed(Condition::Started), &needed(Condition::Healthy));
         self.check_network(service);
         if service.folder.is_some() {
-            self.remarks.add(Level::Dropped, &service.name, "working_dir (its entrypoint starts in that of its image)");
+            self.remarks.add(
+                Level::Dropped,
+                &service.name,
+                "working_dir (the entrypoint starts in the image's working directory)",
+            );
         }
         let mut service = service.clone();
         service.folder = None;
@@ -243,8 +256,8 @@ impl Writer<'_> {
         let has_commands = self.antithesis()?;
         let tests = match (workload, project.services.iter().find(|service| service.kind == Kind::Test)) {
             (Workload::Command(keys), _) => {
-                let text = "The test runs on a machine of its own. It reaches nodes by their host names and \
-                            container ports, and their published ports at localhost";
+                let text = "The test runs on its own machine. It reaches nodes by their host names and container \
+                     ports, and their published ports at localhost";
                 self.remarks.add(Level::Guessed, "", text);
                 vec![format!("{keys}\n")]
             }
@@ -280,13 +293,13 @@ impl Writer<'_> {
             self.remarks.add(Level::Open, &service.name, text);
         }
         if service.health.is_some() {
-            self.remarks.add(Level::Dropped, &service.name, "healthcheck (its exit code counts)");
+            self.remarks.add(Level::Dropped, &service.name, "healthcheck (its exit code is used instead)");
         }
         if !service.published.is_empty() {
-            self.remarks.add(Level::Dropped, &service.name, "ports (it is no node)");
+            self.remarks.add(Level::Dropped, &service.name, "ports (it is not a node)");
         }
         if service.hostname.is_some() || !service.aliases.is_empty() || !service.addresses.is_empty() {
-            self.remarks.add(Level::Dropped, &service.name, "its host names and addresses (it is no node)");
+            self.remarks.add(Level::Dropped, &service.name, "its host names and addresses (it is not a node)");
         }
     }
 

@@ -56,7 +56,7 @@ pub(super) fn share_volumes(project: &mut Project, sources: &Sources, remarks: &
             remarks.replace(
                 Level::Dropped,
                 &service.name,
-                "the whole service (it only sets owners, and a daemon owns all its files)",
+                "the whole service (it only changes ownership, and daemons already own their files)",
             );
         }
         !is_needless
@@ -120,8 +120,8 @@ pub(super) fn placed<'a>(project: &'a Project, roles: &mut [Role<'a>], remarks: 
         jobs.push(Job { service, place });
     }
     for role in roles.iter().filter(|role| jobs.is_empty() && needs_founding(role)) {
-        let text =
-            "such a cluster has to be initiated, and no job does that. If nothing else does, add a [[setup]] step";
+        let text = "this kind of cluster must be initialized, but no job does so. Unless something else does, add a \
+             [[setup]] step";
         remarks.add(Level::Open, &role.name, text);
     }
     jobs
@@ -151,7 +151,10 @@ fn lend_volumes(project: &mut Project, sources: &Sources, remarks: &mut Remarks)
                 remarks.add(
                     Level::Guessed,
                     &reader.name,
-                    format!("it only reads {}; the node sees nothing that it writes there", mount.source.shown()),
+                    format!(
+                        "it can only read {}; the node won't see anything that it writes there",
+                        mount.source.shown()
+                    ),
                 );
             }
         }
@@ -179,14 +182,17 @@ fn shared_as(project: &Project, source: &Source, remarks: &mut Remarks) -> (Sour
         (is_for_one || !is_random) && is_for_whole_roles && fits && targets(project, job).is_empty()
     };
     if !early.is_empty() && early.iter().all(|writer| can_prepare(writer)) {
-        let text = format!("it fills {shown} anew for each node, before the node's first start");
+        let text = format!("it populates {shown} separately for each node, before the node first starts");
         early.iter().for_each(|(job, _)| remarks.add(Level::Guessed, &job.name, &text));
         return (Source::Volume(shown), Vec::new());
     }
-    let fill = format!("Put its content at {COPIES}/{} beside the description; each gets a copy", place.display());
+    let fill =
+        format!("Put the contents at {COPIES}/{} next to the description; each service gets a copy", place.display());
     if !early.is_empty() {
         let jobs = names(&mut early.iter().map(|(job, _)| *job));
-        let text = format!("left out, because it fills {shown} for other services, and nodes share no folder. {fill}");
+        let text = format!(
+            "left out, because it populates {shown} for other services, and nodes can't share a directory. {fill}"
+        );
         jobs.iter().for_each(|job| remarks.replace(Level::Open, job, &text));
         return (Source::Unfilled(place), jobs);
     }

@@ -63,8 +63,8 @@ pub(super) fn sort(project: &mut Project, test: Option<&str>, remarks: &mut Rema
             _ if service.kind == Kind::Workload => Kind::Workload,
             _ if test == Some(&service.name) && waits_for_ever(service) => {
                 return Err(format!(
-                    "services.{}: its command never ends, so it can't be the test; give it one that does. If its image has \
-                     commands for Antithesis, give it the label {LABEL}={WORKLOAD}",
+                    "services.{}: its command never exits, so it can't be the test; give it one that does. If its \
+                     image contains Antithesis commands, add the label {LABEL}={WORKLOAD}",
                     service.name
                 ));
             }
@@ -72,13 +72,15 @@ pub(super) fn sort(project: &mut Project, test: Option<&str>, remarks: &mut Rema
             Some("daemon") => Kind::Daemon,
             Some("job") => Kind::Job,
             Some("nothing") => {
-                remarks.add(Level::Dropped, &service.name, "the whole service, as its label says");
+                remarks.add(Level::Dropped, &service.name, "the whole service (excluded by its label)");
                 Kind::Nothing
             }
-            Some(WORKLOAD) => return Err(format!("services.{}.labels: only one service can be the {WORKLOAD}", service.name)),
+            Some(WORKLOAD) => {
+                return Err(format!("services.{}.labels: only one service can be the {WORKLOAD}", service.name));
+            }
             Some(other) => {
                 return Err(format!(
-                    "services.{}.labels: {LABEL} is daemon, job, {WORKLOAD} or nothing, not {other}",
+                    "services.{}.labels: {LABEL} must be daemon, job, {WORKLOAD} or nothing, not {other}",
                     service.name
                 ));
             }
@@ -96,13 +98,17 @@ pub(super) fn sort(project: &mut Project, test: Option<&str>, remarks: &mut Rema
         project.services.iter_mut().filter(|of| of.kind == Kind::Helper).for_each(|of| of.kind = Kind::Daemon);
     }
     for helper in project.services.iter().filter(|service| service.kind == Kind::Helper) {
-        remarks.add(Level::Guessed, &helper.name, "it only serves the system, so it never crashes (faulty = \"none\")");
+        remarks.add(
+            Level::Guessed,
+            &helper.name,
+            "treated as a supporting service, so temblor never crashes it (faulty = \"none\")",
+        );
     }
     if project.services.iter().any(|service| service.kind.is_node()) {
         return Ok(());
     }
     Err(format!(
-        "none of its services is a daemon that would start. Mark one with the label {LABEL}=daemon, or turn a profile on with \
+        "none of the enabled services is a daemon. Mark one with the label {LABEL}=daemon, or turn a profile on with \
          --env COMPOSE_PROFILES=NAME"
     ))
 }
@@ -135,7 +141,7 @@ fn remove_inactive(project: &mut Project, test: Option<&str>, remarks: &mut Rema
 
 fn guessed(project: &Project, service: &Service, remarks: &mut Remarks) -> Kind {
     let mut because = |kind: Kind, text: &str| {
-        remarks.add(Level::Guessed, &service.name, format!("{text}. The label {LABEL}=daemon would make it a node"));
+        remarks.add(Level::Guessed, &service.name, format!("{text}. To make it a node, add the label {LABEL}=daemon"));
         kind
     };
     let others = || project.services.iter().filter(|other| other.name != service.name);
@@ -178,7 +184,7 @@ fn guessed(project: &Project, service: &Service, remarks: &mut Remarks) -> Kind 
         (ends_with_client && !is_named && service.ports.is_empty()) || (has_job_script && is_alone && !seems_daemon)
     };
     if is_job {
-        because(Kind::Job, "taken for a one-time job, which has to exit with 0")
+        because(Kind::Job, "treated as a one-time job, which must exit with 0")
     } else {
         kind_of_daemon(service)
     }
@@ -223,7 +229,10 @@ fn remove_observers(project: &mut Project, remarks: &mut Remarks) {
                 .filter(|of| of.name == name && of.kind.is_node())
                 .for_each(|of| of.kind = Kind::Helper);
         } else {
-            let text = format!("left out as a dashboard or a monitor. The label {LABEL}=daemon would make it a node");
+            let text = format!(
+                "left out, because it looks like a dashboard or a monitor. To make it a node, add the \
+                 label {LABEL}=daemon"
+            );
             remarks.replace(Level::Guessed, &name, text);
             project.services.retain(|service| service.name != name);
         }

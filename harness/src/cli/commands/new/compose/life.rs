@@ -31,7 +31,7 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys) -> Result<(), String>
     let mut deploy = keys.take_object("deploy")?;
     service.replicas = keys.take::<Option<usize>>("scale")?.or(deploy.take("replicas")?).unwrap_or(1);
     read_restart(service, keys, deploy.take_object("restart_policy")?)?;
-    deploy.left().for_each(|key| service.drop_key(&format!("deploy.{key}"), "a description has no such key"));
+    deploy.left().for_each(|key| service.drop_key(&format!("deploy.{key}"), "not supported in descriptions"));
     read_health(service, keys.take_object("healthcheck")?)
 }
 
@@ -48,12 +48,12 @@ fn read_restart(service: &mut Service, keys: &mut Keys, mut policy: Keys) -> Res
         ("no" | "none", _) => return Ok(()),
         ("always" | "unless-stopped" | "any", Ok(count)) => ("always", count),
         ("on-failure", Ok(count)) => (word, count),
-        _ => return Err(format!("{place}: \"{written}\" is not no, always, unless-stopped or on-failure[:N]")),
+        _ => return Err(format!("{place}: \"{written}\" is not one of no, always, unless-stopped or on-failure[:N]")),
     };
     let attempts = policy.take::<Option<u32>>("max_attempts")?.unwrap_or(count);
     let delay = take_time(&mut policy, "delay")?.map(|us| format!(", delay = \"{}s\"", seconds(us)));
     let more = String::from_iter(delay.into_iter().chain((attempts > 0).then(|| format!(", attempts = {attempts}"))));
-    policy.left().for_each(|key| service.drop_key(&format!("restart_policy.{key}"), "a description has no such key"));
+    policy.left().for_each(|key| service.drop_key(&format!("restart_policy.{key}"), "not supported in descriptions"));
     service.always_restarts = when == "always";
     service.restart =
         Some(if more.is_empty() { format!("\"{when}\"") } else { format!("{{ when = \"{when}\"{more} }}") });
@@ -69,13 +69,13 @@ fn read_health(service: &mut Service, mut check: Keys) -> Result<(), String> {
             // The shell takes further words as arguments of the script, which hardly any script reads.
             let script = words.first().cloned().unwrap_or_default();
             if words.len() > 1 {
-                service.drop_key("the words of healthcheck.test after its script", "Docker does not run them either");
+                service.drop_key("arguments after the script in healthcheck.test", "Docker does not run them either");
             }
             (health.command, health.is_script) = (vec!["/bin/sh".to_owned(), "-c".to_owned(), script], true);
         }
         Some((form, _)) if form == "NONE" => service.is_unchecked = true,
         Some((form, _)) => {
-            return Err(format!("{}.test: it begins with CMD, CMD-SHELL or NONE, not {form}", check.place));
+            return Err(format!("{}.test: must start with CMD, CMD-SHELL or NONE, not {form}", check.place));
         }
         None => {}
     }
@@ -83,7 +83,7 @@ fn read_health(service: &mut Service, mut check: Keys) -> Result<(), String> {
         health.times.extend(take_time(&mut check, key)?.map(|us| (key.replace('_', "-"), us)));
     }
     health.retries = check.take::<Option<u32>>("retries")?.filter(|count| *count > 0);
-    check.left().for_each(|key| service.drop_key(&format!("healthcheck.{key}"), "a description has no such key"));
+    check.left().for_each(|key| service.drop_key(&format!("healthcheck.{key}"), "not supported in descriptions"));
     service.health = (is_given && !service.is_unchecked).then_some(health);
     Ok(())
 }

@@ -22,7 +22,7 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys) -> Result<(), String>
     for (name, value) in keys.take::<BTreeMap<String, Value>>("ulimits")? {
         match shortfall(&name, &value) {
             Some(text) => service.remarks.push((Level::Open, text)),
-            None => service.drop_key(&format!("ulimits.{name}"), "a node has the limits of the host"),
+            None => service.drop_key(&format!("ulimits.{name}"), "nodes inherit the host's limits"),
         }
     }
     Ok(())

@@ -80,10 +80,9 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys, resolved: &Resolved) 
                 continue;
             }
             _ => {
-                service.remarks.push((
-                    Level::Open,
-                    format!("the mount of type {kind} at {target} is missing. Write it as a `file`"),
-                ));
+                service
+                    .remarks
+                    .push((Level::Open, format!("the {kind} mount at {target} was not converted. Add it as a `file`")));
                 continue;
             }
         };
@@ -110,7 +109,7 @@ pub(super) fn inherit(services: &mut [Service]) {
         while let Some(at) = service.mounts.iter().position(|mount| matches!(mount.source, Source::Service(_))) {
             let Mount { source: Source::Service(name), is_read_only, .. } = service.mounts.remove(at) else { continue };
             let Some(giver) = all.iter().find(|other| other.name == name && !seen.contains(&name)) else {
-                service.drop_key(&format!("volumes_from {name}"), "it names no further service");
+                service.drop_key(&format!("volumes_from {name}"), "it does not refer to another service");
                 continue;
             };
             seen.push(name);
@@ -137,7 +136,7 @@ pub(super) fn locate(project: &mut Project, sources: &Sources) {
                     continue;
                 }
                 if is_below("/dev /proc /sys /var/lib/docker") || path.extension().is_some_and(|kind| kind == "sock") {
-                    service.refused.push(format!("volumes has {}", path.display()));
+                    service.refused.push(format!("volumes includes {}", path.display()));
                     continue;
                 }
             }
@@ -236,19 +235,20 @@ impl Mounter<'_> {
         let found = self.sources.look(path);
         let is_folder = self.sources.is_folder(path) || (found == Found::Nothing && !mount.is_like_file(path));
         let is_written = if is_folder { mount.is_written() } else { Some(false) };
-        let starts_empty = format!("{target} starts empty, and the host's folder is not used");
+        let starts_empty = format!("{target} starts empty, and the host's directory is not used");
         match found {
             Found::Something if !is_inside && is_written != Some(true) => {
                 return Err(format!(
-                    "{shown} is outside the folder of the compose file, and only what is inside is copied. Move it there, or save \
-                     the output of `docker compose config --format json` in a folder above both, and give that to --from"
+                    "{shown} is outside the Compose file's directory, so it can't be copied. Move it inside, or save \
+                     the output of `docker compose config --format json` in a common parent directory and pass that \
+                     file to --from"
                 ));
             }
             Found::Nothing if is_written == Some(false) => {
                 let place = mount.source.place();
                 self.remark(
                     Level::Open,
-                    format!("{shown} was not found. Put it at {COPIES}/{} beside the description", place.display()),
+                    format!("{shown} was not found. Put it at {COPIES}/{} next to the description", place.display()),
                 );
                 self.file(target, &place);
             }
@@ -274,7 +274,7 @@ impl Mounter<'_> {
         if is_written != Some(false) && self.service.kind.is_node() {
             self.remark(
                 Level::Guessed,
-                format!("{target} is on the node's disk, and starts as a copy of the host's folder"),
+                format!("{target} is on the node's disk, and starts as a copy of the host's directory"),
             );
             self.data(target);
         }
@@ -287,7 +287,7 @@ impl Mounter<'_> {
             let place = absolute(target, &rest);
             self.remark(
                 Level::Guessed,
-                format!("{place} has fixed addresses or paths, so its text is in the description"),
+                format!("{place} contains hard-coded addresses or paths, so it is inlined in the description"),
             );
             self.text(&place, &text, Some(&format!("{mode:o}")));
         }
@@ -331,7 +331,8 @@ fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Re
                     _ => {
                         let place = Path::new(key).join(name.replace(['/', '.'], "-"));
                         let text = format!(
-                            "{key}.{name} has no content here. Put it at {COPIES}/{} beside the description",
+                            "the contents of {key}.{name} are not available. Put them at {COPIES}/{} next to the \
+                             description",
                             place.display()
                         );
                         service.remarks.push((Level::Open, text));
@@ -341,7 +342,7 @@ fn read_files(service: &mut Service, keys: &mut Keys, resolved: &Resolved) -> Re
             if key == "secrets" && !matches!(source, Source::Unfilled(_)) {
                 service.remarks.push((
                     Level::Open,
-                    format!("the secret {name} is in the new folder. Check that before you commit it"),
+                    format!("the secret {name} was copied into the new directory. Review it before you commit"),
                 ));
             }
             service.mounts.push(Mount { target, source, is_read_only: true });

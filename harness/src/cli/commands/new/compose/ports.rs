@@ -58,7 +58,7 @@ pub(super) fn read(service: &mut Service, keys: &mut Keys) -> Result<(), String>
     }
     for port in keys.take::<Vec<String>>("expose")? {
         service.ports.extend(port.trim_end_matches("/tcp").parse::<u16>());
-        service.drop_key("expose", "nodes and tests reach every port");
+        service.drop_key("expose", "nodes and tests can reach every port");
     }
     Ok(())
 }
@@ -92,7 +92,7 @@ pub(super) fn localhost(roles: &[Role], remarks: &mut Remarks) -> String {
             let mut dropped = |why: String| remarks.add(Level::Dropped, &node.service.name, why);
             match outside.clone().find(|port| !taken.contains(&(*port, is_udp))) {
                 Some(_) if entries.len() == PUBLISHED_MAX => {
-                    dropped(format!("further ports (localhost has at most {PUBLISHED_MAX})"))
+                    dropped(format!("additional ports (localhost supports at most {PUBLISHED_MAX})"))
                 }
                 Some(port) => {
                     taken.insert((port, is_udp));

@@ -149,8 +149,8 @@ impl Project {
         let refused = Vec::from_iter(refused);
         if !refused.is_empty() {
             return Err(format!(
-                "{}: a node gets no privileges, devices, sockets or namespaces of the host. Remove that, or leave the \
-                 service out with the label {LABEL}=nothing",
+                "{}: nodes can't use the host's privileges, devices, sockets or namespaces. Remove the setting, or \
+                 leave the service out with the label {LABEL}=nothing",
                 refused.join("; ")
             ));
         }
@@ -159,12 +159,12 @@ impl Project {
             if image.is_empty() || image.starts_with('-') || image.ends_with([':', '/', '@']) || image.contains(":-") {
                 let unset = String::from_iter(self.unset.iter().map(|name| format!(" --env {name}=VALUE")));
                 let hint = if unset.is_empty() { unset } else { format!("; pass the missing variables:{unset}") };
-                return Err(format!("services.{}.image: \"{image}\" names no image{hint}", service.name));
+                return Err(format!("services.{}.image: \"{image}\" is not a valid image name{hint}", service.name));
             }
             service.remarks.iter().for_each(|(level, text)| remarks.add(*level, &service.name, text));
             if service.texts().any(|text| text.contains("host.docker.internal")) {
                 let text =
-                    "host.docker.internal does not resolve. Where it leads to a node, write that node's name and port";
+                    "host.docker.internal does not resolve. If it refers to a node, use that node's name and port";
                 remarks.add(Level::Open, &service.name, text);
             }
         }
@@ -177,7 +177,9 @@ impl Project {
             for (name, target) in std::mem::take(&mut self.services[giver].given_names) {
                 match self.services.iter().position(|of| of.name == target || of.addresses.contains(&target)) {
                     Some(at) => self.services[at].aliases.push(name),
-                    None => self.services[giver].drop_key(&format!("extra_hosts {name}"), "it names no service"),
+                    None => {
+                        self.services[giver].drop_key(&format!("extra_hosts {name}"), "it does not refer to a service")
+                    }
                 }
             }
         }
@@ -233,14 +235,14 @@ impl Keys {
         match json {
             Value::Object(rest) => Ok(Self { place, rest: rest.clone() }),
             Value::Null => Ok(Self { place, rest: Map::new() }),
-            _ => Err(format!("{place}: this is not an object, as `docker compose config --format json` writes it")),
+            _ => Err(format!("{place}: expected an object, as written by `docker compose config --format json`")),
         }
     }
 
     /// Takes a key out; an absent one has the default of its type.
     pub fn take<T: DeserializeOwned + Default>(&mut self, key: &str) -> Result<T, String> {
         let Some(value) = self.rest.shift_remove(key).filter(|value| !value.is_null()) else { return Ok(T::default()) };
-        let source = "as `docker compose config --format json` writes it";
+        let source = "as written by `docker compose config --format json`";
         serde_json::from_value(value).map_err(|error| format!("{}.{key}: {error}, {source}", self.place))
     }
 
@@ -296,7 +298,7 @@ fn read_service(project: &str, name: &str, json: &Value, resolved: &Resolved) ->
                     .remarks
                     .push((Level::Open, format!("{key} does not run. Write its commands as [[setup]] steps")));
             }
-            _ => service.drop_key(key, "a description has no such key"),
+            _ => service.drop_key(key, "not supported in descriptions"),
         }
     }
     Ok(service)
@@ -327,7 +329,7 @@ fn read_process(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     for key in ["tty", "stdin_open"] {
         if keys.take(key)? {
             service.has_terminal = true;
-            service.drop_key(key, "a daemon has no terminal");
+            service.drop_key(key, "daemons run without a terminal");
         }
     }
     Ok(())
@@ -341,7 +343,7 @@ fn read_network(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
     }
     let networks = keys.take::<BTreeMap<String, Value>>("networks")?;
     if networks.keys().any(|name| name != "default") {
-        service.drop_key("networks", "all nodes are in one network");
+        service.drop_key("networks", "all nodes share one network");
     }
     for (name, json) in &networks {
         let mut network = Keys::new(format!("{}.networks.{name}", keys.place), json)?;
@@ -356,7 +358,7 @@ fn read_network(service: &mut Service, keys: &mut Keys) -> Result<(), String> {
         Some(mode) if mode.starts_with("service:") => {
             service.beside = mode.split_once(':').map(|(_, name)| name.to_owned())
         }
-        Some(_) => service.drop_key("network_mode", "all nodes are in one network"),
+        Some(_) => service.drop_key("network_mode", "all nodes share one network"),
         None => {}
     }
     for link in keys.take::<Vec<String>>("links")? {

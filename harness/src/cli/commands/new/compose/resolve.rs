@@ -56,12 +56,12 @@ pub(super) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks)
     let refused = |why: String| usage(one_line(&format!("{}: {why}", from.display())));
     let text = read(from).map_err(refused)?;
     if from.extension().is_some_and(|kind| kind == "json") || serde_json::from_str::<Value>(&text).is_ok() {
-        let json = serde_json::from_str(&text).map_err(|error| refused(format!("this is not JSON: {error}")))?;
+        let json = serde_json::from_str(&text).map_err(|error| refused(format!("invalid JSON: {error}")))?;
         if !BTreeMap::is_empty(&variables) {
             remarks.add(
                 Level::Dropped,
                 "--env",
-                "the JSON is resolved already, so only its secrets and configs use it",
+                "the JSON is already resolved, so this applies only to its secrets and configs",
             );
         }
         return Ok(Resolved { json, variables, ..Resolved::default() });
@@ -71,12 +71,13 @@ pub(super) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks)
     let mut ways = ways.filter_map(|(name, verb)| {
         Some(Compose { program: programs::find(name)?, verb, file: &file, variables: &variables })
     });
-    let missing = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has it; no engine is \
-                   needed). Or give --from the output of `docker compose config --format json`";
+    let missing = "reading YAML needs `docker compose`, or `docker-compose` 2 or later (conda-forge has it; no \
+         engine is needed). Or pass the output of `docker compose config --format json` to --from";
     let compose = ways.find(Compose::is_usable).ok_or_else(|| refused(missing.to_owned()))?;
     let other = file.extension().map(|kind| file.with_extension(format!("override.{}", kind.display())));
     if let Some(other) = other.filter(|other| other.exists()) {
-        let text = "it was not read. To merge files, give --from the output of `docker compose config --format json`";
+        let text =
+            "it was not read. To merge files, pass the output of `docker compose config --format json` to --from";
         remarks.add(Level::Dropped, &other.file_name().unwrap_or_default().to_string_lossy(), text);
     }
     compose.resolve(remarks).map_err(refused)
@@ -92,10 +93,10 @@ impl Compose<'_> {
         let parsed = |output: &Output| serde_json::from_str::<Value>(&output.out);
         let output = self.call_on_file(&AS_JSON).map_err(|why| {
             let is_of_variable = why.contains("variable");
-            let hint = if is_of_variable { " Your shell's variables count only with --env NAME." } else { "" };
+            let hint = if is_of_variable { " Pass variables from your shell with --env NAME." } else { "" };
             format!("Compose failed to read it: {}.{hint}", why.trim_end_matches('.'))
         })?;
-        let active = parsed(&output).map_err(|error| format!("Compose wrote no JSON for it: {error}"))?;
+        let active = parsed(&output).map_err(|error| format!("Compose did not produce valid JSON: {error}"))?;
         // A test is often behind a profile. The calls from here on only add detail, and older versions lack some.
         let all = self.call_on_file(&[&["--profile", "*"][..], &AS_JSON].concat()).ok();
         let json = all.and_then(|all| parsed(&all).ok()).unwrap_or_else(|| active.clone());
@@ -106,7 +107,11 @@ impl Compose<'_> {
         variables.extend(self.variables.clone());
         let unset = unset_in(&output.err);
         for name in &unset {
-            remarks.add(Level::Open, name, "no value, so an empty text was used. Pass one with --env NAME[=VALUE]");
+            remarks.add(
+                Level::Open,
+                name,
+                "not set, so an empty string was used. Pass a value with --env NAME[=VALUE]",
+            );
         }
         let used = self.call_on_file(&["config", "--variables", "--format", "json"]).ok();
         let used = used.and_then(|used| parsed(&used).ok()).unwrap_or_default();
@@ -163,7 +168,7 @@ fn finished(mut command: Command) -> io::Result<(bool, Output)> {
 fn read(path: &Path) -> Result<String, String> {
     let failed = |error: io::Error| format!("failed to read it: {error}");
     if !fs::metadata(path).map_err(failed)?.is_file() {
-        return Err("this is not a file; name the compose file itself".to_owned());
+        return Err("this is not a file; pass the Compose file itself".to_owned());
     }
     File::open(path).and_then(limited).map_err(failed)
 }
@@ -171,7 +176,7 @@ fn read(path: &Path) -> Result<String, String> {
 fn limited(file: File) -> io::Result<String> {
     let mut bytes = Vec::new();
     if file.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
-        return Err(io::Error::other(format!("the text is larger than the limit of {} MB", BYTES_MAX >> 20)));
+        return Err(io::Error::other(format!("the input is larger than the limit of {} MB", BYTES_MAX >> 20)));
     }
     Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
 }

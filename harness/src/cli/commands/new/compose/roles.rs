@@ -86,7 +86,10 @@ pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result
         let is_sidecar = |other: &&Service| other.name != service.name && owner(project, other).name == service.name;
         let sidecars = Vec::from_iter(daemons().filter(is_sidecar));
         for sidecar in &sidecars {
-            let text = format!("a further process on the node of {}, so no partition separates the two", service.name);
+            let text = format!(
+                "runs as an extra process on the same node as {}, so partitions can't separate the two",
+                service.name
+            );
             remarks.add(Level::Guessed, &sidecar.name, text);
         }
         for number in 1..=service.replicas.min(NODES_MAX + 1) {
@@ -99,7 +102,7 @@ pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result
     let mut roles: Vec<Role> = Vec::new();
     for (stem, nodes) in groups(nodes) {
         if nodes.len() > NODES_MAX {
-            return Err(format!("services.{}: a role has at most {NODES_MAX} nodes", nodes[0].service.name));
+            return Err(format!("services.{}: a role can have at most {NODES_MAX} nodes", nodes[0].service.name));
         }
         let mut role =
             Role { name: String::new(), nodes, after: BTreeSet::new(), awaited: BTreeSet::new(), is_in_turn: false };
@@ -108,7 +111,7 @@ pub(super) fn grouped<'a>(project: &'a Project, remarks: &mut Remarks) -> Result
         roles.push(role);
     }
     if roles.len() > ROLES_MAX {
-        return Err(format!("its services make {} roles, and the limit is {ROLES_MAX}", roles.len()));
+        return Err(format!("its services need {} roles, but the limit is {ROLES_MAX}", roles.len()));
     }
     Ok(roles)
 }
@@ -119,7 +122,7 @@ pub(super) fn addresses(project: &Project, roles: &[Role], remarks: &mut Remarks
     for node in roles.iter().flat_map(|role| &role.nodes) {
         for address in &node.service.addresses {
             replacements.push((address.clone(), format!("{{{}.address}}", node.own_host(roles))));
-            remarks.add(Level::Dropped, &node.service.name, "ipv4_address (texts have {HOST.address} in its place)");
+            remarks.add(Level::Dropped, &node.service.name, "ipv4_address (replaced with {HOST.address})");
         }
     }
     replacements.retain(|(old, _)| !old.is_empty());
@@ -254,12 +257,12 @@ fn order_nodes(role: &mut Role, remarks: &mut Remarks) {
     };
     role.is_in_turn = services.iter().any(|service| needs(service).iter().any(is_strict));
     if services.iter().any(|service| stem(&service.name) != stem(&services[0].name)) {
-        let text = format!("in one role with {}", services[0].name);
+        let text = format!("in the same role as {}", services[0].name);
         services[1..].iter().for_each(|service| remarks.add(Level::Guessed, &service.name, &text));
     }
     if !role.is_in_turn {
         for service in services.iter().filter(|service| !needs(service).is_empty()) {
-            remarks.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start at once)");
+            remarks.add(Level::Dropped, &service.name, "depends_on within its role (these nodes start together)");
         }
         return;
     }

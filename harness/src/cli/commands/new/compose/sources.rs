@@ -154,7 +154,7 @@ impl Sources {
         let failed = |error: io::Error| format!("failed to read {shown}: {error}");
         let real = self.base.join(path).canonicalize().map_err(failed)?;
         if !real.starts_with(&self.base) {
-            return Err(format!("{shown} is a link that leaves the folder of the compose file"));
+            return Err(format!("{shown} is a symlink that points outside the Compose file's directory"));
         }
         if copies.len() >= ENTRIES_MAX || path.components().count() > DEPTH_MAX {
             return Err(format!(

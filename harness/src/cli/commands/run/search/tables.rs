@@ -52,7 +52,7 @@ impl Tables {
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, resume.is_some()];
         assert!(!conflicts.contains(&true), "the command line refuses these beside --for");
         if availability_ppm.is_some() {
-            return Err(usage("a search can't judge --availability; use --runs instead of --for".to_owned()));
+            return Err(usage("a search can't check --availability; use --runs instead of --for".to_owned()));
         }
         let mut tables =
             Self { file: Table::new(), search: Table::new(), scenario: scenario_of(system, over.as_deref()) };

@@ -1,7 +1,7 @@
 //! A node: Raft's leader election over stdin and stdout, without a log.
 //!
-//! A node that hears no leader begins a new term, and leads it if a majority votes
-//! for it. Each node votes once in a term, so a term has at most one leader.
+//! A node with no leader starts a new term, and becomes leader if a majority votes
+//! for it. Each node votes once per term, so a term has at most one leader.
 //! Ongaro and Ousterhout 2014, section 5.2.
 //!
 //! ```text
@@ -21,7 +21,7 @@ use serde_json::{json, Value};
 
 /// The time between a leader's heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(50);
-/// A node waits for a leader between once and twice this long.
+/// A node's election timeout is one to two times this long.
 const TIMEOUT_MS: u64 = 250;
 const REPORTS: [&str; 5] = ["term", "vote", "leader", "follows", "steps-down"];
 
@@ -172,7 +172,7 @@ impl Node {
     }
 }
 
-/// At random, so that candidates rarely split the vote.
+/// The timeout is random, so that candidates rarely split the vote.
 fn election_deadline() -> Instant {
     Instant::now() + Duration::from_millis(TIMEOUT_MS + RandomState::new().hash_one(0) % TIMEOUT_MS)
 }

@@ -1,6 +1,6 @@
 //! A node: a key-value store over stdin and stdout.
 //!
-//! The first node has all keys. The other nodes forward requests to it, and its
+//! The first node owns all keys. The other nodes forward requests to it and relay
 //! replies to the clients. So there is one order of operations, and the store is
 //! linearizable. But it is unavailable while the first node is down.
 //!
@@ -14,7 +14,7 @@ use std::io::{BufRead, Write};
 
 use serde_json::{json, Value};
 
-/// Maelstrom's codes: the request had no effect.
+/// Maelstrom's error codes: the request had no effect.
 const NO_SUCH_KEY: u64 = 20;
 const MISMATCH: u64 = 22;
 

@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! cargo build
-//! temblor run eager --bin target/debug/node        judged by what it delivers
-//! temblor run broadcast --bin target/debug/node    judged by what it reads in the end
+//! temblor run eager --bin target/debug/node        checks every delivery
+//! temblor run broadcast --bin target/debug/node    checks the final reads
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,7 +86,7 @@ impl Node {
     }
 
     fn send(&mut self, peer: String, message: u64) {
-        // Faults find frames by their key, so equal steps need equal keys in every run.
+        // Faults target messages by key, so a step must have the same key in every run.
         let relay = json!({ "type": "relay", "message": message });
         self.write(&json!(peer), Some(format!("relay/{message}")), relay);
         self.owed.insert((peer, message), Instant::now() + AGAIN);
