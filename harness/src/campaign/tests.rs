@@ -4,9 +4,11 @@ use std::path::Path;
 
 use expect_test::expect;
 use serde_json::json;
+use temblor_checkers::verdict::NEVER_STARTED;
 
+use crate::campaign::records::notes;
 use crate::campaign::records::outline::Outline;
-use crate::campaign::records::record::Line;
+use crate::campaign::records::record::{Line, TriageLine};
 use crate::campaign::reports::junit;
 use crate::campaign::reports::page::page;
 use crate::campaign::reports::report;
@@ -188,4 +190,80 @@ fn one_bug_may_show_under_several_workloads_but_not_in_several_programs() {
 fn a_panic_that_interrupts_another_line_has_the_same_cause() {
     let message = |log| crate::store::error_line::last(log).unwrap().message;
     assert_eq!(message("serving a writepanic: no index"), message("panic: no index"));
+}
+
+/// A campaign whose runs have these marks and reasons. They alternate between its two cells.
+fn of_runs(runs: &[(&str, &str)]) -> Summary {
+    let Ok(definition) = Definition::new("trial", FILE, Path::new(".")) else { panic!("the file is sound") };
+    let lines = runs.iter().enumerate().map(|(k, (mark, why))| {
+        let under = ["none", "kill"][k % 2];
+        let line = json!({ "line": "run", "k": k, "scenario": "shop", "system": "fifo", "under": under, "nodes": 5,
+            "executor": "sim", "workload": "", "seed": k, "plan": "", "mark": mark, "why": why, "ops": 9,
+            "exercised": {}, "bites": {}, "took_ms": 4, "at_ms": 5 });
+        serde_json::from_value::<Line>(line).expect("a line")
+    });
+    let outline = Outline { runs: None, ..Outline::of(&definition) };
+    Summary::new(&outline, 7, &Vec::from_iter(lines), &[Shard { number: 1, of: 1 }])
+}
+
+#[test]
+fn nothing_ran_only_if_there_was_no_run() {
+    assert!(report::closing(&of_runs(&[])).starts_with("NOTHING RAN: "));
+    let idle = of_runs(&[("idle", WHY); 4]);
+    assert!(report::closing(&idle).starts_with("NOTHING TO JUDGE: 4 runs"));
+    assert_eq!(idle.matrix[0].result(), "hardly tested 2/2");
+}
+
+#[test]
+fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
+    for (why, exit, closing) in [(WHY, 3, "INCONCLUSIVE: "), (NEVER_STARTED, 4, "NOTHING TO JUDGE in part of")] {
+        let summary = of_runs(&[("held", ""), ("undecided", why)]);
+        assert_eq!(summary.exit, exit);
+        for text in [report::text(&summary, Path::new("c")), step_summary(&summary, "")] {
+            assert!(text.contains(closing) && !text.contains(" ok"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_recording_is_not_hardly_tested() {
+    let (recording, held) = (("idle", notes::RECORDING), ("held", ""));
+    let clean = of_runs(&[recording, held, held]);
+    assert_eq!(report::closing(&clean), "OK: 3 runs: 2 held, 1 recording only. Seed 7.");
+    assert_eq!(clean.matrix[0].result(), "ok");
+    let short = of_runs(&[recording; 2]);
+    assert_eq!(short.exit, 4);
+    assert!(!report::text(&short, Path::new("c")).contains("hardly"));
+}
+
+#[test]
+fn more_time_is_only_advised_where_it_can_help() {
+    let advises = |why| report::closing(&of_runs(&[("idle", why); 2])).contains("longer");
+    assert_eq!([notes::RECORDING, notes::TOO_LATE, NEVER_STARTED, WHY].map(advises), [true, true, false, false]);
+}
+
+#[test]
+fn shrinking_is_only_advised_where_it_can_help() {
+    let mut failure = summary("violation", true).failures.remove(0);
+    for (note, flags) in [
+        ("not replayed yet; not shrunk yet", Some("")),
+        ("shrunk to 2 operations and 1 fault; shrinking stopped early", Some("")),
+        ("not shrunk automatically, because node.py has no virtual clock", Some(" --executor processes")),
+        ("shrunk to 2 operations and 1 fault", None),
+        ("no smaller plan failed", None),
+        ("not reproduced in 7 replays on real processes; so it was not shrunk", None),
+    ] {
+        note.clone_into(&mut failure.unshrunk);
+        let commands = report::commands(&failure, Path::new("c"));
+        let advised = commands.iter().find_map(|command| command.strip_prefix("temblor shrink c/runs/000001"));
+        assert_eq!(advised, flags, "{note}");
+    }
+}
+
+#[test]
+fn unfinished_work_is_not_blamed_on_time_even_in_an_old_journal() {
+    let unshrunk = "there was no time to try it again; there was no time to shrink it".to_owned();
+    let stored = json!(TriageLine { unshrunk, ..TriageLine::default() });
+    let read: TriageLine = serde_json::from_value(stored).expect("a line");
+    assert_eq!(read.unshrunk, "not replayed yet; not shrunk yet");
 }

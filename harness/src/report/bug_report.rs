@@ -31,15 +31,18 @@ pub(crate) fn markdown(
     let [record, plan, replays] = ["run.json", "plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
     let name = &violation.0.property;
     let definition = CHECKERS.iter().find(|checker| checker.name == name).map(|checker| checker.definition);
-    let promise = format!("{name}: {}", definition.unwrap_or("the property of the system's own checker"));
+    let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
     let style = Style { charset: Charset::Ascii, colours: Colours::Without };
-    let mut text = String::from("A test under injected faults, made with temblor, broke a promise of the system.\n");
-    section(&mut text, "What was promised", &wrap(&promise, 0));
+    let mut text = String::from(
+        "temblor, a fault-injection test harness, found a violation of one of this system's guarantees.\n",
+    );
+    section(&mut text, "Expected behaviour", &wrap(&promise, 0));
     section(&mut text, "What happened", &in_full(folder, history, violation, style)?);
-    let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(summary::figures(verdict));
+    let figures = summary::figures(&summary::with_named_faults(verdict, history));
+    let lines = settings(&record, &plan).into_iter().chain(started.iter().cloned()).chain(figures);
     section(&mut text, "Versions and settings", &Vec::from_iter(lines).join("\n"));
-    let _ = write!(text, "\n## How often it returns\n{}\n", frequency(&record, &replays));
-    section(&mut text, "To repeat it", commands);
+    let _ = write!(text, "\n## How often it reproduces\n{}\n", frequency(&record, &replays));
+    section(&mut text, "Steps to reproduce", commands);
     Ok(text)
 }
 
@@ -80,11 +83,11 @@ fn settings(record: &Value, plan: &Value) -> Vec<String> {
 
 fn frequency(record: &Value, replays: &Value) -> String {
     match (record["executor"].as_str(), replays["returned"].as_u64().zip(replays["runs"].as_u64())) {
-        (Some("sim" | "lockstep"), _) => "Always: it ran in virtual time, where a plan has one history.".to_owned(),
+        (Some("sim" | "lockstep"), _) => "Always: it ran in virtual time, which is deterministic.".to_owned(),
         (_, Some((returned, runs))) => {
             format!("In {returned} of {} of the same plan.", counted(runs, "replay", "replays"))
         }
-        _ => "That was not measured. `temblor replay` counts it.".to_owned(),
+        _ => "Not measured. Run `temblor replay` to find out.".to_owned(),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::host::text::wrap;
 /// The longest one with its cause, in a few words. The list begins with it.
 pub(crate) fn longest(outages: &[Outage]) -> String {
     let Some(outage) = outages.first() else { return "longest outage: under 50 ms".to_owned() };
-    let cause = outage.cause.as_ref().map_or("with no fault behind it".to_owned(), |cause| format!("after {cause}"));
+    let cause = outage.cause.as_ref().map_or("not attributed to a fault".to_owned(), |cause| format!("after {cause}"));
     let end = if outage.has_ended { "" } else { "; it did not end" };
     format!("longest outage: {} {cause}{end}", ms(outage.length_us))
 }
@@ -26,6 +26,6 @@ pub(super) fn figures(outages: &[Outage]) -> Vec<String> {
         false => format!("{fault} never"),
     });
     let each = Vec::from_iter(each);
-    let back = (!each.is_empty()).then(|| format!("back in service after: {} (the longest of each)", each.join(", ")));
+    let back = (!each.is_empty()).then(|| format!("back in service after: {} (longest per fault)", each.join(", ")));
     back.into_iter().chain([longest(outages)]).map(|line| wrap(&line, 0)).collect()
 }

@@ -13,7 +13,7 @@ pub(crate) fn sentences(history: &History) -> Vec<String> {
         return sentences.iter().map(|sentence| harmless(sentence)).collect();
     }
     let Some(reading) = history.reading() else { return Vec::new() };
-    let model = format!("read {} by the model {} (change with --model)", history.name(), reading.model);
+    let model = format!("read {} using the model {} (change with --model)", history.name(), reading.model);
     let assumed = reading.assumed.iter().map(|clause| format!("assumed: {clause}"));
     let skipped = reading.skipped.iter().map(|skipped| format!("skipped: {skipped}"));
     [model]

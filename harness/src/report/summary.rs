@@ -1,17 +1,21 @@
 //! Formats a verdict for people: at most 80 columns, one line per property, then the violations.
 
 use std::fmt::Write as _;
+use std::io::{BufRead as _, BufReader};
 
+use serde_json::Value;
 use temblor_checkers::isolation;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
 use temblor_checkers::verdict::{
     Counts, Judgement, OTHER_WORKLOAD, Outcome, PropertyVerdict, Standing, Verdict, Witness,
 };
+use temblor_workloads::faults::FAULTS;
 
 use crate::host::text::{counted, listed, wrap};
 use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
+use crate::store::history::History;
 use crate::store::ranking::{broken, names};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -49,21 +53,22 @@ fn with_properties(
     let is_idle = |of: &&PropertyVerdict| matches!(&of.standing, Standing::NotInForce(why) if why == OTHER_WORKLOAD);
     let (idle, shown): (Vec<_>, Vec<_>) = shown.filter(|property| is_shown(property)).partition(is_idle);
     let width = shown.iter().map(|property| property.property.len()).max().unwrap_or(0).max(20);
-    shown.iter().for_each(|property| text.push_str(&self::property(property, width)));
+    shown.iter().for_each(|property| text.push_str(&self::property(property, &verdict.outcome, width)));
     if !idle.is_empty() {
         let names = Vec::from_iter(idle.iter().map(|of| &*of.property)).join(", ");
         let why = if names == ASSERTIONS_HOLD { "no assertion was reached" } else { "their workloads did not run" };
-        line(&mut text, &format!("  -   {}", wrap(&format!("not judged, since {why}: {names}"), 6)));
+        line(&mut text, &format!("  -   {}", wrap(&format!("not checked, because {why}: {names}"), 6)));
     }
     match (&unpromised(verdict)[..], promising) {
         ([], _) => {}
         (_, Some(promising)) => line(
             &mut text,
-            &format!("\nTo promise what did not hold, write under [promises]:\n  {}", wrap(promising, 4)),
+            &format!("\nTo treat these as violations, set this under [promises]:\n  {}", wrap(promising, 4)),
         ),
-        (names, None) => {
-            line(&mut text, &format!("\nTo require what did not hold, in place of the promises:{}", required(names)))
-        }
+        (names, None) => line(
+            &mut text,
+            &format!("\nTo require these properties instead of the promised ones, use:{}", required(names)),
+        ),
     }
     let mut told = Vec::new();
     broken(verdict).into_iter().for_each(|property| text.push_str(&violations(property, &mut told)));
@@ -147,12 +152,12 @@ pub fn closing(verdict: &Verdict) -> String {
         if models.is_empty() || strongest_isolation(verdict).is_some() {
             String::new()
         } else {
-            format!(" The deliveries of this run fit {} broadcast.", models.join(" and "))
+            format!(" The deliveries are consistent with {} broadcast.", models.join(" and "))
         }
     };
     let text = match &verdict.outcome {
         Outcome::Clean if !is_tested(verdict) => {
-            format!("OK, but untested: nothing in this history could have broken {}.", promised(verdict))
+            format!("OK, but untested: nothing in this history could have violated {}.", promised(verdict))
         }
         Outcome::Clean => format!("OK: every promised property held.{}", consistent()),
         Outcome::Violation => format!("VIOLATION of {}.", names(verdict)),
@@ -196,6 +201,24 @@ fn happened(counts: &Counts) -> String {
     wrap(&text, 0)
 }
 
+/// The verdict for display. Its file counts faults by class, but `--nemesis CLASS` leaves some out, so those get their own counts.
+pub(crate) fn with_named_faults(verdict: &Verdict, history: &History) -> Verdict {
+    let mut shown = verdict.clone();
+    let bites = &mut shown.counts.bites;
+    let named = Vec::from_iter(FAULTS.iter().filter(|fault| fault.is_added() && bites.contains_key(fault.class)));
+    let Some(bytes) = (!named.is_empty()).then(|| history.bytes().ok()).flatten() else { return shown };
+    let lines = BufReader::new(bytes).lines().map_while(Result::ok).filter(|line| line.contains("\"nemesis\""));
+    let ops = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
+    for op in ops.filter(|op| op["process"] == "nemesis" && op["type"] == "ok") {
+        if let Some(fault) = named.iter().find(|fault| op["f"] == fault.name && op["value"]["class"] == fault.class) {
+            bites.entry(fault.class.to_owned()).and_modify(|count| *count = count.saturating_sub(1));
+            *bites.entry(fault.name.to_owned()).or_default() += 1;
+        }
+    }
+    bites.retain(|_, count| *count > 0);
+    shown
+}
+
 fn faults(counts: &Counts) -> String {
     let bites: Vec<String> = counts.bites.iter().map(|(name, count)| format!("{name} {count}")).collect();
     match bites.as_slice() {
@@ -237,9 +260,9 @@ fn lost(visibility: &Visibility) -> String {
     let nodes = listed(missing_at.iter().map(String::as_str));
     match (gone, partly_missing) {
         (0, 0) => format!("{lost} lost"),
-        (_, 0) => format!("{gone} gone everywhere"),
+        (_, 0) => format!("{gone} lost on all nodes"),
         (0, _) => format!("{partly_missing} missing at {nodes}"),
-        _ => format!("{gone} gone everywhere, {partly_missing} more missing at {nodes}"),
+        _ => format!("{gone} lost on all nodes, {partly_missing} more missing at {nodes}"),
     }
 }
 
@@ -266,17 +289,26 @@ pub(super) fn ms(us: u64) -> String {
 }
 
 /// A line; the names of all properties take up this width.
-fn property(property: &PropertyVerdict, width: usize) -> String {
+fn property(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> String {
     let (mark, rest) = match (&property.judgement, &property.standing) {
         (Judgement::Valid, Standing::NotPromised) => ("  -  ", "not promised, held".to_owned()),
         (Judgement::Valid, _) => {
-            let held = format!("held, {}", chances(property.exercised));
-            ("  ok ", property.reason.as_ref().map_or(held.clone(), |reason| format!("{held}: {reason}")))
+            let checks = counted(property.exercised, "check", "checks");
+            // Nothing is "ok" in a run that has no verdict.
+            let (mark, held) = match (outcome, property.exercised) {
+                (Outcome::Clean | Outcome::Violation, 0) => {
+                    ("  ok ", "held, but there was nothing to check".to_owned())
+                }
+                (Outcome::Clean | Outcome::Violation, _) => ("  ok ", format!("held ({checks})")),
+                (_, 0) => ("  -  ", "nothing to check".to_owned()),
+                _ => ("  -  ", format!("no violation ({checks})")),
+            };
+            (mark, property.reason.as_ref().map_or(held.clone(), |reason| format!("{held}: {reason}")))
         }
-        (Judgement::Unknown, Standing::NotInForce(why)) => ("  -  ", format!("not judged: {why}")),
+        (Judgement::Unknown, Standing::NotInForce(why)) => ("  -  ", format!("not checked: {why}")),
         (Judgement::Unknown, _) => ("  ?  ", property.reason.clone().unwrap_or_default()),
         (Judgement::Invalid, Standing::Promised) => ("FAIL ", times(property.violations)),
-        (Judgement::Invalid, Standing::NotInForce(why)) => ("  -  ", format!("lost, not promised: {why}")),
+        (Judgement::Invalid, Standing::NotInForce(why)) => ("  -  ", format!("did not hold, not promised: {why}")),
         (Judgement::Invalid, Standing::NotPromised) => {
             ("  -  ", format!("not promised, did not hold in {}", counted(property.violations, "case", "cases")))
         }
@@ -306,14 +338,6 @@ fn violations<'v>(property: &'v PropertyVerdict, told: &mut Vec<&'v Witness>) ->
     text
 }
 
-fn chances(count: u64) -> String {
-    match count {
-        0 => "but nothing could have broken it".to_owned(),
-        1 => "1 chance to fail".to_owned(),
-        _ => format!("{count} chances to fail"),
-    }
-}
-
 fn times(count: u64) -> String {
     if count == 1 { "violated once".to_owned() } else { format!("violated {count} times") }
 }
@@ -321,4 +345,28 @@ fn times(count: u64) -> String {
 fn line(text: &mut String, line: &str) {
     text.push_str(line.trim_end());
     text.push('\n');
+}
+
+#[cfg(test)]
+mod tests {
+    use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing};
+
+    #[test]
+    fn no_property_is_ok_in_a_run_without_a_verdict() {
+        let held = PropertyVerdict {
+            property: "survives".to_owned(),
+            promised: None,
+            standing: Standing::Promised,
+            judgement: Judgement::Valid,
+            reason: None,
+            exercised: 3,
+            violations: 0,
+            witnesses: Vec::new(),
+        };
+        let line = |outcome| super::property(&held, &outcome, 8);
+        assert_eq!(line(Outcome::Clean), "  ok  survives held (3 checks)\n");
+        for outcome in [Outcome::Nothing(String::new()), Outcome::Inconclusive(Vec::new())] {
+            assert_eq!(line(outcome), "  -   survives no violation (3 checks)\n");
+        }
+    }
 }

@@ -39,8 +39,8 @@ impl BinWatch {
         let new = self.new.iter().filter(|_| has_upgraded && verdict.outcome == Outcome::Clean);
         match self.old.iter().chain(new).find(|(_, inotify)| inotify.read_events().is_err()) {
             Some((file, _)) => Err(usage(format!(
-                "no node used {}, so this run says nothing about it; name the program in a command of the description, \
-                 or let scripts find it in the PATH that they inherit",
+                "no node used {}, so this run did not test it; use the program in one of the description's \
+                 commands, or let scripts find it in the PATH that they inherit",
                 file.display()
             ))),
             None => Ok(()),

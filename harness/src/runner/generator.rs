@@ -82,7 +82,7 @@ pub(crate) fn length_us(system: &System, nodes: Vec<String>, wishes: &Wishes, ch
     match chosen {
         Some(length_us) if length_us < needed_us && wishes.interval_us.is_none() => {
             let text = format!(
-                "this run is too short for scenes at the system's pace; they need a time limit of {} s",
+                "this run is too short for scenes on this system; they need a time limit of {} s",
                 seconds(needed_us)
             );
             SAID.call_once(|| note(&wrap(&text, 0)));
@@ -163,7 +163,7 @@ pub(crate) fn check_names(names: &[String]) -> Result<(), String> {
         let is_taken =
             names[..at].contains(name) || is_client_or_service(name) || ["observer", "nemesis"].contains(&&**name);
         if is_taken || name.contains('/') || ["", ".", ".."].contains(&&**name) {
-            let why = if is_taken { "it is taken" } else { "it must be a file name" };
+            let why = if is_taken { "it is already in use" } else { "it must be a file name" };
             return Err(format!("{name:?} can't be a node's name: {why}"));
         }
     }

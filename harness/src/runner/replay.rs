@@ -140,7 +140,7 @@ impl PastRun {
         }
         if !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
             return Err(usage(format!(
-                "{} is not a run folder: it needs the plan.json and run.json that `temblor run` writes",
+                "{} is not a run directory: it needs the plan.json and run.json that `temblor run` writes",
                 folder.display()
             )));
         }
@@ -149,9 +149,9 @@ impl PastRun {
         let plan = Plan::parse(&text).map_err(|error| usage(format!("{}: {error}", plan.display())))?;
         let text = read_text(&record, RECORD_MAX).with_context(|| format!("failed to read {}", record.display()))?;
         let read: Result<Record, _> = serde_json::from_str(&text);
-        let read = read.map_err(|error| usage(format!("{} is not a run.json: {error}", record.display())))?;
+        let read = read.map_err(|error| usage(format!("{} is not a valid run.json: {error}", record.display())))?;
         let executor = Executor::from_str(&read.executor, false)
-            .map_err(|_| usage(format!("{} names an unknown executor, {}", record.display(), read.executor)))?;
+            .map_err(|_| usage(format!("{} specifies an unknown executor, {}", record.display(), read.executor)))?;
         let images = [&read.system, read.upgrade.as_ref().map_or(&Value::Null, |new| &new.system)]
             .map(|of| of["images"].clone());
         let (upgrade_to, new_hash) = read.upgrade.map(|new| (new.bin, new.node.hash)).unzip();
@@ -238,7 +238,8 @@ impl PastRun {
 
     /// Checks that its plan is what has made its faults.
     pub(crate) fn check_planned(&self) -> Result<()> {
-        let why = "its command has asked for the faults, so no plan stands for it; `temblor replay` starts that command again";
+        let why = "a script injected this run's faults, so they are not in its plan; use `temblor replay` \
+             to rerun the script";
         self.script.as_ref().map_or(Ok(()), |_| Err(usage(format!("{}: {why}", self.origin.display()))))
     }
 
@@ -320,7 +321,7 @@ impl PastRun {
     pub(crate) fn changed_version(&self, launch: &Launch) -> Option<String> {
         let (then, identity) = (self.system_version.as_ref()?, launch.real.as_ref()?.identity());
         let now = identity["version"].as_str().filter(|now| now != then)?;
-        Some(format!("the run had the version \"{then}\", and this is \"{now}\"; --bin chooses another"))
+        Some(format!("the run used version \"{then}\", but this is \"{now}\"; use --bin to choose a version"))
     }
 
     /// A sentence for each image whose content is not that of the run.
@@ -352,7 +353,10 @@ impl PastRun {
         let history = History::open(&self.folder)?;
         let trace = history.trace().map(Path::to_owned);
         let trace = trace.ok_or_else(|| {
-            usage(format!("{} has no messages.jsonl, which says which messages arrived", self.folder.display()))
+            usage(format!(
+                "{} has no messages.jsonl, so temblor can't tell which messages arrived",
+                self.folder.display()
+            ))
         })?;
         let file = File::open(&trace).with_context(|| format!("failed to open {}", trace.display()))?;
         let begin_ns = self.main_phase_ns.unwrap_or(0);

@@ -131,7 +131,7 @@ impl<'a> Trials<'a> {
     }
 
     fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<Trial> {
-        let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the run")?;
+        let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
         let order = RunSpec {
             system: self.system,
             launch,
@@ -161,7 +161,7 @@ impl<'a> Trials<'a> {
 
     /// The plan with the effects of its link faults listed frame by frame; `None` if there are none.
     pub fn concrete(&self, plan: &Plan) -> Result<Option<Plan>> {
-        let mut trace = tempfile::tempfile().context("failed to make a file for the trace")?;
+        let mut trace = tempfile::tempfile().context("failed to create a file for the trace")?;
         let messages = trace.try_clone().context("failed to share the trace")?;
         self.run_into(plan, RunIo { messages: Some(messages), ..RunIo::default() })?;
         trace.rewind().context("failed to read the trace")?;
@@ -185,14 +185,14 @@ impl<'a> Trials<'a> {
         let bound_ms = self.system.bound_ms(plan);
         let facts = match &self.ground {
             Ground::Processes { .. } => {
-                return Err(usage("single messages are only possible in virtual time".to_owned()));
+                return Err(usage("faults on individual messages require virtual time".to_owned()));
             }
             Ground::Simulated => {
                 run_with_facts(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files, sequences)
             }
             Ground::Lockstep { launch, folder } => {
                 // A node's directory is empty at its first start.
-                let scratch = tempfile::tempdir_in(folder).context("failed to make a folder for the nodes")?;
+                let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the nodes")?;
                 let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned())
                     .with_init_timeout(std::time::Duration::from_micros(self.init_timeout_us));
                 run_with_facts(plan, &header, bound_ms, cluster, files, sequences)

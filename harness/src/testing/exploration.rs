@@ -53,9 +53,12 @@ impl Check {
         let summary = self.answer_of(self.words_of_exploration(states), &group);
         let summary: Summary = summary.inspect_err(|_| drop(std::fs::remove_dir(&group)))?;
         if summary.exit != 0 {
-            return Err(failure(&summary, &group.join("latest").canonicalize().context("it has left no folder")?));
+            return Err(failure(
+                &summary,
+                &group.join("latest").canonicalize().context("the exploration left no results directory")?,
+            ));
         }
-        std::fs::remove_dir_all(&group).context("failed to remove the folder of the exploration")?;
+        std::fs::remove_dir_all(&group).context("failed to remove the exploration's directory")?;
         let reached = Reached::sum(summary.matrix.iter().map(|cell| &cell.reached));
         let explored = reached.and_then(|reached| reached.explored).unwrap_or_default();
         Ok(Explored { states: explored.states, with_lost_data: explored.with_loss })
@@ -89,7 +92,7 @@ fn failure(summary: &Summary, folder: &Path) -> anyhow::Error {
     let (account, data) = (account.unwrap_or_else(|| failure.sentence.clone()), data_directory(failure, folder));
     let (commands, data) = (commands(failure, folder).join("\n"), data.unwrap_or_default());
     anyhow!(
-        "VIOLATION of {}, which {} promises\n\n{account}\n{commands}\nits data directory: {data}",
+        "VIOLATION of {}, which {} promises\n\n{account}\n{commands}\ndata directory: {data}",
         failure.property,
         failure.system
     )

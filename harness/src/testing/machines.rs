@@ -27,7 +27,7 @@ impl Check {
                 // Each has a folder of its own, where other tests have their runs too.
                 let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
                 let verdict: Verdict = self.answer_of(self.command_line(seed), &group)?;
-                let run = group.join("latest").canonicalize().context("the run has left no folder")?;
+                let run = group.join("latest").canonicalize().context("the run left no results directory")?;
                 if verdict.outcome == Outcome::Violation {
                     return Err(violation(&verdict, &run, "")?);
                 }
@@ -36,7 +36,7 @@ impl Check {
                     tally.add(seed, &verdict);
                 }
                 if !is_settled || verdict.outcome == Outcome::Clean {
-                    std::fs::remove_dir_all(&group).context("failed to remove the run folder")?;
+                    std::fs::remove_dir_all(&group).context("failed to remove the run directory")?;
                 }
                 if is_settled {
                     break;
@@ -51,7 +51,7 @@ impl Check {
 
     /// Runs `temblor` with these words and the programs of this check, and returns the JSON that it prints.
     pub(super) fn answer_of<T: DeserializeOwned>(&self, words: Vec<OsString>, results: &Path) -> Result<T> {
-        let mut command = role::temblor().context("failed to find this program's own file")?;
+        let mut command = role::temblor().context("failed to find the test executable")?;
         command.args(words).arg("--out").arg(results);
         if let Some(node) = &self.node {
             for (option, program) in [("--bin", node.named_bin()), ("--upgrade-to", node.upgrade_to.clone())] {
@@ -68,7 +68,7 @@ impl Check {
         }
         with_built_programs(&mut command);
         end_with_parent(&mut command);
-        let output = command.output().context("failed to start temblor beside the test")?;
+        let output = command.output().context("failed to start temblor from the test")?;
         let said = String::from_utf8_lossy(&output.stderr);
         // The test harness prints lines of its own before and after it.
         let before = output.stdout.split_inclusive(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"{"));

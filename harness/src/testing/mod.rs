@@ -273,7 +273,7 @@ impl Check {
             match execution.verdict.outcome {
                 Outcome::Violation => return Err(self.violated(subject, &plan, &execution)?),
                 Outcome::Clean => {
-                    std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run folder")?;
+                    std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
                 }
                 Outcome::Nothing(_) | Outcome::Inconclusive(_) => {}
             }
@@ -319,7 +319,7 @@ impl Check {
             if self.executor != Executor::Processes || !is_undecided || !execution.failures.is_empty() {
                 break;
             }
-            std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run folder")?;
+            std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
             execution = self.execute(subject, plan)?;
         }
         Ok(execution)
@@ -362,7 +362,7 @@ impl Check {
     /// The run of the smallest plan that fails in the same way.
     fn smaller(&self, subject: Subject<'_>, plan: &Plan, execution: &Execution) -> Result<Option<Execution>> {
         let Some(failure) = first_failure(&execution.verdict) else { return Ok(None) };
-        let scratch = tempfile::tempdir().context("failed to make a folder for the nodes")?;
+        let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
         let trials = Trials::new(subject, self.executor, scratch.path())?;
         let tried = std::cell::Cell::new(0);
         let goes_on = || {
@@ -430,8 +430,8 @@ fn violation(verdict: &Verdict, run: &Path, shrunk: &str) -> Result<anyhow::Erro
     let headline = format!("VIOLATION of {broken}, which {} promises", verdict.system);
     let style = Style { charset: Charset::Unicode, colours: Colours::Without };
     let why = violations::first(run, style)?.unwrap_or_default();
-    let again = format!("all of it:  temblor explain {}", quoted_path(run));
-    Ok(anyhow!("{headline}\n\n{why}\n{shrunk}\n{again}\nits plan:   {}", run.join("plan.json").display()))
+    let again = format!("details: temblor explain {}", quoted_path(run));
+    Ok(anyhow!("{headline}\n\n{why}\n{shrunk}\n{again}\nplan:    {}", run.join("plan.json").display()))
 }
 
 /// The size of the plan in this folder, in words.

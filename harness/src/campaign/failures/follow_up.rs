@@ -11,11 +11,12 @@ use temblor_workloads::shrink::shrink_costly;
 use super::causes::examples;
 use super::regressions::{self, Regression};
 use super::retrial::TimeLeft;
-use super::triage::{UNFINISHED, UNSHRUNK, UNTRIED, is_shrunk_later, often, shrunk_folder};
+use super::triage::{is_shrunk_later, often, shrunk_folder};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::ground::Ground;
 use crate::campaign::records::identity::Tries;
 use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::notes::{SHRUNK_TO, SMALLEST, UNFINISHED, UNSHRUNK, UNTRIED};
 use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::search_settings::options;
@@ -151,16 +152,13 @@ impl Open<'_> {
         let is_done = !search.lacked_time && search.error.is_none() && !self.ground.is_interrupted();
         let again = search.evidence.is_some().then(|| search.confirm(&plan));
         let Some((again, evidence)) = again.zip(search.evidence.take()) else {
-            return search
-                .error
-                .take()
-                .map_or(Ok(if is_done { "no smaller plan failed" } else { UNSHRUNK }.to_owned()), Err);
+            return search.error.take().map_or(Ok(if is_done { SMALLEST } else { UNSHRUNK }.to_owned()), Err);
         };
         Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
         self.show(&evidence)?;
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
         let said = format!(
-            "shrunk to {} and {}, which failed in {} of {}",
+            "{SHRUNK_TO}{} and {}, which failed in {} of {}",
             counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
             counted(plan.faults.len(), "fault", "faults"),
             tries.failed,

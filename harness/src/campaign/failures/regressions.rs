@@ -337,7 +337,7 @@ pub fn load_for(cells: &[Cell], folder: &Path) -> Result<Vec<Regression>> {
 /// It is none.
 pub fn read(path: &Path) -> Result<Regression> {
     let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
-    let wrong = |error: String| usage(format!("{} is not a regression: {error}", path.display()));
+    let wrong = |error: String| usage(format!("{} is not a regression file: {error}", path.display()));
     let mut regression: Regression = serde_json::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     if regression.format > FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", regression.format)));

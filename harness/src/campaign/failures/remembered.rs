@@ -15,7 +15,7 @@ use crate::campaign::settings::search_settings::options;
 
 /// Why a search did not run the plan of a known failure.
 pub(crate) const NO_TIME: &str = "this search is too short for it; `temblor regressions verify` runs it";
-const OTHER_OPTIONS: &str = "not with the options of this search; `temblor regressions verify` runs it";
+const OTHER_OPTIONS: &str = "this search's options exclude it; `temblor regressions verify` runs it";
 
 /// That folder for the search with this folder and name.
 pub(crate) fn folder(search: &Path, name: &str) -> PathBuf {

@@ -122,7 +122,7 @@ impl Regression {
         let place = (Subject { system: &system, launch }, scratch);
         let again = self.observe(place, &self.plan, times, time, Until::Fails)?;
         if again.tries.of == 0 {
-            let why = format!("it could not be judged: {}", again.unjudged);
+            let why = format!("it could not be checked: {}", again.unjudged);
             return Ok((Today::Unclear, RetrialResult::saying(why)));
         }
         if let Some(other) = again.other.as_ref().filter(|_| again.tries.failed == 0) {
@@ -145,7 +145,7 @@ impl Regression {
     /// What to say if no try has failed.
     fn holds(&self, now: Tries) -> (Today, String) {
         if !self.is_real() {
-            return (Today::Fixed, format!("its plan holds now in {}", self.executor));
+            return (Today::Fixed, format!("its plan now passes in {}", self.executor));
         }
         let runs = format!("0 of {} failed", counted(now.of, "run", "runs"));
         let before = match self.found {
@@ -209,7 +209,7 @@ impl Regression {
 
     pub(crate) fn trials<'a>(&self, subject: Subject<'a>, scratch: &'a Path) -> Result<Trials<'a>> {
         let executor = Executor::from_str(&self.executor, false)
-            .map_err(|_| usage(format!("{} names an unknown executor, {}", self.name(), self.executor)))?;
+            .map_err(|_| usage(format!("{} specifies an unknown executor, {}", self.name(), self.executor)))?;
         let trials = match executor {
             Executor::Processes => Trials::on_processes(subject, scratch),
             executor => Trials::new(subject, executor, scratch)?,
@@ -284,7 +284,8 @@ impl Retrial<'_> {
     fn judge(&mut self, verdict: &Verdict, run: Option<&Path>) {
         let (Self { regression, cause, times, .. }, all) = (&*self, violations(verdict));
         let Some(judged) = verdict.properties.iter().find(|judged| judged.property == cause.property) else {
-            self.result = Err(usage(format!("{} names an unknown property, {}", regression.name(), cause.property)));
+            self.result =
+                Err(usage(format!("{} specifies an unknown property, {}", regression.name(), cause.property)));
             return;
         };
         let first = |is_it: &dyn Fn(Violation<'_>, &Path) -> bool| {

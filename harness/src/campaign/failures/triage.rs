@@ -21,6 +21,7 @@ use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::ground::Ground;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::notes::{CLOCKLESS, ONLY_REAL, UNFINISHED, UNREPRODUCED, UNSHRUNK, UNTRIED};
 use crate::campaign::records::record::{FailureLine, Line, Today, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::settings::cells::Cell;
@@ -38,12 +39,6 @@ use crate::systems::Subject;
 
 /// The folder for the smallest plan's run, inside that of the failed run.
 const SHRUNK: &str = "shrunk";
-
-/// What is said of a failure of which nobody knows how often it occurs.
-pub(crate) const UNTRIED: &str = "there was no time to try it again; ";
-/// What is said of a failure that a search has not begun to shrink, and of one that it has.
-pub(crate) const UNSHRUNK: &str = "there was no time to shrink it";
-pub(crate) const UNFINISHED: &str = "there was no time to shrink it further";
 
 /// The result of examining a failure.
 pub struct Triaged {
@@ -175,7 +170,7 @@ pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
     let (runs, calm) =
         (counted(of, "replay", "replays"), if plan.faults.is_empty() { " without any fault" } else { "" });
     match failed {
-        0 => format!("did not return in {runs} on real processes; "),
+        0 => format!("{UNREPRODUCED}{runs} on real processes; "),
         _ => format!("fails in {failed} of {runs} on real processes{calm}; "),
     }
 }
@@ -260,8 +255,8 @@ fn small_while(
     let system = &cell.system;
     let at_hand: &[Executor] = match (cell.executor, &cell.foreign) {
         // Daemons know nothing of a virtual clock.
-        _ if system.real().is_some() => return Ok(Small::None(format!("{} has no virtual clock", system.name()))),
-        _ if cell.has_upgrade() => return Ok(Small::None("virtual time has no upgrades".to_owned())),
+        _ if system.real().is_some() => return Ok(Small::None(format!("{} only runs in real time", system.name()))),
+        _ if cell.has_upgrade() => return Ok(Small::None("upgrades only run in real time".to_owned())),
         (Executor::Sim, _) => &[Executor::Sim],
         (_, None) => &[Executor::Sim, Executor::Lockstep],
         (_, Some(_)) => &[Executor::Lockstep],
@@ -281,7 +276,7 @@ fn small_while(
                 Ok(trial) => trial.failure().as_ref() == Some(failure),
                 Err(error) if is_clockless(&error) => {
                     let program = cell.program.clone().unwrap_or_else(|| system.name());
-                    return Ok(Small::None(format!("{program} has no virtual clock")));
+                    return Ok(Small::None(format!("{program} {CLOCKLESS}")));
                 }
                 Err(_) => false,
             };
@@ -297,7 +292,7 @@ fn small_while(
             }
         }
     }
-    Ok(Small::None("it does not recur in virtual time".to_owned()))
+    Ok(Small::None(ONLY_REAL.to_owned()))
 }
 
 /// Runs the smallest plan in virtual time, with all files. If they show that it has another crash, the original plan takes its place.

@@ -402,7 +402,7 @@ impl<'a> Crew<'a> {
         }
         if board.failed_in_a_row >= FAILURES_MAX {
             return Err(anyhow!(
-                "{FAILURES_MAX} runs in a row failed to start, the last one because: {}; the finished runs are in {}",
+                "{FAILURES_MAX} runs in a row failed to start (last error: {}); the finished runs are in {}",
                 line.why,
                 self.ground.folder.path().display()
             ));
@@ -427,7 +427,7 @@ impl<'a> Crew<'a> {
                     let what = format!("{system} under {under}, {} nodes, {}", line.nodes, line.executor);
                     format!("{done}{of} done; run {}: {what}: {}, {}", line.k, line.mark.name(), line.why)
                 }
-                false => format!("{done}{of} runs done; {} broke a promise", board.violations),
+                false => format!("{done}{of} runs done; {} with a violation", board.violations),
             });
         }
     }

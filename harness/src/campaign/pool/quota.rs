@@ -166,16 +166,16 @@ pub(crate) fn in_words(dropped: &[DroppedLine]) -> Option<String> {
     let whole: BTreeSet<u64> = runs(true).collect();
     let data = runs(false).filter(|k| !whole.contains(k)).count();
     let parts =
-        [(data, "the nodes' data"), (whole.len(), "the whole folder")].into_iter().filter(|(count, _)| *count > 0);
+        [(data, "the nodes' data"), (whole.len(), "the whole directory")].into_iter().filter(|(count, _)| *count > 0);
     let parts: Vec<String> =
         parts.map(|(count, what)| format!("{what} of {}", counted(count, "run", "runs"))).collect();
     let freed = shown(dropped.iter().map(|line| line.bytes).fold(0, u64::saturating_add));
     let still = match last.kept_bytes > last.bound_bytes {
-        true => "; the first runs of its failures stay, and take more than that",
+        true => "; the first run of each failure is always kept, and those exceed the limit",
         false => "",
     };
     Some(format!(
-        "dropped for the limit of {} (`disk`): {}, {freed} in all{still}",
+        "deleted to meet the `disk` limit of {}: {}, {freed} in total{still}",
         shown(last.bound_bytes),
         parts.join(" and ")
     ))

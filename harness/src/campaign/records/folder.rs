@@ -116,8 +116,8 @@ impl Invocation {
             // A description has another name when it is seen from another folder.
             Err(_) if today.cells.len() == outline.cells.len() => Ok(today),
             Err(Combination { row, under, on }) => Err(usage(format!(
-                "campaign.toml: the campaign began with {row} under {under} ({on}), which can't run here; \
-                 a new campaign lists the reason"
+                "campaign.toml: the campaign started with {row} under {under} ({on}), which can't run here; \
+                 start a new campaign to see why"
             ))),
         }
     }
@@ -156,7 +156,7 @@ impl CampaignFolder {
             let path = path.join(name);
             read_text(&path, RECORD_MAX).map_err(|error| {
                 usage(format!(
-                    "{} is not a campaign's folder: failed to read {name}: {error}",
+                    "{} is not a campaign directory: failed to read {name}: {error}",
                     path.parent().unwrap_or(&path).display()
                 ))
             })
@@ -166,12 +166,12 @@ impl CampaignFolder {
         let runs = fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|run| run.path());
         let mut changed = ["runs", "runs.jsonl", SCRATCH].map(|name| path.join(name)).into_iter().chain(runs);
         if let Some(link) = changed.find(|path| path.is_symlink()) {
-            return Err(usage(format!("{} is a link to another place; temblor changes nothing there", link.display())));
+            return Err(usage(format!("{} is a symbolic link; temblor won't write through it", link.display())));
         }
         let place = path.join("invocation.json");
         let invocation = Invocation::parse(&invocation, &place, &text)?;
         if invocation.outline.cells.is_empty() {
-            return Err(usage(format!("{}: the campaign runs nothing", place.display())));
+            return Err(usage(format!("{}: the campaign has nothing to run", place.display())));
         }
         if !invocation.shard.is_sound() {
             return Err(usage(format!("{}: shard {} does not exist", place.display(), invocation.shard)));

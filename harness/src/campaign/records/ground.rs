@@ -33,6 +33,6 @@ impl Ground<'_> {
     /// It can't be made.
     pub fn scratch(&self) -> Result<tempfile::TempDir> {
         // It is inside the campaign's folder, so that the next session deletes the files of a killed one.
-        tempfile::tempdir_in(self.folder.make(SCRATCH)?).context("failed to make a folder for the nodes")
+        tempfile::tempdir_in(self.folder.make(SCRATCH)?).context("failed to create a directory for the nodes")
     }
 }

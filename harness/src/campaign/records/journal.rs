@@ -66,7 +66,7 @@ impl Journal {
             let _ = self.file.set_len(before);
         }
         written.with_context(|| {
-            let why = "the file keeps all runs that finished before; free some space and continue with --resume";
+            let why = "all earlier runs are saved; free some space and continue with --resume";
             format!("failed to append to {} ({why})", self.path.display())
         })
     }
@@ -92,7 +92,7 @@ fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Line>, u64)> {
             Ok(0) => return Ok((lines, whole)),
             Ok(count) if count as u64 == LINE_MAX => {
                 let place = format!("{}, line {}", path.display(), lines.len() + 1);
-                return Err(anyhow!("{place}: the line has more than {} MiB, too much for a campaign", LINE_MAX >> 20));
+                return Err(anyhow!("{place}: the line is longer than the limit of {} MiB", LINE_MAX >> 20));
             }
             Ok(_) if bytes.last() != Some(&b'\n') => return Ok((lines, whole)),
             Ok(count) => {

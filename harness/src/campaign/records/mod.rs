@@ -6,6 +6,7 @@ pub mod identity;
 pub mod journal;
 pub(crate) mod late_faults;
 pub(crate) mod migration;
+pub(crate) mod notes;
 pub mod outline;
 pub mod reached;
 pub mod record;

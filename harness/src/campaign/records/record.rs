@@ -9,6 +9,7 @@ use temblor_workloads::plan::Plan;
 
 use super::identity::{Identity, Symptom, Trouble, split_error};
 use super::late_faults::came_too_late;
+use super::notes;
 use super::reached::{Reached, RunItem};
 use crate::campaign::records::status::{RunMark, of_run};
 use crate::campaign::settings::cells::Cell;
@@ -208,7 +209,7 @@ pub struct TriageLine {
     #[serde(default)]
     pub percent: u32,
     /// Why no smaller plan was tried, and what is known instead.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "notes::read")]
     pub unshrunk: String,
     /// Whether the last campaign broke the same promise along with another failure.
     #[serde(default)]
@@ -224,12 +225,12 @@ impl RunLine {
     pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
         let (mark, why) = match cell.planted {
             Some(entry) if violates(verdict, entry.property) => {
-                (RunMark::Found, format!("{} broke {}", entry.name, entry.property))
+                (RunMark::Found, format!("{} violated {}", entry.name, entry.property))
             }
-            Some(entry) => (RunMark::Missed, format!("{} did not break {}", entry.name, entry.property)),
+            Some(entry) => (RunMark::Missed, format!("{} did not violate {}", entry.name, entry.property)),
             None => match of_run(&cell.classes(), verdict) {
                 (RunMark::Held, why) => match came_too_late(history) {
-                    true => (RunMark::Idle, "clients asked for nothing after the first fault".to_owned()),
+                    true => (RunMark::Idle, notes::TOO_LATE.to_owned()),
                     false => (RunMark::Held, why),
                 },
                 marked => marked,
@@ -327,6 +328,11 @@ impl RunLine {
     pub(crate) fn is_expected(&self) -> bool {
         let has_expected = self.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
         self.mark == RunMark::Violation && self.failure.is_none() && has_expected
+    }
+
+    /// Whether a search only ran it to record steps or calls, and it held.
+    pub(crate) fn is_recording(&self) -> bool {
+        self.mark == RunMark::Idle && self.why == notes::RECORDING
     }
 
     /// The cause of its failure, if it is the example of an exploration.

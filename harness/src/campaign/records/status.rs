@@ -68,14 +68,14 @@ pub fn of_run(classes: &[&str], verdict: &Verdict) -> (RunMark, String) {
     match (&verdict.outcome, idle) {
         (Outcome::Violation, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
         (Outcome::Nothing(reason), _) if verdict.never_started() => (RunMark::Undecided, reason.clone()),
-        (_, Some(class)) => (RunMark::Idle, format!("{class} took no effect")),
+        (_, Some(class)) => (RunMark::Idle, format!("{class} had no effect")),
         (Outcome::Nothing(reason), _) => (RunMark::Idle, reason.clone()),
         (Outcome::Inconclusive(reasons), _) if verdict.is_hardly_tested() => (RunMark::Idle, reasons.join("; ")),
         (Outcome::Inconclusive(reasons), _) => (RunMark::Undecided, reasons.join("; ")),
         (Outcome::Clean, _) if chances == 0 => {
-            (RunMark::Idle, "nothing happened that could break a promise".to_owned())
+            (RunMark::Idle, "nothing happened that could violate a property".to_owned())
         }
-        (Outcome::Clean, _) => (RunMark::Held, counted(chances, "chance to fail", "chances to fail")),
+        (Outcome::Clean, _) => (RunMark::Held, counted(chances, "check", "checks")),
     }
 }
 

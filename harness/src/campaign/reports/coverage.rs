@@ -54,7 +54,8 @@ pub(super) fn of_cells(cells: &[CellSummary]) -> Vec<String> {
         format!("{} under {}: {}", cell.system, cell.under, reached.in_words())
     };
     let rest = Reached::sum(others.iter().map(|(cell, _)| &cell.reached));
-    let rest = rest.map(|sum| format!("{} cells together (index.html has each): {}", others.len(), sum.in_words()));
+    let rest =
+        rest.map(|sum| format!("{} combinations in total (see index.html for each): {}", others.len(), sum.in_words()));
     shown.iter().map(line).chain(rest).collect()
 }
 

@@ -60,14 +60,31 @@ pub(super) fn untried(explored: &Explored) -> Vec<&'static str> {
         .collect()
 }
 
+/// The calls on each file pattern. A random name that looks like a word is merged into the pattern of its siblings.
+fn patterns(explored: &Explored) -> BTreeMap<String, BTreeSet<&str>> {
+    let names = folded(&Vec::from_iter(explored.files.keys().map(String::as_str)));
+    let mut files = BTreeMap::<String, BTreeSet<&str>>::new();
+    for (name, calls) in names.iter().zip(explored.files.values()) {
+        let pattern = names.iter().find(|pattern| is_instance(name, pattern)).unwrap_or(name);
+        files.entry(pattern.clone()).or_default().extend(calls.iter().map(String::as_str));
+    }
+    files
+}
+
+/// Whether a name is this pattern with a hash or a temporary name in place of one `*`.
+fn is_instance(name: &str, pattern: &str) -> bool {
+    pattern.match_indices('*').any(|(at, _)| {
+        let (before, after) = (&pattern[..at], &pattern[at + 1..]);
+        let Some(word) = name.strip_prefix(before).and_then(|rest| rest.strip_suffix(after)) else { return false };
+        let has_prefix = before.rsplit('/').next().is_some_and(|start| start.contains(char::is_alphabetic));
+        let is_hash = word.len() >= 2 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+        is_hash || has_prefix && word.len() >= 6 && word.bytes().all(|byte| byte.is_ascii_alphanumeric())
+    })
+}
+
 /// How far the recordings got, and what an OK does not cover.
 fn coverage(explored: &Explored) -> Vec<String> {
-    let mut files = BTreeMap::<String, BTreeSet<&str>>::new();
-    for (file, calls) in
-        folded(&Vec::from_iter(explored.files.keys().map(String::as_str))).into_iter().zip(explored.files.values())
-    {
-        files.entry(file).or_default().extend(calls.iter().map(String::as_str));
-    }
+    let files = patterns(explored);
     let named = files
         .iter()
         .take(FILES)
@@ -82,16 +99,16 @@ fn coverage(explored: &Explored) -> Vec<String> {
     let (left_out, missed): (Vec<_>, Vec<_>) =
         untried(explored).into_iter().partition(|name| explored.left_out.contains(*name));
     let lines = [
-        (true, format!("the most in one recording: {requests}{} on the disk", shown(explored.most_bytes))),
-        (true, format!("kinds of file: {}", named.join("; "))),
+        (true, format!("maximum per recording: {requests}{} on disk", shown(explored.most_bytes))),
+        (true, format!("files touched: {}", named.join("; "))),
         (
             !left_out.is_empty(),
             format!(
-                "not tried: {}; name them in --nemesis, or in `survives` to try them by default",
+                "not tried: {}; add them to --nemesis, or to `survives` to try them by default",
                 left_out.join(", ")
             ),
         ),
-        (!missed.is_empty(), format!("not tried: {}; no call that they could hit had its turn", missed.join(", "))),
+        (!missed.is_empty(), format!("not tried: {}; no call that they apply to was tested", missed.join(", "))),
         (
             explored.kinds_tried < explored.kinds,
             format!(
@@ -104,7 +121,7 @@ fn coverage(explored: &Explored) -> Vec<String> {
         (
             explored.thinned > 0,
             format!(
-                "not tried: some of the most common points of {}",
+                "not tried: some of the most common crash points in {}",
                 counted(explored.thinned, "long recording", "long recordings")
             ),
         ),
@@ -117,29 +134,54 @@ fn lines(explored: &Explored) -> Vec<String> {
     let faults = explored.faults.iter().map(|(name, count)| format!("{name} {count}"));
     let mut lines = vec![
         format!(
-            "{}: {with_loss} without some unsynced bytes, {in_first_start} in the first start, {deeper} after an earlier crash or error",
+            "{}: {with_loss} with unsynced data lost, {in_first_start} during the first start, {deeper} after \
+             an earlier crash or error",
             counted(states, "distinct state", "distinct states")
         ),
         format!(
-            "{} of {} in {}, of which {exhausted} gave no more new states",
+            "{} of {} in {} ({exhausted} exhausted)",
             counted(explored.points, "crash point", "crash points"),
             counted(explored.kinds, "kind", "kinds"),
             counted(explored.recordings, "recording", "recordings"),
         ),
     ];
-    let is_idle = explored.points == 0 && explored.undecided == 0 && explored.failures.is_empty();
+    let is_idle =
+        explored.recordings > 0 && explored.points == 0 && explored.undecided == 0 && explored.failures.is_empty();
     lines.extend(
         is_idle.then(|| "nothing was written to {data}, which is $TEMBLOR_DATA_DIR; is the data elsewhere?".to_owned()),
     );
     lines.extend((!explored.faults.is_empty()).then(|| format!("faults: {}", Vec::from_iter(faults).join(", "))));
     lines.extend(coverage(explored));
     let rest = [
-        (explored.stopped, "the store stayed away after an error, as it may without `recovers-from`"),
-        (explored.unconfirmed, "a kill failed only without the pages of mapped files; real kills at such a call held"),
-        (explored.undecided, "a state could not be judged"),
+        (explored.stopped, "the store stayed down after an error, which is allowed without `recovers-from`"),
+        (
+            explored.unconfirmed,
+            "a simulated kill failed only because it drops memory-mapped pages; real kills there passed",
+        ),
+        (explored.undecided, "a state could not be checked"),
     ];
     let times = |count: &u64| counted(count, "time", "times");
     lines.extend(rest.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{}: {what}", times(count))));
     lines.extend(explored.failures.iter().map(|(cause, count)| format!("{}: {cause}", times(count))));
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Explored, lines, patterns};
+
+    #[test]
+    fn random_names_are_listed_as_their_pattern() {
+        let names = "*.log main.log o/* o/CURRENT o/*/tmp_obj_* o/*/tmp_obj_QISUMA o/db/tmp_obj_*".split(' ');
+        let files = names.map(|name| (name.to_owned(), ["write".to_owned()].into())).collect();
+        let explored = Explored { files, ..Explored::default() };
+        let listed = Vec::from_iter(patterns(&explored).into_keys());
+        assert_eq!(listed, ["*.log", "main.log", "o/*", "o/*/tmp_obj_*", "o/CURRENT"]);
+    }
+
+    #[test]
+    fn the_data_directory_is_only_doubted_after_a_recording() {
+        let doubts = |recordings| lines(&Explored { recordings, ..Explored::default() }).concat().contains("{data}");
+        assert_eq!([0, 1].map(doubts), [false, true]);
+    }
 }

@@ -33,7 +33,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         tests += 1;
         failed += 1;
         let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
-        let data = super::report::data_directory(failure, folder).map(|data| format!("its data directory: {data}"));
+        let data = super::report::data_directory(failure, folder).map(|data| format!("data directory: {data}"));
         let command = Vec::from_iter(super::report::commands(failure, folder).into_iter().chain(data)).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
         // The name of its regression stays the same from night to night.
@@ -94,7 +94,7 @@ fn outcome_of(cell: &CellSummary) -> (Option<&'static str>, String) {
     };
     let text = match cell.mark {
         RunMark::Violation => cell.result(),
-        mark if cell.runs.is_empty() => format!("{}: no run", mark.name()),
+        _ if cell.runs.is_empty() => cell.result(),
         mark => {
             let runs: Vec<String> = cell.runs.iter().map(|(mark, count)| format!("{count} {mark}")).collect();
             let why = if cell.why.is_empty() { String::new() } else { format!("; {}", cell.why) };

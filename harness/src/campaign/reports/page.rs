@@ -51,7 +51,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         main {
             (failures(summary, folder))
             (earlier_failures(summary))
-            section { h2 { "Runs by fault" } (matrix(&summary.matrix)) (asides(summary)) }
+            section { h2 { "Runs by fault" } (matrix(summary)) (asides(summary)) }
             @for (title, lines) in explored::in_words(summary) {
                 section { h2 { (safe_text(&capitalised(&title))) } ul { @for line in &lines { li { (safe_text(line)) } } } }
             }
@@ -100,8 +100,8 @@ fn earlier_failures(summary: &Summary) -> Markup {
 }
 
 /// The matrix as a table.
-fn matrix(cells: &[CellSummary]) -> Markup {
-    let matrix = Matrix::new(cells);
+fn matrix(summary: &Summary) -> Markup {
+    let matrix = Matrix::new(&summary.matrix);
     let Matrix { rows, heads, is_turned, .. } = &matrix;
     html! {
         div class="scroll" tabindex="0" role="region" aria-label="Matrix" {
@@ -112,18 +112,19 @@ fn matrix(cells: &[CellSummary]) -> Markup {
                         tr {
                             th scope="row" { (safe_text(row)) }
                             @for head in heads {
-                                @match matrix.at(row, head) { Some(cell) => (self::cell(cell)), None => td {} }
+                                @match matrix.at(row, head) { Some(cell) => (self::cell(summary, cell)), None => td {} }
                             }
                         }
                     }
                 }
             }
         }
-        p class="faint" { "Each cell counts the runs of one system under one set of faults. Only “ok” means that the promises were tested and held." }
+        p class="faint" { "Each cell counts the runs of one system under one set of faults. Only “ok” and “held” mean that \
+             the properties were tested and no unexpected violation was found." }
     }
 }
 
-fn cell(cell: &CellSummary) -> Markup {
+fn cell(summary: &Summary, cell: &CellSummary) -> Markup {
     let class = match cell.mark {
         RunMark::Held | RunMark::Found => "",
         RunMark::Violation | RunMark::Failed => "wrong",
@@ -139,7 +140,7 @@ fn cell(cell: &CellSummary) -> Markup {
         if bites.is_empty() { "none".to_owned() } else { bites.join(", ") }
     );
     html! {
-        td class=(class) title=(title) { (cell.result()) }
+        td class=(class) title=(title) { (summary.result_of(cell)) }
     }
 }
 
@@ -184,7 +185,7 @@ fn asides(summary: &Summary) -> Markup {
             }
         }
         @if !summary.left_out.is_empty() {
-            details { summary { (summary.left_out.len()) " combinations were skipped: outside a model" } ul { @for left in &summary.left_out { li { (safe_text(left)) } } } }
+            details { summary { (summary.left_out.len()) " combinations were skipped: outside the fault model" } ul { @for left in &summary.left_out { li { (safe_text(left)) } } } }
         }
     }
 }

@@ -8,9 +8,8 @@ use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use crate::campaign::failures::earlier;
-use crate::campaign::failures::triage::UNTRIED;
 use crate::campaign::pool::quota;
-use crate::campaign::records::reached;
+use crate::campaign::records::{notes, reached};
 use crate::campaign::search::report::Exploration;
 use crate::host::files::read_within;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, wrap};
@@ -30,10 +29,11 @@ const ITEMS: usize = 2;
 
 /// The matrix and the result of the campaign. `folder` is the folder of the runs, for the commands.
 pub fn text(summary: &Summary, folder: &Path) -> String {
-    let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(&summary.matrix) };
+    let mut text = if explored::of_all(summary).is_some() { String::new() } else { matrix(summary) };
     if !summary.left_out.is_empty() {
         let those = counted(summary.left_out.len(), "combination", "combinations");
-        let _ = writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside a model (see campaign.json)"), 0));
+        let _ =
+            writeln!(text, "\n{}", wrap(&format!("{those} skipped: outside the fault model (see campaign.json)"), 0));
     }
     text.push_str(&coverage(summary));
     text.extend(Exploration::of(folder).map(|exploration| exploration.text()));
@@ -46,13 +46,13 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         text.push_str(&in_brief(failure));
         text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
         text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
-        for command in commands(failure, folder)
-            .iter()
-            .filter(|command| failure.unshrunk.starts_with(UNTRIED) || !command.starts_with("temblor replay "))
+        let needs_replay = [notes::UNTRIED, notes::UNREPRODUCED].iter().any(|note| failure.unshrunk.starts_with(note));
+        for command in
+            commands(failure, folder).iter().filter(|command| needs_replay || !command.starts_with("temblor replay "))
         {
             let _ = writeln!(text, "  {command}");
         }
-        text.extend(data_directory(failure, folder).map(|data| format!("  its data directory: {data}\n")));
+        text.extend(data_directory(failure, folder).map(|data| format!("  data directory: {data}\n")));
     }
     let earlier = earlier::lines(&summary.regressions, &summary.failures);
     if !earlier.is_empty() {
@@ -97,7 +97,9 @@ pub fn closing(summary: &Summary) -> String {
     let word = match summary.outcome.as_str() {
         "clean" => "OK",
         "violation" => "VIOLATION",
-        "nothing" => "NOTHING RAN",
+        "nothing" if summary.finished == 0 => "NOTHING RAN",
+        "nothing" if summary.matrix.iter().any(CellSummary::is_green) => "NOTHING TO JUDGE in part of the campaign",
+        "nothing" => "NOTHING TO JUDGE",
         "failed" => "FAILED",
         _ => "INCONCLUSIVE",
     };
@@ -109,7 +111,7 @@ pub fn closing(summary: &Summary) -> String {
     let reasons = summary.reasons.join("; ");
     let earlier = match earlier.as_slice() {
         [] => String::new(),
-        earlier => format!("; of earlier failures: {}", earlier.join(", ")),
+        earlier => format!("; earlier failures: {}", earlier.join(", ")),
     };
     let of = summary.asked.map_or(String::new(), |asked| format!(" of {asked}"));
     let runs = if summary.finished == 1 { "run" } else { "runs" };
@@ -162,13 +164,13 @@ pub fn details(failure: &FailureSummary) -> String {
     let shape = failure.shape.replacen(": ", ", needs ", 1);
     let changed = match (&failure.back, failure.is_changed) {
         _ if failure.was_hidden => {
-            "; this promise also broke in the last campaign, but behind another failure".to_owned()
+            "; the last campaign also violated this property, but another failure hid it".to_owned()
         }
         (None, false) => String::new(),
         (None, true) => "; the program has changed since this failure was found".to_owned(),
         (Some(_), is_changed) => {
             let changed = if is_changed { " and the program has changed since" } else { "" };
-            format!("; the plan of the earlier failure, {was}, held today{changed}, so this may be another bug")
+            format!("; the plan of the earlier failure, {was}, passed this time{changed}, so this may be another bug")
         }
     };
     if failure.count == 0 {
@@ -199,17 +201,27 @@ pub fn kept_as(failure: &FailureSummary) -> Option<String> {
 pub fn commands(failure: &FailureSummary, folder: &Path) -> Vec<String> {
     let Some(below) = &failure.folder else { return Vec::new() };
     let path = quoted(&folder.join(below).display().to_string());
-    let shrinks = (failure.reproduced.is_none() || !failure.unshrunk.is_empty()).then_some("shrink");
-    ["explain", "replay"].into_iter().chain(shrinks).map(|verb| format!("temblor {verb} {path}")).collect()
+    let shrink = shrink_flags(failure).map(|flags| format!("temblor shrink {path}{flags}"));
+    ["explain", "replay"].into_iter().map(|verb| format!("temblor {verb} {path}")).chain(shrink).collect()
+}
+
+/// The flags that `temblor shrink` needs for a failure; `None` if it is fully shrunk, or too rare to shrink.
+fn shrink_flags(failure: &FailureSummary) -> Option<&'static str> {
+    let has = |note: &str| failure.unshrunk.contains(note);
+    let has_started = failure.reproduced.is_some() || has(notes::SHRUNK_TO) || has(notes::SMALLEST);
+    if has_started && !has(notes::UNFINISHED) || has(notes::UNREPRODUCED) {
+        return None;
+    }
+    Some(if has(notes::CLOCKLESS) || has(notes::ONLY_REAL) { " --executor processes" } else { "" })
 }
 
 /// The matrix as text.
-fn matrix(cells: &[CellSummary]) -> String {
-    let matrix = Matrix::new(cells);
+fn matrix(summary: &Summary) -> String {
+    let (matrix, result) = (Matrix::new(&summary.matrix), |cell: &CellSummary| summary.result_of(cell));
     let Matrix { rows, heads, .. } = &matrix;
     let names = names(rows);
     let name_width = names.iter().map(|name| columns(name)).max().unwrap_or(0).min(NAME_MAX);
-    let wide = cells.iter().map(|cell| cell.result().len()).max().unwrap_or(4);
+    let wide = summary.matrix.iter().map(|cell| result(cell).len()).max().unwrap_or(4);
     let mut text = String::new();
     // If the columns do not fit side by side, they are split into blocks.
     let mut rest = heads.as_slice();
@@ -234,7 +246,7 @@ fn matrix(cells: &[CellSummary]) -> String {
         for (row, name) in rows.iter().zip(&names) {
             let of = |head: &&str| matrix.at(row, head);
             if block.iter().any(|head| of(head).is_some()) {
-                let cells = block.iter().map(|head| pad(&of(head).map_or(String::new(), CellSummary::result), head));
+                let cells = block.iter().map(|head| pad(&of(head).map_or(String::new(), result), head));
                 text.push_str(&line(name, cells.collect()));
             }
         }
@@ -262,7 +274,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
         let none = match summary.finished {
             0 => "Nothing ran.",
             _ if summary.runs.contains_key("expected") => "Only expected failures occurred.",
-            _ => "No promise was broken.",
+            _ => "No violation was found.",
         };
         let _ = writeln!(text, "{none} {}\n", plain(&closing(summary)));
         text.push_str(&earlier(summary));
@@ -272,8 +284,9 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
     text.push_str(&earlier(summary));
     let _ = writeln!(
         text,
-        "Run the commands where the campaign was started. In a copy of these files, replace {} by its path.\n\
-         After a fix, `temblor regressions verify --close` runs the plans again, and closes what is fixed.\n",
+        "Run these commands from where the campaign was started. If you moved the results, replace {} with \
+         their new path.\nAfter a fix, `temblor regressions verify --close` reruns the plans and closes the \
+         failures that are fixed.\n",
         code(&folder.to_string_lossy())
     );
     for (at, failure) in summary.failures.iter().enumerate() {

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::report::{closing, commands, details, earlier, news, plain};
-use super::summary::{CellSummary, Summary};
+use super::summary::Summary;
 use crate::host::text::harmless;
 
 /// GitHub shows at most ten annotations of a kind in a step.
@@ -39,7 +39,7 @@ pub fn annotations(summary: &Summary, folder: &Path) -> String {
     let more = summary.failures.len().saturating_sub(ANNOTATIONS_MAX - 1);
     let shown = if more > 0 { ANNOTATIONS_MAX - 1 } else { summary.failures.len() };
     for failure in &summary.failures[..shown] {
-        let title = format!("{} broke {} ({})", failure.system, failure.property, news(failure));
+        let title = format!("{} violated {} ({})", failure.system, failure.property, news(failure));
         let show = commands(failure, folder).first().map_or(String::new(), |command| format!("\n{command}"));
         let message = format!("{}\n{}{show}", failure.sentence, details(failure));
         let _ = writeln!(text, "::error title={}::{}", property(&title), data(&message));
@@ -105,7 +105,7 @@ fn table(summary: &Summary) -> String {
         let _ = write!(text, "| {} |", plain(row));
         for head in &heads {
             let cell = summary.matrix.iter().find(|cell| cell.system == row && cell.under == *head);
-            let shown = cell.map_or(String::new(), CellSummary::result);
+            let shown = cell.map_or(String::new(), |cell| summary.result_of(cell));
             let _ = write!(text, " {shown} |");
         }
         text.push('\n');

@@ -12,6 +12,7 @@ use crate::campaign::failures::causes::with_items;
 use crate::campaign::failures::earlier::others;
 pub use crate::campaign::failures::failure_summary::FailureSummary;
 use crate::campaign::pool::quota::DroppedLine;
+use crate::campaign::records::notes::{RECORDING, TOO_LATE};
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
@@ -30,6 +31,8 @@ pub const FORMAT: u32 = 1;
 const NAMED: usize = 3;
 /// The result of a run whose violations are all expected.
 const EXPECTED: &str = "expected";
+/// The result of a run in which a search only recorded steps or calls.
+const RECORDED: &str = "recording only";
 
 /// Everything in the reports of a campaign.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -125,14 +128,25 @@ pub struct Here {
 impl CellSummary {
     /// What its runs came to, for a table: `1 of 4 failed`, `ok 4/4`, or just `ok` for a single run.
     pub fn result(&self) -> String {
-        let of = |mark: RunMark| self.runs.get(mark.name()).copied().unwrap_or(0);
-        let all: u64 = self.runs.values().sum();
+        self.result_as(self.mark.sign())
+    }
+
+    /// The same with this word for its mark. The fraction counts the runs that the word applies to, and leaves out recordings.
+    fn result_as(&self, word: &str) -> String {
+        let of = |result: &str| self.runs.get(result).copied().unwrap_or(0);
+        let all = self.runs.values().sum::<u64>() - of(RECORDED);
+        let green = of(RunMark::Held.name()) + of(RunMark::Found.name()) + of(EXPECTED);
         match self.mark {
+            _ if all == 0 && of(RECORDED) > 0 => RECORDED.to_owned(),
             _ if all == 0 => "no run".to_owned(),
-            RunMark::Violation => format!("{} of {all} failed", of(RunMark::Violation)),
-            mark if all == 1 => mark.sign().to_owned(),
-            mark => format!("{} {}/{all}", mark.sign(), of(RunMark::Held) + of(RunMark::Found)),
+            RunMark::Violation => format!("{} of {} failed", of(self.mark.name()), all + of(RECORDED)),
+            _ if all == 1 => word.to_owned(),
+            mark => format!("{word} {}/{all}", if self.is_green() { green } else { of(mark.name()) }),
         }
+    }
+
+    pub(crate) fn is_green(&self) -> bool {
+        matches!(self.mark, RunMark::Held | RunMark::Found)
     }
 }
 
@@ -203,7 +217,7 @@ impl Summary {
                 match (self.finished, super::explored::of_all(self)) {
                     (0, _) => "only plans of earlier failures ran".to_owned(),
                     (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
-                    _ => format!("{} of {runs} broke a promise", of(RunMark::Violation)),
+                    _ => format!("{} of {runs} had a violation", of(RunMark::Violation)),
                 },
             );
         }
@@ -217,15 +231,15 @@ impl Summary {
             say(Exit::Inconclusive, format!("{those} not tried again"));
         }
         if of(RunMark::Failed) > 0 {
-            say(Exit::Failed, several(of(RunMark::Failed), "could not be made"));
+            say(Exit::Failed, several(of(RunMark::Failed), "could not be executed"));
         }
         let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());
         if let Some(signal) = interrupted {
             say(Exit::Inconclusive, format!("interrupted by {signal}"));
         } else if self.finished == 0 {
-            say(Exit::Nothing, "nothing ran".to_owned());
-        } else if of(RunMark::Idle) == self.finished {
-            say(Exit::Nothing, "no run tested anything".to_owned());
+            say(Exit::Nothing, "no run finished".to_owned());
+        } else if of(RunMark::Idle) + self.runs.get(RECORDED).unwrap_or(&0) == self.finished {
+            say(Exit::Nothing, "no run tested enough for a verdict".to_owned());
         }
         for canary in self.canaries.iter().filter(|canary| !canary.found) {
             let text = format!("temblor missed the planted bug {} in {}", canary.bug, canary.executor);
@@ -238,16 +252,9 @@ impl Summary {
             say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
         }
         if of(RunMark::Undecided) > 0 {
-            say(Exit::Inconclusive, several(of(RunMark::Undecided), "could not be judged"));
+            say(Exit::Inconclusive, several(of(RunMark::Undecided), "could not be checked"));
         }
-        let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
-        let idle = idle.map(|cell| format!("{} under {} ({})", cell.system, cell.under, cell.why));
-        if let Some(named) = named(&idle.collect::<Vec<_>>()) {
-            say(
-                Exit::Inconclusive,
-                format!("hardly tested: {named}; longer runs, or fewer at once (--jobs), test more"),
-            );
-        }
+        self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
         if let Some(named) = named(&self.without_run) {
             say(Exit::Inconclusive, format!("{named} never ran"));
@@ -257,6 +264,29 @@ impl Summary {
         }
         self.reasons = reasons;
         exit
+    }
+
+    /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice that applies.
+    fn untested(&self, is_interrupted: bool) -> Vec<String> {
+        let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
+        let (recorded, idle): (Vec<_>, Vec<_>) = idle.partition(|cell| cell.why == RECORDING);
+        let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
+        let recorded = named(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
+            .map(|named| format!("the search of {named} stopped before it had tested a fault{more_time}"));
+        let idle = idle.iter().map(|cell| {
+            let advice = if cell.why == TOO_LATE { "; try a longer time limit" } else { "" };
+            format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
+        });
+        recorded
+            .into_iter()
+            .chain(named(&Vec::from_iter(idle)).map(|named| format!("hardly tested: {named}")))
+            .collect()
+    }
+
+    /// The result of a cell, for a table. Nothing is `ok` in a campaign that has no verdict.
+    pub(crate) fn result_of(&self, cell: &CellSummary) -> String {
+        let has_verdict = matches!(Exit::of_code(self.exit), Exit::Clean | Exit::Violation);
+        cell.result_as(if has_verdict { cell.mark.sign() } else { cell.mark.name() })
     }
 
     /// A reason for each named fault that had no effect in a whole search.
@@ -302,7 +332,12 @@ pub fn word(exit: Exit) -> &'static str {
 fn counts(runs: &[&RunLine]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for run in runs {
-        *counts.entry(if run.is_expected() { EXPECTED } else { run.mark.name() }.to_owned()).or_insert(0) += 1;
+        let result = match run.mark {
+            _ if run.is_expected() => EXPECTED,
+            _ if run.is_recording() => RECORDED,
+            mark => mark.name(),
+        };
+        *counts.entry(result.to_owned()).or_insert(0) += 1;
     }
     counts
 }
@@ -401,7 +436,8 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         };
         let (bites, exercised) = (sum(|run| &run.bites), sum(|run| &run.exercised));
         let proves = matches!(mark, RunMark::Held | RunMark::Found | RunMark::Violation);
-        let why = here.iter().find(|run| run.mark == mark && !proves).map_or(String::new(), |run| run.why.clone());
+        let example = here.iter().filter(|run| run.mark == mark && !proves).min_by_key(|run| run.is_recording());
+        let why = example.map_or(String::new(), |run| run.why.clone());
         let (system, under) = (place.0.to_owned(), place.1.to_owned());
         let reached = Reached::sum(here.iter().map(|run| &run.reached));
         matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised, reached });

@@ -112,7 +112,8 @@ pub(super) fn path_for(folder: &Path, name: &str) -> Result<PathBuf> {
 
 /// What earlier searches have left in this file.
 pub(crate) fn read(path: &Path) -> Result<Learned> {
-    let wrong = |why: String| usage(format!("{}: {why}; without this file, the search begins anew", path.display()));
+    let wrong =
+        |why: String| usage(format!("{}: {why}; delete this file to start the search from scratch", path.display()));
     let text = match read_text(path, FILE_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Learned::default()),
         read => read.map_err(|error| wrong(error.to_string()))?,
@@ -128,7 +129,7 @@ pub(crate) fn read(path: &Path) -> Result<Learned> {
         return Err(wrong(format!("the recording {name:?} has more than {STEPS_MAX} steps")));
     }
     match learned.systems.iter().find(|(_, memory)| !memory.is_plausible()) {
-        Some((name, _)) => Err(wrong(format!("a time or a count of {name:?} is impossible"))),
+        Some((name, _)) => Err(wrong(format!("{name:?} has an impossible time or count"))),
         None => Ok(learned),
     }
 }

@@ -143,10 +143,10 @@ impl Searcher {
     pub(super) fn give_up(&self, turn: &Turn<'_>, chosen: &Chosen, awaited: Option<&str>) {
         let mut state = self.state();
         state.end(turn, chosen, None);
-        let what = chosen.item().map_or(format!("the plan of seed {}", chosen.choice.plan.seed), |item| {
-            format!("{}, {}", item.situation, item.text)
-        });
-        state.cut.extend(awaited.map(|awaited| format!("{}: {what}; it waited for {awaited}", turn.cell.what())));
+        let what = chosen
+            .item()
+            .map_or(format!("seed {}", chosen.choice.plan.seed), |item| format!("{}, {}", item.situation, item.text));
+        state.cut.extend(awaited.map(|awaited| format!("{}: {what}, while waiting for {awaited}", turn.cell.what())));
     }
 
     /// Whether the system has started in some run.

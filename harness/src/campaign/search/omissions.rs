@@ -26,18 +26,18 @@ fn remedy(fault: &FaultEntry, setting: &Setting, cell: &Cell) -> Option<&'static
         (_, "bites" | "downgrade") => return None,
         ("version", _) if cell.has_upgrade() => return None,
         ("version", _) => "use --upgrade-to",
-        ("membership", _) if !has_membership => "describe [membership], and use --nemesis all,membership",
+        ("membership", _) if !has_membership => "add [membership] to the description and use --nemesis all,membership",
         ("membership", _) if cell.faults.iter().any(|name| name == "membership") => "use more --nodes",
         ("membership", _) => "use --nemesis all,membership",
-        (_, "action") => "describe an [[action]]",
+        (_, "action") => "add an [[action]] to the description",
         _ if fault.is_of_links() && setting.nodes.len() == 1 => return None,
-        _ if fault.is_added() => "name it in --nemesis",
+        _ if fault.is_added() => "add it to --nemesis",
         _ if fault.is_of_links() => "set `model.links`",
         _ if fault.is_of_machines() && !setting.claims(fault.name) => {
-            "add to `survives` those that the system should withstand"
+            "list the ones that the system should tolerate in `survives`"
         }
         _ if fault.is_of_machines() && (fault.within)(setting) => {
-            "impossible on this host, or beside changes of the members; see `temblor doctor`"
+            "not available on this host, or not with membership changes; see `temblor doctor`"
         }
         _ if setting.crashes != Crashes::Recover => "set `model.crashes` to \"recover\"",
         _ => "raise `model.faulty`",

@@ -189,13 +189,11 @@ impl Exploration {
             lines.push(format!("all items: {}; {ITEMS} lists them", self.worklist.total.in_words()));
         }
         lines.extend(self.worklist.mentions("HTTP/2 turn").then(|| {
-            "HTTP/2 has no statuses yet, so its calls were tried as turns of the whole connection".to_owned()
+            "HTTP/2 is not decoded, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
         }));
-        lines.extend(
-            self.worklist
-                .mentions("TLS turn")
-                .then(|| "calls within TLS were tried as turns, without statuses".to_owned()),
-        );
+        lines.extend(self.worklist.mentions("TLS turn").then(|| {
+            "TLS is not decrypted, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
+        }));
         let lists = [
             ("workloads that were not tried", self.workloads_not_run.clone()),
             ("faults that never had an effect", self.without_effect.iter().cloned().collect()),
@@ -207,7 +205,7 @@ impl Exploration {
                 .map(|(what, names)| format!("{what}: {}", names.join(", "))),
         );
         lines.extend(self.left_out.iter().map(|text| format!("`all` left out {text}")));
-        lines.extend(self.cut.iter().take(NAMED).map(|text| format!("cut short when the time was up: {text}")));
+        lines.extend(self.cut.iter().take(NAMED).map(|text| format!("cut short when the search ended: {text}")));
         lines.extend(
             self.cut.len().checked_sub(NAMED + 1).map(|more| format!("{} more were cut short; see {FILE}", more + 1)),
         );
@@ -240,15 +238,18 @@ impl Exploration {
         let until = |part: u64| (self.took_ms / PARTS).saturating_add(1).saturating_mul(part);
         let each = (1..=PARTS).map(|part| (self.new_until(until(part)) - self.new_until(until(part - 1))).to_string());
         lines.extend(
-            (new > 0).then(|| format!("new ones in each fifth of the time: {}", Vec::from_iter(each).join(", "))),
+            (new > 0)
+                .then(|| format!("new behaviours in each fifth of the search: {}", Vec::from_iter(each).join(", "))),
         );
         let pairs = counted(self.pairs, "pair", "pairs");
-        lines.extend((self.pairs > 0).then(|| {
-            format!("scenes have had {pairs} of the grammar; faults were aimed at {} of the behaviours", self.aimed_at)
-        }));
+        lines.extend(
+            (self.pairs > 0).then(|| {
+                format!("{pairs} of scene options tried; faults targeted {} of the behaviours", self.aimed_at)
+            }),
+        );
         let never = [
             ("seen in earlier searches only", &self.not_seen_again),
-            ("kinds of file that no aimed fault has hit", &self.files_not_hit),
+            ("files that no targeted fault has hit", &self.files_not_hit),
         ];
         for (what, names) in never.into_iter().filter(|(_, names)| !names.is_empty()) {
             let named = Vec::from_iter(names.iter().take(NAMED).map(|name| clipped(&harmless(name), NAME_MAX)));

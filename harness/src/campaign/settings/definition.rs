@@ -142,7 +142,7 @@ impl Definition {
             }
             if cells.len() == before {
                 let why = left_out.last().map_or(String::new(), |last| format!(": {last}"));
-                return Err(Mistake::at(scenario, format!("no run of this scenario is possible{why}")));
+                return Err(Mistake::at(scenario, format!("this scenario can't run{why}")));
             }
         }
         if cells.is_empty() {

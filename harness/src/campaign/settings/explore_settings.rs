@@ -29,7 +29,10 @@ impl Cell {
 pub(crate) fn configure(cell: &mut Cell, table: &Spanned<ExploreTable>) -> Result<(), Mistake> {
     (cell.system.explore, cell.system.search, cell.nodes) = (Some(table.get_ref().clone()), None, 1..=1);
     if cell.executor != Executor::Processes || cell.has_upgrade() {
-        return Err(Mistake::at(table, "crash states are explored on real processes, and without an upgrade"));
+        return Err(Mistake::at(
+            table,
+            "exploring crash states requires real processes, and can't be combined with an upgrade",
+        ));
     }
     cell.store().expect("it is explored").check().map_err(|error| Mistake::at(table, error.to_string()))
 }

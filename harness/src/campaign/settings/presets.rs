@@ -15,7 +15,7 @@ pub struct Preset {
 pub const PRESETS: &[Preset] = &[
     Preset {
         name: "demo",
-        what: "two minutes: every algorithm under every class of faults, and a planted bug in each",
+        what: "two minutes: every algorithm under every fault class, and a planted bug in each",
         text: include_str!("presets/demo.toml"),
     },
     Preset {
@@ -25,7 +25,7 @@ pub const PRESETS: &[Preset] = &[
     },
     Preset {
         name: "nightly",
-        what: "half an hour: every algorithm under every class of faults, in all three executors",
+        what: "half an hour: every algorithm under every fault class, in all three executors",
         text: include_str!("presets/nightly.toml"),
     },
     Preset {

@@ -38,7 +38,7 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     (shape.length_min, shape.length_max) =
         (table.min_txn_length.map(|of| of.get().into()), table.max_txn_length.map(|of| of.get().into()));
     if shape.length_min.zip(shape.length_max).is_some_and(|(least, most)| least > most) {
-        return Err(Mistake::at(spanned, "min-txn-length is more than max-txn-length"));
+        return Err(Mistake::at(spanned, "min-txn-length is greater than max-txn-length"));
     }
     shape.blind_writes = table.blind_writes;
     (cell.wishes.latency, cell.wishes.requests) = (table.latency_dist, table.requests.map(u64::from));

@@ -69,20 +69,17 @@ impl Shard {
         let numbers = text.split_once('/').and_then(|(number, of)| Some((number.parse().ok()?, of.parse().ok()?)));
         match numbers {
             Some((number, of)) if (Self { number, of }).is_sound() => Ok(Self { number, of }),
-            Some((number, of)) => Err(usage(format!(
-                "--shard {number}/{of}: the first number must be from 1 to the second, which is at most {SHARDS_MAX}"
-            ))),
-            None => Err(usage(format!("--shard {text}: write i/n, such as 2/7, or auto"))),
+            Some((number, of)) => {
+                Err(usage(format!("--shard {number}/{of}: in i/n, i must be from 1 to n, and n at most {SHARDS_MAX}")))
+            }
+            None => Err(usage(format!("--shard {text}: expected i/n, such as 2/7, or auto"))),
         }
     }
 
     fn of_environment(variable: impl Fn(&str) -> Option<String>) -> Result<Self> {
         let Some(engine) = ENGINES.iter().find(|engine| variable(engine.number).is_some()) else {
             let known: Vec<&str> = ENGINES.iter().map(|engine| engine.number).collect();
-            return Err(usage(format!(
-                "--shard auto: the environment has none of {}; use --shard i/n",
-                known.join(", ")
-            )));
+            return Err(usage(format!("--shard auto: none of {} is set; use --shard i/n", known.join(", "))));
         };
         let number_of = |name: &str| -> Result<u64> {
             let text = variable(name).ok_or_else(|| {

@@ -53,7 +53,7 @@ impl Diagram {
             let parts = [" cuts ", " holds ", ": "].iter().find_map(|verb| note.split_once(verb));
             let (name, place) = parts.unwrap_or((note, ""));
             let place = if place.is_empty() { String::new() } else { format!(" ({place})") };
-            format!("{} was in force{when}{place}", capitalised(name))
+            format!("{} was active{when}{place}", capitalised(name))
         };
         during(at).map(describe).take(NAMED).collect()
     }

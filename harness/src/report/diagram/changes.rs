@@ -31,7 +31,7 @@ impl FaultSpan {
             "kill-process" => ("is killed", "was killed"),
             "pause-process" => ("is paused", "was paused"),
             "leave" => ("leaves the cluster", "left the cluster"),
-            "join" => ("begins to join", "began to join with an empty disk"),
+            "join" => ("starts joining", "started joining with an empty disk"),
             "replace" => ("is replaced by an empty node", "was replaced by a node with an empty disk"),
             "upgrade" => ("gets the new version", "was upgraded to the new version"),
             _ => ("gets the old version back", "was downgraded to the old version"),

@@ -183,8 +183,7 @@ impl Faults {
         };
         let changes: Vec<String> = files.iter().filter_map(change).collect();
         if let Some(fault) = self.all.iter_mut().rev().find(|fault| fault.id == id) {
-            fault.damage =
-                if changes.is_empty() { "took nothing from its files".to_owned() } else { changes.join(", ") };
+            fault.damage = if changes.is_empty() { "left its files intact".to_owned() } else { changes.join(", ") };
         }
     }
 

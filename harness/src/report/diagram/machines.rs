@@ -72,7 +72,7 @@ fn sentence(fault: &FaultSpan) -> Option<String> {
         }
         "disk-full" => format!("{name} left no room for {}", calls("write", "writes")),
         "disk-slow" => format!("{name} added {} to {}", time("delay_us"), calls("call", "calls")),
-        "fsync-error" => format!("{name} failed {}, whose data never got to the disk", calls("sync", "syncs")),
+        "fsync-error" => format!("{name} failed {}, whose data never reached the disk", calls("sync", "syncs")),
         "read-error" => format!("{name} failed {}", calls("read", "reads")),
         "wipe" => format!("{name} removed all files of {node}"),
         "bitflip" | "torn-write" | "truncate-tail" => {
@@ -201,7 +201,7 @@ impl Loss<'_> {
         match (self.file["name"].as_str(), self.file["at"].as_u64()) {
             (Some("lost"), _) => format!("gone, with {}", bytes(before)),
             (Some("back"), _) => format!("back, with {}", bytes(after)),
-            (Some(_), _) => "an older file has its name".to_owned(),
+            (Some(_), _) => "reverted to an older file".to_owned(),
             (None, Some(at)) => format!("changed at byte {}", grouped(at)),
             (None, None) if before != after => format!("from {} to {}", grouped(before), bytes(after)),
             (None, None) => format!("{} differ", bytes(self.differ())),

@@ -305,7 +305,7 @@ impl Diagram {
     pub(crate) fn line_note(&self, steps: &[temblor_checkers::verdict::Step]) -> Option<String> {
         let index = steps.first()?.index;
         Some(if self.has_moved_lines(steps) {
-            "Lines are those of the input, counted from 1, and not an op's \"index\".".to_owned()
+            "Line numbers refer to the input file, from 1, not to an op's \"index\".".to_owned()
         } else {
             format!("Lines count from 1: line {} of the history has \"index\":{index}.", index + 1)
         })

@@ -91,7 +91,7 @@ impl Payments {
             let ledger = ledger(&records);
             let remark = match (charge.outcome, records.len()) {
                 ("charged", 0) => "not charged",
-                ("failed", 1..) => "charged all the same",
+                ("failed", 1..) => "charged anyway",
                 (_, 2..) => "charged twice",
                 _ => "",
             };

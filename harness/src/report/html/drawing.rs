@@ -284,7 +284,7 @@ pub fn legend(diagram: &Diagram) -> Markup {
                         path class="fault-edge" d="M2 2V20M32 2V20" {}
                         path class="hatch" d="M4 18L16 4M12 20L26 4M22 20L32 8" {}
                     }
-                    "fault in force"
+                    "active fault"
                 }
             }
         }

@@ -58,8 +58,8 @@ pub fn explorer(packed: &Packed) -> Markup {
             p class="faint" {
                 (ops) " lines of history.jsonl and " (frames) " of messages.jsonl."
                 @if every > 1 {
-                    strong { " This page holds one line in " (every) }
-                    ", plus all lines around the first violation, all faults, and all starts and ends of nodes."
+                    strong { " This report includes one line in " (every) }
+                    ", plus all lines around the first violation, all faults, and all node starts and exits."
                 }
             }
             div class="toolbar" {

@@ -11,7 +11,7 @@ use crate::host::files::open_regular;
 use crate::host::info;
 use crate::host::text::{counted, quoted};
 
-const EXPLAINS: &str = "shows this page in the terminal";
+const EXPLAINS: &str = "shows this report in the terminal";
 
 /// The facts of one run.
 #[derive(Debug, Default)]
@@ -84,7 +84,8 @@ impl Facts {
         let has_programs = is_own || [&run["bin"], &run["script"], &run["upgrade"]].iter().any(|of| !of.is_null());
         let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
         let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");
-        let replays = if is_in_folder { "repeats the run, in the folder of this page" } else { "repeats the run" };
+        let replays =
+            if is_in_folder { "repeats the run, from the directory of this report" } else { "repeats the run" };
         let is_run = plan.is_some() && !run.is_null();
         // No plan stands for the faults of a script.
         let shrinks = is_run && violated && shrunk.is_none() && run["script"].is_null();

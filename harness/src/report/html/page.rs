@@ -182,10 +182,10 @@ impl Page<'_> {
             self.verdict.properties.iter().filter(|property| summary::is_worth_a_line(property, &self.verdict.counts));
         html! {
             section {
-                h2 { "Every property" }
-                div class="scroll" tabindex="0" role="region" aria-label="Every property" {
+                h2 { "All properties" }
+                div class="scroll" tabindex="0" role="region" aria-label="All properties" {
                     table tabindex="0" {
-                        thead { tr { th scope="col" { "Property" } th scope="col" { "Verdict" } th scope="col" { "Chances to fail" } } }
+                        thead { tr { th scope="col" { "Property" } th scope="col" { "Verdict" } th scope="col" { "Checks" } } }
                         tbody { @for property in shown { (self::property(property)) } }
                     }
                 }
@@ -207,7 +207,7 @@ impl Page<'_> {
 /// The class of an outcome in the style sheet, its word, and the path of its symbol.
 pub fn word(outcome: &str) -> (&'static str, &'static str, &'static str) {
     match outcome {
-        "clean" => ("clean", "Every promise held", "M4 13L10 19L20 6"),
+        "clean" => ("clean", "All guarantees held", "M4 13L10 19L20 6"),
         "violation" => ("violation", "Violation", "M5 5L19 19M19 5L5 19"),
         "failed" => ("violation", "Failed", "M12 4V14M12 18V20"),
         "nothing" => ("inconclusive", "Nothing to judge", "M5 12H19"),
@@ -224,7 +224,7 @@ impl DrawnViolation<'_> {
                 @if at == 0 {
                     h2 { (property) " does not hold" }
                     @if let Some(checker) = CHECKERS.iter().find(|checker| checker.name == *property) {
-                        p class="faint" { "The promise: " (checker.definition) "." }
+                        p class="faint" { "The guarantee: " (checker.definition) "." }
                     }
                     (self.drawn(at))
                 } @else {
@@ -273,12 +273,12 @@ pub fn property_words(property: &PropertyVerdict) -> (&'static str, String) {
         (Judgement::Invalid, Standing::Promised) => {
             ("wrong", format!("violated, {}", counted(property.violations, "time", "times")))
         }
-        (Judgement::Invalid, Standing::NotInForce(why)) => ("", format!("lost, not promised: {why}")),
+        (Judgement::Invalid, Standing::NotInForce(why)) => ("", format!("did not hold, not promised: {why}")),
         (Judgement::Invalid, Standing::NotPromised) => ("", "not promised, did not hold".to_owned()),
-        (Judgement::Unknown, Standing::NotInForce(why)) => ("", format!("not judged: {why}")),
+        (Judgement::Unknown, Standing::NotInForce(why)) => ("", format!("not checked: {why}")),
         (Judgement::Unknown, _) => ("", format!("unknown: {}", property.reason.clone().unwrap_or_default())),
         (Judgement::Valid, Standing::NotPromised) => ("faint", "not promised, held".to_owned()),
-        (Judgement::Valid, _) if property.exercised == 0 => ("", "held, but nothing could have broken it".to_owned()),
+        (Judgement::Valid, _) if property.exercised == 0 => ("", "held, but there was nothing to check".to_owned()),
         (Judgement::Valid, _) => {
             ("", property.reason.as_ref().map_or("held".to_owned(), |reason| format!("held: {reason}")))
         }

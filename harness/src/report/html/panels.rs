@@ -168,7 +168,7 @@ fn holders_of(holders: &Holders) -> Markup {
         ("delivered it", &holders.has, ""),
         ("delivered it, then went down", &holders.had, ""),
         ("never delivered it", &holders.lacks, "wrong"),
-        ("is down and owes nothing", &holders.down, ""),
+        ("is down, so need not deliver it", &holders.down, ""),
     ];
     html! {
         table class="holders" tabindex="0" {

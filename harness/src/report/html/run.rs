@@ -13,7 +13,7 @@ use super::{DrawnViolation, Facts, Invocation, Page, pulse};
 use crate::host::files::replace;
 use crate::report::diagram::Diagram;
 use crate::report::violations::{self, diagram, is_broken, violations};
-use crate::report::{log_excerpt, roster};
+use crate::report::{log_excerpt, roster, summary};
 use crate::store::history::{History, unpacked};
 
 /// The name of the page in a run folder.
@@ -80,6 +80,7 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
         (packed(history, shown), pulse.join().expect("reading does not panic"))
     });
     let (packed, pulse) = (packed?, pulse?);
+    let verdict = &summary::with_named_faults(verdict, history);
     let page =
         Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &pulse, trace: &packed };
     Ok(page.html_with(

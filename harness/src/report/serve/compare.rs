@@ -75,7 +75,7 @@ impl Side {
                         p { strong { (safe_text(&witness.sentence)) } }
                         (DrawnViolation { property, witness, diagram }.drawn(at))
                     }
-                    _ => p { "No promise was broken." },
+                    _ => p { "No violation was found." },
                 }
             }
         }
@@ -128,8 +128,8 @@ fn properties(a: &Side, b: &Side) -> Markup {
     };
     html! {
         section {
-            h2 { "Every property" }
-            div class="scroll" tabindex="0" role="region" aria-label="Every property" {
+            h2 { "All properties" }
+            div class="scroll" tabindex="0" role="region" aria-label="All properties" {
                 table {
                     thead { tr { th scope="col" { "Property" } th scope="col" { "a" } th scope="col" { "b" } } }
                     tbody { @for name in shown(a).union(&shown(b)) { (row(name, &words(a, name), &words(b, name))) } }
@@ -142,7 +142,7 @@ fn properties(a: &Side, b: &Side) -> Markup {
 fn parting(a: &Side, b: &Side) -> Markup {
     html! {
         section {
-            h2 { "Where the histories part" }
+            h2 { "Where the histories diverge" }
             @match Difference::first(&a.bytes, &b.bytes) {
                 None => p { "The histories are the same, byte for byte." },
                 Some(difference) => {

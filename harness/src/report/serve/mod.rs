@@ -80,8 +80,8 @@ impl Site {
     pub fn open(root: &Path, port: u16) -> Result<Self> {
         let root = root.canonicalize().with_context(|| format!("failed to open {}", root.display()))?;
         let listener = TcpListener::bind(("127.0.0.1", port))
-            .map_err(|error| anyhow!("failed to listen on 127.0.0.1:{port}: {error}; --port 0 takes a free one"))?;
-        connections::prepare(&listener).context("failed to limit how long to wait")?;
+            .map_err(|error| anyhow!("failed to listen on 127.0.0.1:{port}: {error}; --port 0 picks a free port"))?;
+        connections::prepare(&listener).context("failed to set a timeout")?;
         let port = listener.local_addr().context("failed to find the port")?.port();
         Ok(Self { listener, pages: Pages { root, port } })
     }
@@ -134,11 +134,11 @@ impl Pages {
         match header("Host").as_slice() {
             [host]
                 if own.iter().any(|own| own == host) && request.uri.authority().is_none_or(|named| named == host) => {}
-            _ => return Err(Refusal::Forbidden("the Host is not this server's".to_owned())),
+            _ => return Err(Refusal::Forbidden("the Host header does not match this server".to_owned())),
         }
         let foreign = |origin: &&str| !own.iter().any(|own| **origin == format!("http://{own}"));
         if header("Origin").iter().any(foreign) || header("Sec-Fetch-Site").contains(&"cross-site") {
-            return Err(Refusal::Forbidden("the Origin is not this server's".to_owned()));
+            return Err(Refusal::Forbidden("the Origin header does not match this server".to_owned()));
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl Pages {
 
     fn zip(&self, path: &str) -> Result<Answer, Refusal> {
         let folder = self.folder(path)?;
-        let mut file = tempfile::tempfile().context("failed to make room for an archive")?;
+        let mut file = tempfile::tempfile().context("failed to create a temporary file for the archive")?;
         export::zip(&folder, &mut file).context("failed to pack the run")?;
         std::io::Seek::rewind(&mut file).context("failed to read the archive")?;
         let name = folder
@@ -204,10 +204,10 @@ fn html(page: String) -> Answer {
 
 fn refused(refusal: Refusal) -> Answer {
     let (status, text) = match refusal {
-        Refusal::Absent => (StatusCode::NOT_FOUND, "There is no such run or file in this folder.\n".to_owned()),
+        Refusal::Absent => (StatusCode::NOT_FOUND, "There is no such run or file in this directory.\n".to_owned()),
         Refusal::Forbidden(why) => (StatusCode::FORBIDDEN, format!("Refused: {why}.\n")),
         Refusal::Method => {
-            (StatusCode::METHOD_NOT_ALLOWED, "Only GET and HEAD: this server reads, and changes nothing.\n".to_owned())
+            (StatusCode::METHOD_NOT_ALLOWED, "This server is read-only and accepts only GET and HEAD.\n".to_owned())
         }
         Refusal::Broken(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n")),
     };

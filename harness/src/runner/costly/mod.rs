@@ -119,7 +119,7 @@ impl<'a> RealSearch<'a> {
 
     /// Runs the smallest plan a few more times, as far as the budget allows.
     pub(crate) fn confirm(&mut self, plan: &Plan) -> Confirmed {
-        let runs = vec![Candidate::new("the result again", plan.clone()); CONFIRMATIONS];
+        let runs = vec![Candidate::new("confirming the result", plan.clone()); CONFIRMATIONS];
         self.run(&runs, Purpose::Confirm).1
     }
 

@@ -98,14 +98,14 @@ impl<'a> Round<'a> {
         let (result, is_judged) = match broken {
             Some(_) if fails => ("fails".to_owned(), true),
             Some(other) if other == *property => ("fails with another error".to_owned(), true),
-            Some(other) => (format!("breaks {other} first"), true),
+            Some(other) => (format!("violates {other} first"), true),
             None if is_valid && !execution.ended.aborted => ("holds".to_owned(), true),
             // Fewer runs go on at once from now on, so this ends.
             None if is_late && self.search.width() > 1 => {
                 self.waiting.push_front(at);
-                ("the machine was too busy; it runs again".to_owned(), false)
+                ("the machine was too busy; retrying".to_owned(), false)
             }
-            None => ("can't be judged".to_owned(), false),
+            None => ("inconclusive".to_owned(), false),
         };
         self.outcome.counts.judged += u64::from(is_judged);
         self.outcome.counts.failed += u64::from(fails);
@@ -151,7 +151,7 @@ impl Batch for Round<'_> {
                 execution.iter().for_each(|execution| discard(execution.folder.path()));
                 if self.left().is_zero() {
                     self.outcome.lacked_time = true;
-                    self.report(at, "stopped, because time is up");
+                    self.report(at, "stopped: out of time");
                 } else {
                     self.report(at, "stopped");
                 }

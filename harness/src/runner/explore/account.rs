@@ -37,10 +37,13 @@ pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause
     }
     section(&mut text, "The faults", faults.into_iter());
     let ((disk, calls, is_crash), ops) = (crash(suspect, trial), trial.ops()?);
-    let prevented =
-        if let Suspect::State(state) = suspect { Some(format!("(not made: {})", call(state.call()))) } else { None };
+    let prevented = if let Suspect::State(state) = suspect {
+        Some(format!("(not executed: {})", call(state.call())))
+    } else {
+        None
+    };
     let failed_syncs = calls.iter().filter(|of| of.has_failed && of.call == Call::Sync);
-    let dropped = failed_syncs.map(|of| format!("but the failed sync of {} dropped what it had to write", of.path));
+    let dropped = failed_syncs.map(|of| format!("but the failed sync of {} discarded its unsynced data", of.path));
     let (title, when) = if is_crash {
         ("The last calls before the crash", "as the crash left it")
     } else {
@@ -65,8 +68,11 @@ pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause
     let wrong = finding
         .as_ref()
         .map_or_else(String::clone, |of| of.violation.as_ref().map_or(&of.name, |of| &of.sentence).clone());
-    let _ =
-        writeln!(text, "What is wrong:\n  {}\n\n{DATA}/ has the data directory {when}.", wrap(&harmless(&wrong), 2));
+    let _ = writeln!(
+        text,
+        "What is wrong:\n  {}\n\n{DATA}/ contains the data directory {when}.",
+        wrap(&harmless(&wrong), 2)
+    );
     let data = folder.file(DATA);
     fs::create_dir(&data)
         .and_then(|()| disk.export(&data))
@@ -124,7 +130,7 @@ fn losses(ops: &[Value]) -> Vec<String> {
     let (crashes, mut lines) = (Vec::from_iter(ops.iter().filter(is_crash)), Vec::new());
     for (op, nth) in crashes.iter().zip(1..) {
         let lost = op["value"]["files"].as_array().map_or(&[][..], Vec::as_slice);
-        let all = lost.iter().map(file).chain(lost.is_empty().then(|| "all that was written to it".to_owned()));
+        let all = lost.iter().map(file).chain(lost.is_empty().then(|| "everything that was written to it".to_owned()));
         lines.extend(all.map(|line| if crashes.len() > 1 { format!("crash {nth}: {line}") } else { line }));
     }
     lines
@@ -140,9 +146,7 @@ fn lost_writes(trial: &Trial<'_>) -> Vec<String> {
     }
     let properties = trial.execution.verdict.properties.iter();
     let more: u64 = properties.map(|of| of.violations.saturating_sub(of.witnesses.len() as u64)).sum();
-    lines.extend(
-        (more > 0 && !lines.is_empty()).then(|| format!("and {more} more; history.jsonl has all that was read")),
-    );
+    lines.extend((more > 0 && !lines.is_empty()).then(|| format!("and {more} more; history.jsonl lists every read")));
     lines
 }
 
@@ -170,7 +174,7 @@ fn fault(Fault { on, fault, .. }: &Fault) -> String {
         Kind::Shutdown { .. } => "the store is closed",
         _ => "a power failure",
     };
-    format!("{what} {}", at.unwrap_or("after the load".to_owned()))
+    format!("{what} {}", at.unwrap_or("after the workload".to_owned()))
 }
 
 fn call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall) -> String {
@@ -189,11 +193,11 @@ fn file(lost: &Value) -> String {
     let (name, [before, after]) = (lost["file"].as_str().unwrap_or_default(), [0, 1].map(|at| &lost["bytes"][at]));
     let differ = counted(lost["differ"].as_u64().unwrap_or(0), "written byte is", "written bytes are");
     match (lost["name"].as_str(), lost["more"].as_u64()) {
-        (_, Some(more)) => format!("{more} more files lost something"),
-        (Some("lost"), _) => format!("{name}: nothing, not even its name"),
-        (Some("back"), _) => format!("{name}: it is back, with {after} bytes, though it was removed or renamed"),
-        (Some(_), _) => format!("{name}: the name leads to the older file, with {after} bytes"),
-        (None, _) if before == after => format!("{name}: its {after} bytes, but {differ} missing"),
+        (_, Some(more)) => format!("{more} more files lost data"),
+        (Some("lost"), _) => format!("{name}: nothing; the file is gone"),
+        (Some("back"), _) => format!("{name}: reappeared with {after} bytes, though it was removed or renamed"),
+        (Some(_), _) => format!("{name}: reverted to the older file, with {after} bytes"),
+        (None, _) if before == after => format!("{name}: still {after} bytes long, but {differ} missing"),
         (None, _) => format!("{name}: {after} of {before} bytes; {differ} missing"),
     }
 }

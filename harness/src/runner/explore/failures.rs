@@ -201,7 +201,8 @@ impl<'w> Worker<'w, '_> {
                 RealKills::Held(count) => {
                     let doubt = doubt(suspect, &trial);
                     let why = format!(
-                        "{doubt}; that may only be for lack of mapped pages, but no real kill came at such a call to decide it"
+                        "{doubt}; this may only be because simulated kills drop memory-mapped pages, and no \
+                         real kill hit such a call to confirm it"
                     );
                     let sum = *self.causes().refutations.entry(doubt).and_modify(|sum| *sum += count).or_insert(count);
                     return Ok((sum == 0).then_some((trial, Finding::Undecided(why))));

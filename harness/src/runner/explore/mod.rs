@@ -130,7 +130,7 @@ impl Store<'_> {
     pub fn check(&self) -> Result<()> {
         let (system, name) = (self.system, self.system.name());
         if system.real().is_none() {
-            return Err(usage(format!("{name} is no real system; only a description can be explored")));
+            return Err(usage(format!("{name} is not a real system; only a description can be explored")));
         }
         system
             .check_nodes(&system.node_names(1))
@@ -138,13 +138,13 @@ impl Store<'_> {
         let setting = system.setting(system.node_names(1));
         if let Some(role) = setting.features.roles[1..].iter().find(|role| !role.processes.is_empty()) {
             return Err(usage(format!(
-                "only one node can be explored, but {name} has daemons in the role {} too",
+                "only one node can be explored, but {name} also has daemons in the role {}",
                 role.name
             )));
         }
         if setting.crashes != Crashes::Recover || setting.features.roles[0].faulty_max == 0 {
             return Err(usage(format!(
-                "{name} can't be explored, because its model does not let a single node crash and come back"
+                "{name} can't be explored, because its model does not let a single node crash and restart"
             )));
         }
         let (ways, lineage) = (Ways::named(self.faults, &setting)?, Lineage::draw(system, self.profile, FIRSTS[0], 0)?);

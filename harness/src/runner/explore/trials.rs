@@ -105,7 +105,7 @@ impl<'a> Trials<'a> {
     }
 
     pub fn run_folder(&self) -> Result<RunFolder> {
-        RunFolder::again(self.folder().context("failed to make a folder for a crash state")?)
+        RunFolder::again(self.folder().context("failed to create a directory for a crash state")?)
     }
 
     /// Lets another run have this folder.

@@ -42,8 +42,9 @@ impl Ways {
                 only_errors: false,
             };
             if its == Self::default() {
-                let known = "kill, power-failure, disk-full and fsync-error, or all that the description claims";
-                return Err(usage(format!("{name} can't be explored; the faults for that are {known}")));
+                let known = "kill, power-failure, disk-full and fsync-error (`all` selects those that the \
+                     description claims to survive)";
+                return Err(usage(format!("{name} can't be explored; the supported faults are {known}")));
             }
             ways = Self {
                 kill: ways.kill || its.kill,

@@ -35,7 +35,7 @@ impl SearchClock {
 impl fmt::Display for SearchClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = seconds(self.spent().as_micros() as u64 / 10_000 * 10_000);
-        let what = if matches!(self, Self::Processor(..)) { " of processor time" } else { "" };
+        let what = if matches!(self, Self::Processor(..)) { " of CPU time" } else { "" };
         write!(f, "{time} s{what}")
     }
 }

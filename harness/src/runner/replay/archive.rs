@@ -27,7 +27,7 @@ impl PastRun {
     pub(crate) fn open_to_repeat(run: &Path, out: &Path, is_written: bool, consent: Consent) -> Result<Self> {
         let (mut past, mut files) = (Self::open(run)?, Files::Packed);
         if past.manifest.is_some() && consent == Consent::Missing && Self::was_made_here(run)? {
-            note(&wrap("this uses your own files of the system; with --trust it uses those in the archive", 0));
+            note(&wrap("using your own copy of the system's files; pass --trust to use the ones in the archive", 0));
             (past, files) = (Self::open_with(run, Files::Original)?, Files::Original);
         }
         if is_archive(run) && (past.manifest.is_some() || is_written) {
@@ -98,7 +98,7 @@ impl PastRun {
             let own = namesake(file).inspect(|own| tell_stand_in(own, file));
             own.unwrap_or_else(|| {
                 note(&wrap(
-                    &format!("the run lacks its {}; put yours in this folder, or use --bin", file.display()),
+                    &format!("the run is missing {}; put your copy in this directory, or use --bin", file.display()),
                     0,
                 ));
                 file.to_owned()
@@ -133,7 +133,7 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
         let existing = parent.ancestors().find_map(|folder| folder.canonicalize().ok());
         anyhow::ensure!(
             existing.is_some_and(|it| system.canonicalize().is_ok_and(|ours| it.starts_with(ours))),
-            "{} leads out of its folder",
+            "{} points outside its directory",
             place.display()
         );
         fs::create_dir_all(parent).with_context(|| format!("failed to create {}", parent.display()))?;
@@ -145,7 +145,12 @@ fn link_programs(manifest: &Manifest, system: &Path) -> Result<()> {
             }
             None => {
                 let name = quoted_path(Path::new(program.file_name().unwrap_or_default()));
-                note(&wrap(&format!("the archive lacks the system's {name}; put yours in this folder, or in PATH"), 0));
+                note(&wrap(
+                    &format!(
+                        "the archive is missing the system's {name}; put your copy in this directory or on your PATH"
+                    ),
+                    0,
+                ));
             }
         }
     }
@@ -158,5 +163,5 @@ fn namesake(file: &Path) -> Option<PathBuf> {
 }
 
 fn tell_stand_in(own: &Path, original: &Path) {
-    note(&wrap(&format!("{} stands in for the run's {}", own.display(), original.display()), 0));
+    note(&wrap(&format!("using {} in place of the run's {}", own.display(), original.display()), 0));
 }

@@ -16,7 +16,7 @@ impl PastRun {
     /// The programs that the user typed, with paths that stay valid in another folder; `None` if there are none.
     pub(crate) fn typed(&self, bin: Option<PathBuf>, upgrade_to: Option<PathBuf>) -> Result<Option<NodeCommand>> {
         if upgrade_to.is_some() && !upgrades(&self.plan) {
-            let why = "so the program of --upgrade-to would not run; use --bin to run its plan on another version";
+            let why = "so the --upgrade-to program would not run; use --bin to run its plan on another version";
             return Err(usage(format!("{} has no upgrade, {why}", self.origin.display())));
         }
         let placed = |file: &Path| absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());

@@ -74,7 +74,7 @@ fn line(k: u64, cell: &Cell, plan: &Plan, Part { mut counts, exercised, expected
     (line.mark, line.why) = match (counts.states, has_chances) {
         (1.., true) => (RunMark::Held, format!("{} crash states", counts.states)),
         (0, _) => (RunMark::Idle, "no crash state was tried".to_owned()),
-        _ => (RunMark::Idle, "no state had anything to keep".to_owned()),
+        _ => (RunMark::Idle, "no crash state had acknowledged data to check".to_owned()),
     };
     let mut causes = Vec::new();
     if let Some(Kept { verdict, finding, .. }) = kept {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::attempts::Attempt;
 use super::{Board, Crew, LOOK, PATIENCE, SEEDS};
 use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::notes::RECORDING;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::{Chosen, Searcher, Turn};
@@ -102,7 +103,7 @@ impl Crew<'_> {
             self.end_if(has_mistake && k == 0 && attempt + 1 == SEEDS && is_only_system);
             searcher.learn(&turn, &chosen, observed, &mut line)?;
             if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
-                (line.mark, line.why) = (RunMark::Idle, "a recording without faults".to_owned());
+                (line.mark, line.why) = (RunMark::Idle, RECORDING.to_owned());
             }
             if let Some(idle) = last.take() {
                 line.again += 1 + idle.again;
@@ -130,7 +131,7 @@ impl Crew<'_> {
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
                 searcher.give_up(turn, chosen, Some(&awaited.what));
                 let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
-                    .then(|| format!("the time was up while it waited for {}", awaited.what));
+                    .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
                 match undecided.or(hang) {
                     Some(why) => self.book(RunLine { mark: RunMark::Undecided, why, ..attempt.line })?,
                     None => self.ground.folder.remove(&CampaignFolder::run(k))?,

@@ -52,8 +52,8 @@ fn data_goes_first_then_repeats_and_never_the_first_run_of_a_failure() {
     assert_eq!(runs, ["history", "nothing", "nothing", "nothing", "history"]);
     assert_eq!(
         sentence.unwrap(),
-        "dropped for the limit of 1 kB (`disk`): the nodes' data of 2 runs and the whole folder of 3 runs, 53 kB in all; \
-         the first runs of its failures stay, and take more than that"
+        "deleted to meet the `disk` limit of 1 kB: the nodes' data of 2 runs and the whole directory of 3 runs, 53 kB \
+         in total; the first run of each failure is always kept, and those exceed the limit"
     );
 }
 

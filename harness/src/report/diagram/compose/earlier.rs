@@ -77,19 +77,21 @@ impl Scene<'_> {
         let first = self.window().0;
         let when = |at: &usize| {
             let fault = &self.evidence.faults[*at];
-            let verb = if fault.f == "kill" { "came" } else { "was over" };
+            let verb = if fault.f == "kill" { "came" } else { "ended" };
             let over = fault.ended.map(|(_, time)| time).filter(|time| *time < first);
-            let when = over.map_or("came meanwhile".to_owned(), |time| format!("{verb} {} before", span(first - time)));
+            let when = over.map_or("happened during these steps".to_owned(), |time| {
+                format!("{verb} {} before", span(first - time))
+            });
             format!("{} {when}", named(fault, &self.evidence.nodes))
         };
         let text = Vec::from_iter(guessed.iter().map(when)).join(", and ");
         match (guessed.len(), self.before_end().len()) {
             (0, _) => None,
-            (1, 1) => Some(format!("{}; it is the only fault until then", capitalised(&text))),
+            (1, 1) => Some(format!("{}; it was the only fault up to that point", capitalised(&text))),
             (some, all) if some == all => Some(capitalised(&text)),
             (_, all) => {
                 let all = counted(all, "fault", "faults");
-                Some(format!("{}. Shrinking shows which of the {all} until then it needs", capitalised(&text)))
+                Some(format!("{}. Any of the {all} up to that point may be involved", capitalised(&text)))
             }
         }
     }

@@ -214,5 +214,5 @@ fn ends(fault: &FaultSpan) -> String {
     } else {
         String::new()
     };
-    format!("{} is lifted{struck}", fault.name())
+    format!("{} is healed{struck}", fault.name())
 }
