@@ -11,12 +11,13 @@ use serde_json::Value;
 use super::Case;
 use crate::command::Temblor;
 
-pub const CASES: [Case; 5] = [
+pub const CASES: [Case; 6] = [
     ("a run between machines is judged like any other, and its faults bite on packets", is_judged),
     ("a plain node speaks over the packets of its machine", plain_node),
     ("nothing is left of a run between machines, whoever in it is killed", killed),
     ("connections between machines are reset, and machines lose their power", reset_and_unplugged),
     ("where namespaces are refused one sentence says what helps, and nothing is left", is_refused),
+    ("a host needs no /etc/group or /etc/passwd, and a missing /etc/hosts is named", minimal_host),
 ];
 
 fn is_judged() {
@@ -83,9 +84,20 @@ fn is_refused() {
     command.args(["--user", "--map-root-user", "sh", "-c", refuse]).arg(temblor.program());
     let output = command.current_dir(temblor.folder()).output().expect("unshare can be started");
     let said = String::from_utf8(output.stderr).unwrap().replace('\n', " ");
-    let sentence = "error: nodes can't have their own machines here, because this user may not create a user namespace (no more are \
-                    allowed); this command allows it: sudo sysctl -w user.max_user_namespaces=10000";
+    let sentence = "error: nodes can't have their own machines here, because this user may not create a user namespace (the limit has been \
+                    reached); to allow it, run: sudo sysctl -w user.max_user_namespaces=10000";
     assert!(said.contains(sentence), "{said}");
     assert_eq!(output.status.code(), Some(2));
     assert!(temblor.run_folders("results").is_empty());
+}
+
+fn minimal_host() {
+    let temblor = Temblor::new();
+    let run = |setup: &str| {
+        let run = "temblor run fifo --machines --nodes 2 --nemesis none --time-limit 1s --seed 1";
+        temblor.shell(&format!("unshare -rm sh -c 'mount -t tmpfs none /etc && {setup} && {run}'"))
+    };
+    temblor.repeat_if_late(|| run("touch /etc/hosts"), |ended| ended.code != Some(3)).expect(0);
+    let said = Vec::from_iter(run("true").expect(2).err.split_whitespace()).join(" ");
+    assert!(said.ends_with("because /etc/hosts does not exist on this host; create it, even if empty"), "{said}");
 }

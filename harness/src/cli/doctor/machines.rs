@@ -1,7 +1,6 @@
 //! Machines: whether a node can have its own network, processes and files.
 
 use super::Diagnosis;
-use crate::host::containment::remedy;
 use crate::testbed::machines::Refusal;
 
 /// The result of trying it.
@@ -12,7 +11,7 @@ pub fn machines(tried: &Result<(), Refusal>) -> Diagnosis {
             let why =
                 format!("{}; algorithms can run, but real systems and --machines can't", refusal.with_restriction());
             let check = Diagnosis::limited("machines", why);
-            match remedy() {
+            match refusal.remedy() {
                 Some(command) => check.enabled_by(command),
                 None => check,
             }

@@ -76,7 +76,7 @@ pub(crate) fn become_user(inside: (u32, u32), namespaces: CloneFlags) -> Result<
 pub fn furnish(blueprint: &Blueprint) -> Result<(), Refusal> {
     let own = own_hosts().remove(&blueprint.name).and_then(|hosts| hosts.into_iter().next());
     sethostname(own.as_ref().unwrap_or(&blueprint.name)).map_err(|error| Refusal::of("set the host name", error))?;
-    own_files(blueprint).map_err(|(path, error)| Refusal::of(&format!("mount {}", path.display()), error))
+    own_files(blueprint).map_err(|(path, error)| Refusal::of_mount(&path, error))
 }
 
 /// The user and the group of a machine's programs.
@@ -127,13 +127,14 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     if let Ok(control) = File::open(blueprint.logs.join(CONTROL_FOLDER)) {
         bind_again(Path::new(CONTROL_INSIDE), &control).map_err(|error| (CONTROL_INSIDE.into(), error))?;
     }
-    for (path, text) in [("/etc/hosts", hosts(blueprint)), ("/etc/passwd", passwd(blueprint)), ("/etc/group", group())]
+    replace(Path::new("/etc/hosts"), &hosts(blueprint)).map_err(|error| ("/etc/hosts".into(), error))?;
+    // A minimal host may not have these, and its programs then do without them.
+    for (path, text) in
+        [("/etc/passwd", &*passwd(blueprint)), ("/etc/group", &group()), ("/etc/resolv.conf", RESOLV_CONF)]
     {
-        replace(Path::new(path), &text).map_err(|error| (PathBuf::from(path), error))?;
-    }
-    let resolver = Path::new("/etc/resolv.conf");
-    if resolver.is_file() {
-        replace(resolver, RESOLV_CONF).map_err(|error| (resolver.to_owned(), error))?;
+        if Path::new(path).is_file() {
+            replace(Path::new(path), text).map_err(|error| (path.into(), error))?;
+        }
     }
     mount_proc(Path::new("/proc"));
     match std::env::var(BOOT_VARIABLE) {

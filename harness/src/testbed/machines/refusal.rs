@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::path::Path;
 
 use nix::errno::Errno;
 
@@ -10,6 +11,9 @@ use crate::host::containment::{remedy, restriction};
 /// No rights help against this.
 const LISTENER: &str = "a parent process already has a seccomp listener, and Linux allows only one. WSL 2 installs \
     one with networkingMode=mirrored; set networkingMode=nat in .wslconfig";
+
+/// Nor against this.
+const MISSING: &str = "does not exist on this host; create it, even if empty";
 
 /// A sentence for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +31,14 @@ impl Refusal {
         Self(format!("nodes can't have their own machines here, because this user may not {step} ({why})"))
     }
 
+    /// A failure to give a machine its own version of a file or directory.
+    pub(super) fn of_mount(path: &Path, error: io::Error) -> Self {
+        match error.kind() == io::ErrorKind::NotFound && !path.exists() {
+            true => Self(format!("nodes can't have their own machines here, because {} {MISSING}", path.display())),
+            false => Self::of(&format!("mount {}", path.display()), error),
+        }
+    }
+
     /// A failure to intercept the system calls of a machine.
     pub(super) fn of_interception(error: io::Error) -> Self {
         let is_taken = error.raw_os_error() == Some(Errno::EBUSY as i32);
@@ -42,15 +54,28 @@ impl Refusal {
     /// The same, with the command that helps, if there is one.
     #[must_use]
     pub fn remedied(self) -> Self {
-        match remedy().filter(|_| !self.0.contains("already has a seccomp listener")) {
+        match self.remedy() {
             Some(command) => Self(format!("{}; to allow it, run: {command}", self.with_restriction())),
             None => self,
         }
     }
 
+    /// The command that helps, if there is one.
+    pub(crate) fn remedy(&self) -> Option<&'static str> {
+        remedy().filter(|_| self.is_about_permissions())
+    }
+
+    /// A refusal from a machine's process arrives as text, and may be wrapped.
+    fn is_about_permissions(&self) -> bool {
+        let text = Vec::from_iter(self.0.split_whitespace()).join(" ");
+        !text.contains("already has a seccomp listener") && !text.contains(MISSING)
+    }
+
     /// The sentence, with what a container has taken away.
     pub(crate) fn with_restriction(&self) -> String {
-        restriction().map_or_else(|| self.0.clone(), |cause| format!("{}; {cause}", self.0))
+        restriction()
+            .filter(|_| self.is_about_permissions())
+            .map_or_else(|| self.0.clone(), |cause| format!("{}; {cause}", self.0))
     }
 }
 
