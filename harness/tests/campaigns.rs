@@ -73,7 +73,7 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     let row = ended.out.lines().find(|line| line.starts_with("fifo with skips-gap ")).expect("a row");
     assert!(row.ends_with("6 of 6 failed"), "{row}");
     // One mistake, however many promises it breaks.
-    let headline = "VIOLATION: 1 new failure; 6 of 24 runs broke a promise. Seed 6.";
+    let headline = "VIOLATION: 1 new failure; 6 of 24 runs had a violation. Seed 6.";
     assert!(ended.out.contains(headline), "{}", ended.out);
     assert!(temblor.read("results/latest/index.html").contains(&headline["VIOLATION: ".len()..]));
     assert!(temblor.read("results/latest/FAILURES.md").contains(headline));
@@ -119,7 +119,7 @@ fn the_bound_on_disk_and_the_counts_hold_after_a_resume_and_a_merge() {
     }
     temblor.run("campaign --resume s1/latest").expect(1);
     let merged = temblor.run("merge s1/latest s2/latest").expect(1);
-    assert!(merged.out.contains("dropped for the limit of 1 kB"), "{}", merged.out);
+    assert!(merged.out.contains("deleted to meet the `disk` limit of 1 kB"), "{}", merged.out);
     assert!(merged.out.contains("\n  raft under kill: "), "{}", merged.out);
     let summary = parsed(&temblor.read("results/latest/campaign.json"));
     assert!(temblor.run_folders("results/latest/runs").len() < 6);
@@ -174,7 +174,7 @@ fn a_promise_that_broke_behind_another_failure_is_not_blamed_on_the_fix() {
     failure["also"] = serde_json::json!([failure["property"].take()]);
     temblor.write("results/latest/campaign.json", last.to_string());
     temblor.run("campaign night.toml --seed 2 --regressions other").expect(1);
-    assert!(temblor.read("results/latest/FAILURES.md").contains("but behind another failure"));
+    assert!(temblor.read("results/latest/FAILURES.md").contains("but another failure hid it"));
 }
 
 #[apply(trial!)]
@@ -268,7 +268,7 @@ fn a_resume_touches_no_running_campaign_and_no_folder_that_a_stranger_names() {
     assert!(resume().expect(2).said().contains("wants to write to /nowhere/else"));
 
     crate::command::link(temblor.folder(), &temblor.file("results/latest/runs/000007"));
-    assert!(resume().expect(2).said().contains("000007 is a link to another place"));
+    assert!(resume().expect(2).said().contains("000007 is a symbolic link"));
 }
 
 #[apply(trial!)]
@@ -294,7 +294,7 @@ fn a_shard_that_gets_nothing_is_not_green() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
     let ended = temblor.run("campaign mixed.toml --runs 2 --shard 3/3").expect(4);
-    assert!(ended.out.contains("NOTHING RAN: 0 of 0 runs; nothing ran"), "{}", ended.out);
+    assert!(ended.out.contains("NOTHING RAN: 0 of 0 runs; no run finished"), "{}", ended.out);
 }
 
 #[apply(trial!)]
@@ -317,7 +317,7 @@ fn services_are_told_in_their_own_words() {
     let ended = temblor.run_below(service, "campaign mixed.toml --runs 7").expect(1);
     let errors: Vec<&str> = ended.err.lines().filter(|line| line.starts_with("::error ")).collect();
     assert!((1..=9).contains(&errors.len()), "{}", ended.err);
-    assert!(errors[0].starts_with("::error title=fifo with skips-gap broke "), "{}", errors[0]);
+    assert!(errors[0].starts_with("::error title=fifo with skips-gap violated "), "{}", errors[0]);
     let summary = temblor.read("summary.md");
     assert!(summary.contains("| fifo with skips-gap | ") && summary.contains("```text"), "{summary}");
     assert_eq!(summary.matches("```").count() % 2, 0, "blocks of code are whole");
@@ -424,8 +424,8 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
                 time-limit = '100ms'\nprograms = [{ bin = './node.sh' }]\n";
     temblor.write("one/night.toml", text);
     let ended = temblor.run("campaign one/night.toml --seed 1").expect(1);
-    assert!(ended.err.contains("kept:  temblor regressions list --regressions one/regressions\n"), "{}", ended.err);
-    assert!(temblor.run("regressions list").expect(0).err.contains("--regressions FOLDER/regressions"));
+    assert!(ended.err.contains("saved: temblor regressions list --regressions one/regressions\n"), "{}", ended.err);
+    assert!(temblor.run("regressions list").expect(0).err.contains("--regressions DIR/regressions"));
     fs::rename(temblor.file("one"), temblor.file("two")).unwrap();
     let again = temblor.run("campaign two/night.toml --seed 1").expect(1);
     assert!(again.said().contains("earlier failure eager-") && again.said().contains("still there"), "{}", again.err);
@@ -452,7 +452,7 @@ fn going_on_with_a_campaign_of_a_stranger_changes_nothing_elsewhere() {
     crate::command::link(&temblor.file("precious"), &runs);
     for verb in ["campaign --resume", "merge"] {
         let refused = temblor.run(&format!("{verb} results/latest")).expect(2);
-        assert!(refused.said().contains("runs is a link to another place"), "{}", refused.err);
+        assert!(refused.said().contains("runs is a symbolic link"), "{}", refused.err);
     }
     assert!(temblor.file("precious/old").exists());
 }

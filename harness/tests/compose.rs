@@ -216,7 +216,11 @@ fn without_a_test_only_checks_that_can_fail_are_written() {
 fn a_test_that_is_no_service_is_a_command_unless_it_is_a_misspelt_one() {
     let temblor = Temblor::new();
     temblor.write("compose.json", json!({ "services": { "db": { "image": "db" } } }).to_string());
-    refused(&temblor, temblor.run(&format!("{NEW} --test no-such-suite")), "neither one of its services nor a program");
+    refused(
+        &temblor,
+        temblor.run(&format!("{NEW} --test no-such-suite")),
+        "neither a service in this file nor a program",
+    );
     temblor.run(&format!("{NEW} --test ./check.sh")).expect(0);
     let tests = description(&temblor)["test"].clone();
     assert_eq!([0, 1, 2].map(|at| tests[at]["when"].clone()), ["before", "during", "after"]);
@@ -273,17 +277,17 @@ fn the_host_and_bad_input_are_refused_by_name_and_nothing_is_written() {
         ("pid", json!("host"), "services.db.pid is host"),
         ("network_mode", json!("host"), "services.db.network_mode is host"),
         ("network_mode", json!("service:gone"), "there is no service gone"),
-        ("volumes", json!([bind("engine.sock", "/s")]), "services.db.volumes has engine.sock"),
-        ("volumes", json!([bind(outside.path().to_str().unwrap(), "/etc/x")]), "is outside the folder"),
-        ("volumes", json!([bind("away", "/etc/x")]), "./away is a link that leaves"),
+        ("volumes", json!([bind("engine.sock", "/s")]), "services.db.volumes includes engine.sock"),
+        ("volumes", json!([bind(outside.path().to_str().unwrap(), "/etc/x")]), "is outside the Compose file"),
+        ("volumes", json!([bind("away", "/etc/x")]), "./away is a symlink that points outside"),
         ("volumes", json!([bind("round", "/etc/x")]), "32 levels"),
         ("volumes", json!([bind("large", "/etc/x")]), "the limit of 64 MB"),
         ("command", json!("serve"), "services.db.command: invalid type"),
         ("restart", json!("often"), "services.db.restart"),
         ("healthcheck", json!({ "interval": "soon" }), "services.db.healthcheck.interval"),
-        ("image", json!("db:"), "names no image"),
+        ("image", json!("db:"), "is not a valid image name"),
         ("scale", json!(1_000_000_000), "at most 100 nodes"),
-        ("labels", json!({ "temblor.as": "job" }), "none of its services is a daemon"),
+        ("labels", json!({ "temblor.as": "job" }), "none of the enabled services is a daemon"),
     ] {
         let mut service = json!({ "image": "db" });
         service[key] = value;

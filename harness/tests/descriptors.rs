@@ -43,6 +43,6 @@ fn with_hardly_any_descriptors_it_says_so_and_does_not_panic() {
     let runs = ["sim", "lockstep", "processes"].map(|executor| format!("{RUN} 3 --executor {executor}"));
     for words in runs.iter().map(String::as_str).chain(["shrink", "campaign smoke", "demo -x sim"]) {
         let said = temblor.run_below("ulimit -n 8", words).expect(5).said();
-        assert!(said.contains("open files") && !said.contains("panicked"), "{words}: {said}");
+        assert!(said.contains("open file") && !said.contains("panicked"), "{words}: {said}");
     }
 }

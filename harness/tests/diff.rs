@@ -12,7 +12,7 @@ fn runs_of_one_plan_in_virtual_time_are_the_same_and_those_of_two_plans_are_not(
     assert_eq!(same.out, "the two histories are the same, byte for byte\n");
     let other = temblor.run("diff a/latest c/latest").expect(3);
     for part in
-        ["they ran different plans\n", "the first difference is at line ", "\n  first   ", "n5: differs from its op "]
+        ["they ran different plans\n", "the first difference is at line ", "\n  first   ", "n5: first differs at op "]
     {
         assert!(other.out.contains(part), "{part} is missing in\n{}", other.out);
     }

@@ -19,7 +19,7 @@ fn it_says_in_lines_that_fit_that_runs_are_possible() {
     assert_eq!(ended.err, "");
     let long = ended.out.lines().find(|line| line.chars().count() > 80 && !line.trim_start().starts_with("$ "));
     assert_eq!(long, None);
-    assert!(ended.out.contains("\nOK: runs on real processes work"), "{}", ended.out);
+    assert!(ended.out.contains("\nOK: basic runs work"), "{}", ended.out);
     assert!(!temblor.file("results").exists(), "it only looks");
     temblor.nothing_is_left();
 }
@@ -49,7 +49,7 @@ fn with_too_few_open_files_no_run_is_possible_and_the_remedy_is_named() {
     assert_eq!(output.status.code(), Some(5), "{said}");
     assert!(said.contains("MISSING  open files   limit 64, too low for 2 nodes"), "{said}");
     assert!(said.contains("$ sudo prlimit --pid $$ --nofile="), "{said}");
-    assert!(said.trim_end().ends_with("NO: runs on real processes do not work: run, open files."), "{said}");
+    assert!(said.trim_end().ends_with("NO: basic runs do not work. Failed checks: run, open files."), "{said}");
     temblor.nothing_is_left();
 }
 

@@ -84,10 +84,10 @@ fn an_archive_of_something_else_is_a_mistake_and_nothing_leaves_its_folder() {
     archive.start_file("../../escaped.txt", zip::write::SimpleFileOptions::default()).unwrap();
     archive.finish().unwrap();
     let ended = temblor.run("check evil.zip").expect(5);
-    assert!(ended.said().contains("is not an archive of a run: it has no history.jsonl"), "{}", ended.err);
+    assert!(ended.said().contains("is not a run archive: it has no history.jsonl"), "{}", ended.err);
     temblor.write("torn.zip", b"PK\x03\x04 and then nothing");
-    assert!(temblor.run("check torn.zip").expect(5).said().contains("is not an archive of a run"));
-    assert!(temblor.run("shrink torn.zip").expect(2).said().contains("is not an archive of a run"));
+    assert!(temblor.run("check torn.zip").expect(5).said().contains("is not a run archive"));
+    assert!(temblor.run("shrink torn.zip").expect(2).said().contains("is not a run archive"));
 }
 
 #[apply(trial!)]
@@ -118,7 +118,11 @@ fn an_archive_holds_nothing_from_outside_of_the_run() {
     temblor.write("secret", "secret");
     crate::command::link(&temblor.file("secret"), &temblor.file("a/latest/report.html"));
     let refused = temblor.run("export a/latest --format zip --out run.zip").expect(5);
-    assert!(refused.said().contains("report.html: it is a link that leads out of the folder"), "{}", refused.err);
+    assert!(
+        refused.said().contains("report.html: it is a symlink that points outside the directory"),
+        "{}",
+        refused.err
+    );
     assert!(!temblor.file("run.zip").exists());
     std::fs::remove_file(temblor.file("a/latest/report.html")).unwrap();
     nix::unistd::mkfifo(&temblor.file("a/latest/report.html"), nix::sys::stat::Mode::S_IRWXU).unwrap();
@@ -266,7 +270,13 @@ fn a_bug_report_has_the_promise_the_steps_and_a_command_that_fails_again() {
     let headings = Vec::from_iter(report.lines().filter_map(|line| line.strip_prefix("## ")));
     assert_eq!(
         headings,
-        ["What was promised", "What happened", "Versions and settings", "How often it returns", "To repeat it"]
+        [
+            "Expected behaviour",
+            "What happened",
+            "Versions and settings",
+            "How often it reproduces",
+            "Steps to reproduce"
+        ]
     );
     let explained = temblor.run("explain --ascii").expect(0).out;
     let sentence = explained.lines().next().unwrap();

@@ -27,7 +27,7 @@ const GROUPS: &[Group] = &[
         needs: &[],
         flags: &[
             ("--executor sim", r#""executor":"sim""#),
-            ("--over retransmit", r#""over":"retransmit""#),
+            ("--variant retransmit", r#""over":"retransmit""#),
             ("--nemesis partition", r#""class":"partition""#),
             ("--nodes 2", r#""nodes":["n1","n2"]"#),
             ("--time-limit 400ms", r#""length_us":400000"#),

@@ -96,7 +96,7 @@ fn files_as_people_save_them_give_the_same_verdict() {
     temblor.write("bomb", gzip(&vec![b'\n'; 3 << 20]));
     assert!(temblor.run("check bomb").expect(5).said().contains("bytes of blank lines"));
     temblor.write("torn", &gzip(text.as_bytes())[..40]);
-    assert!(temblor.run("check torn").expect(5).said().contains("the packed file is damaged"));
+    assert!(temblor.run("check torn").expect(5).said().contains("the compressed file is damaged"));
 }
 
 #[apply(trial!)]

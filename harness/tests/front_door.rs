@@ -6,8 +6,18 @@ use crate::command::Temblor;
 fn help_and_lists_lead_with_real_systems() {
     let temblor = Temblor::new();
     let help = temblor.run("run --help").expect(0).out;
-    let places =
-        ["[SYSTEM]", "such as etcd", "The system:", "--nodes", "Faults:", "Many runs:", "Broadcasts:", "--fanout"];
+    let places = [
+        "[SYSTEM]",
+        "such as etcd",
+        "The system:",
+        "--variant <",
+        "--over]",
+        "--nodes",
+        "Faults:",
+        "Many runs:",
+        "Broadcasts:",
+        "--fanout",
+    ];
     assert!(places.map(|text| help.find(text).expect(text)).is_sorted(), "{help}");
     assert_eq!(temblor.run("list").expect(0).out, temblor.run("list systems").expect(0).out);
     assert_eq!(temblor.run("list properties").expect(0).out, temblor.run("list checkers").expect(0).out);
@@ -77,4 +87,12 @@ fn a_copy_of_a_bundled_system_has_every_file_that_it_names() {
     }
     assert!(!temblor.file("etcd/redis.py").exists() && temblor.file("etcd/transactions.py").exists());
     assert!(temblor.run("new system mine --like etdc").expect(2).said().contains("did you mean etcd?"));
+}
+
+#[apply(trial!)]
+fn the_suggested_command_has_no_flag_twice() {
+    let temblor = Temblor::new();
+    let flags = "-x lockstep --nodes 2 --nemesis delay --time-limit 1s --seed 1";
+    let said = temblor.run(&format!("run fifo --runs 1 --bin ./temblor {flags} -- node fifo")).expect(0).err;
+    assert!(said.contains("--runs 20") && !said.contains("--runs 1 "), "{said}");
 }

@@ -56,7 +56,7 @@ fn test_of(workload: &str, how: &str, options: &str, code: i32) -> Ended {
 
 fn clients_wait() {
     let ended = test("good", "", 0);
-    assert!(ended.said().contains("an operation (msgs-per-op)"), "{}", ended.err);
+    assert!(ended.said().contains("per operation (msgs-per-op)"), "{}", ended.err);
     assert!(ended.said().contains("availability: 100.00 %"), "{}", ended.err);
 }
 

@@ -61,7 +61,7 @@ fn is_linearizable(language: &str, program: &str) {
         "test -w lin-kv --bin own/{program} --node-count 3 --time-limit 4 --rate 60 --nemesis partition --settle 1s --seed 5"
     );
     let ended = temblor.run_in_time(&words, 0);
-    assert!(ended.out.contains("linearizable         held,") && !ended.out.contains("held, but"), "{}", ended.out);
+    assert!(ended.out.contains("linearizable         held (") && !ended.out.contains("held, but"), "{}", ended.out);
 }
 
 /// Runs the command that `new` prints, and then restarts all nodes.
@@ -160,7 +160,7 @@ fn nothing_is_overwritten() {
     let temblor = written("python");
     temblor.write("own/node.py", "mine");
     let ended = temblor.run("new node --lang python own").expect(2);
-    assert!(ended.said().contains("never overwrites it"), "{}", ended.err);
+    assert!(ended.said().contains("will not be overwritten"), "{}", ended.err);
     assert_eq!(temblor.read("own/node.py"), "mine");
 }
 

@@ -154,17 +154,28 @@ fn the_index_has_every_page() {
     }
 }
 
-/// The targets of links within the repository exist.
+/// The targets of links within the repository exist, and so do their headings.
 #[apply(trial!)]
 fn links_lead_somewhere() {
-    for page in pages() {
-        let (text, folder) = (read(&page), page.parent().expect("a page is in a folder").to_owned());
+    let others =
+        "ARCHITECTURE CHANGELOG checkers/HISTORY harness/ci/CI node/PROTOCOL node/WRITE-YOUR-OWN workloads/PLAN";
+    for page in pages().into_iter().chain(others.split(' ').map(|name| root().join(name).with_extension("md"))) {
+        let text = read(&page);
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for link in links.filter(|link| !link.starts_with("http") && !link.starts_with('#')) {
-            let file = link.split('#').next().unwrap_or(link);
-            assert!(folder.join(file).exists(), "{} links to {link}, which is absent", page.display());
+        for link in links.filter(|link| !link.starts_with("http")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
+            let exists = target.exists() && (anchor.is_empty() || anchors(&read(&target)).any(|its| its == anchor));
+            assert!(exists, "{} links to {link}, which is absent", page.display());
         }
     }
+}
+
+/// The anchors that GitHub gives the headings of a page.
+fn anchors(text: &str) -> impl Iterator<Item = String> {
+    let headings = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches(['#', ' ']));
+    let is_dropped = |c: char| !c.is_alphanumeric() && !"-_".contains(c);
+    headings.map(move |heading| heading.to_lowercase().replace(' ', "-").replace(is_dropped, ""))
 }
 
 fn table(head: &str, rows: impl Iterator<Item = String>) -> String {
@@ -294,7 +305,7 @@ fn checkers() -> String {
         let name = link(&format!("`{}`", checker.name), &format!("checkers/src/{file}.rs"));
         format!("| {name} | {} | {} | {} |", checker.definition, checker.kind.name(), checker.events())
     };
-    table("| name | what it says | kind | needs |", CHECKERS.iter().map(row))
+    table("| name | what it requires | kind | needs |", CHECKERS.iter().map(row))
 }
 
 fn faults() -> String {
@@ -309,7 +320,7 @@ fn workloads() -> String {
         let options = if workload.options.is_empty() { String::new() } else { format!("`{}`", workload.options) };
         format!("| `{}` | {} | {options} |", workload.name, workload.what)
     };
-    table("| name | what clients do | option of its own |", WORKLOADS.iter().map(row))
+    table("| name | what clients do | extra option |", WORKLOADS.iter().map(row))
 }
 
 fn bugs() -> String {

@@ -165,7 +165,7 @@ fn needs_all_nodes() {
 
 fn ends(temblor: &Temblor, words: &str, code: i32) -> Ended {
     let ended = temblor.run_in_time(words, code);
-    assert_says(&ended, "chances to fail");
+    assert_says(&ended, "checks)");
     temblor.nothing_is_left();
     ended
 }
@@ -182,7 +182,7 @@ fn written() {
     temblor.run("new system store -- sleep 1000").expect(2);
     temblor.write("program", "");
     let ended = temblor.run("new system store --folder program -- ./program").expect(2);
-    assert!(ended.err.contains("program is a file, not a folder"), "{}", ended.err);
+    assert!(ended.err.contains("program is a file, not a directory"), "{}", ended.err);
     let ended = temblor.run("run store-test/nothing.toml");
     assert!(ended.err.contains("failed to read store-test/nothing.toml"), "{}", ended.err);
     temblor.run("new system other -- ./not-built").expect(0);
@@ -223,7 +223,7 @@ fn works_at_once(language: &str, build: &[&str]) {
     }
     let words = "run store-test/store.toml --node-count 1 --nemesis none --time-limit 2s --seed 1";
     let ended = temblor.run_in_time(words, 0);
-    assert!(ended.out.contains("linearizable         held,") && !ended.out.contains("held, but"), "{}", ended.out);
+    assert!(ended.out.contains("linearizable         held (") && !ended.out.contains("held, but"), "{}", ended.out);
 }
 
 fn identified() {

@@ -34,7 +34,7 @@ fn a_scene_waits_for_a_leader_and_lends_it_a_name() {
     }
     temblor.write("plan.json", plan(1).to_string());
     let hurried = temblor.run("run raft -x sim --plan plan.json").said();
-    assert!(hurried.contains("2 of 2 scenes began before") && hurried.contains("1 kill (n1 is down)"), "{hurried}");
+    assert!(hurried.contains("2 of 2 scenes started before") && hurried.contains("1 kill (n1 is down)"), "{hurried}");
 }
 
 #[apply(trial!)]
@@ -150,7 +150,7 @@ fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
     let temblor = Temblor::new();
     temblor.run("run fifo --bug skips-gap --plan skips-gap --executor sim").expect(1);
     temblor.shell("cp -rL results/latest failed").expect(0);
-    let goes_on = || temblor.run("shrink failed").expect(1).err.contains("going on from shrunk.json");
+    let goes_on = || temblor.run("shrink failed").expect(1).err.contains("resuming from shrunk.json");
     assert_eq!([goes_on(), goes_on()], [false, true]);
     let mut plan = Plan::parse(&temblor.read("failed/shrunk.json")).unwrap();
     plan.operations.truncate(1);
@@ -173,7 +173,7 @@ fn what_can_not_be_replayed_or_shrunk_says_why() {
     for verb in ["replay", "shrink"] {
         let ended = temblor.run(&format!("{verb} nowhere"));
         assert_eq!(ended.code, Some(2));
-        assert!(ended.err.contains("nowhere is not a run folder"), "{}", ended.err);
+        assert!(ended.err.contains("nowhere is not a run directory"), "{}", ended.err);
     }
     temblor.run("run fifo --seed 3 --nodes 3 --nemesis none --time-limit 1s --executor sim");
     let ended = temblor.run("shrink");
@@ -258,7 +258,7 @@ fn a_node_that_only_the_sender_has_is_replaced_by_one_with_its_name() {
     let reader = Temblor::new();
     sender.run(&format!("export --format zip --out {}", reader.file("run.zip").display())).expect(0);
     drop(sender);
-    assert!(reader.run("replay run.zip --trust").expect(2).said().contains("the run lacks its mine/fifo.py"));
+    assert!(reader.run("replay run.zip --trust").expect(2).said().contains("the run is missing mine/fifo.py"));
     std::fs::copy(&node, reader.file("fifo.py")).unwrap();
     assert!(reader.run("replay run.zip --trust --times 1").expect(0).out.starts_with("identical"));
 }

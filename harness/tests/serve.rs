@@ -71,10 +71,10 @@ fn runs_are_listed_filtered_shown_and_compared() {
         page.1
     );
     // That of a run with nothing wrong is made when it is asked for, and not kept.
-    assert!(get(&serving, &format!("/run/{}", names[1])).text().contains("Every promise held"));
+    assert!(get(&serving, &format!("/run/{}", names[1])).text().contains("All guarantees held"));
     assert!(!temblor.file(&format!("results/{}/report.html", names[1])).exists());
     let both = get(&serving, &format!("/compare?a={}&b={}", names[0], names[1])).text();
-    assert!(both.contains("Where the histories part") && both.contains("(differs)"), "{both}");
+    assert!(both.contains("Where the histories diverge") && both.contains("(differs)"), "{both}");
 }
 
 #[apply(trial!)]
@@ -204,12 +204,12 @@ fn who_calls_it_by_another_name_or_wants_to_write_is_refused() {
 #[apply(trial!)]
 fn what_can_not_be_served_says_why() {
     let temblor = Temblor::new();
-    assert!(temblor.run("serve nowhere").expect(2).said().contains("the folder nowhere does not exist"));
+    assert!(temblor.run("serve nowhere").expect(2).said().contains("the directory nowhere does not exist"));
     std::fs::create_dir(temblor.file("results")).unwrap();
     let serving = temblor.serve("");
     let ended = temblor.run(&format!("serve --port {}", serving.port()));
     assert!(
-        ended.code == Some(5) && ended.said().contains("--port 0 takes a free one"),
+        ended.code == Some(5) && ended.said().contains("--port 0 picks a free port"),
         "{:?} {}",
         ended.code,
         ended.err

@@ -119,7 +119,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "redis-lost-write",
-        address: "#redis-a-master-in-a-minority",
+        address: "#documented-weak-settings",
         run: "redis -w g-set --nemesis partition",
         affected: REDIS,
         fits: |found| ["reads-complete", "acknowledged-survives"].contains(&found.property),
@@ -143,7 +143,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "redis-everysec",
-        address: "#redis-a-log-that-is-synced-once-a-second",
+        address: "#documented-weak-settings",
         run: "redis --variant everysec -w g-set",
         affected: REDIS,
         fits: |found| found.property == "acknowledged-survives" && found.comes_after("power-failure", ".aof"),
@@ -151,7 +151,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "redis-lock-clock-jump",
-        address: "#redis-a-lock-that-expires-by-the-wall-clock",
+        address: "#documented-weak-settings",
         run: "redis --variant lock --nodes 1 --nemesis clock-jump",
         affected: REDIS,
         fits: |found| found.property == "mutual-exclusion" && found.follows(|op| op["f"] == "clock-jump"),
@@ -170,7 +170,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "postgresql-not-serializable",
-        address: "#postgresql-123-write-skew-at-serializable",
+        address: "https://jepsen.io/analyses/postgresql-12.3",
         run: "postgresql -w txn-list-append --nodes 1 --nemesis none --concurrency 10 --time-limit 10s",
         affected: POSTGRESQL,
         fits: |found| {
@@ -180,7 +180,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "mariadb-lost-update",
-        address: "#mariadb-a-lost-update-at-repeatable-read",
+        address: "https://jepsen.io/analyses/mysql-8.0.34",
         run: "mariadb --variant repeatable-read --time-limit 10s",
         affected: MARIADB,
         fits: |found| found.property == "snapshot-isolation" && found.witness["shape"] == "lost-update",
@@ -188,7 +188,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "mongodb-rollback",
-        address: "#mongodb-a-rollback-of-acknowledged-writes",
+        address: "#documented-weak-settings",
         run: "mongodb --variant w1 -w g-set",
         affected: Package { program: "mongod", version: "8.3", source: Described("mongodb") },
         fits: |found| found.is_loss_with("rollback"),
@@ -196,7 +196,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "rabbitmq-mirrored-queue",
-        address: "#rabbitmq-a-mirrored-queue-with-two-leaders",
+        address: "#documented-weak-settings",
         run: "rabbitmq --variant mirrored",
         affected: Package { program: "rabbitmq-server", version: "3.10.8", source: Described("rabbitmq") },
         fits: |found| found.is_loss_with("mirror-promoted"),
@@ -204,7 +204,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "patroni-asynchronous",
-        address: "#patroni-a-failover-without-a-synchronous-standby",
+        address: "#documented-weak-settings",
         run: "patroni --variant asynchronous -w g-set",
         affected: Package { program: "patroni", version: "3.0.2", source: Described("patroni") },
         fits: |found| found.is_loss_with("promotion"),

@@ -40,9 +40,9 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
     for said in [
         "total-sequencer with orders-twice: no-duplication (duplicate), in 1 run",
         "unclear: total-sequencer with orders-twice: no-duplication (duplicate): its plan now fails without faults too",
-        "fixed: total-sequencer: no-duplication (duplicate): its plan holds now in sim",
+        "fixed: total-sequencer: no-duplication (duplicate): its plan now passes in sim",
         "not run: 1 earlier failure (not part of this campaign)",
-        "VIOLATION: 1 new failure, 1 fixed, 1 not run; 1 of 2 runs broke a promise.",
+        "VIOLATION: 1 new failure, 1 fixed, 1 not run; 1 of 2 runs had a violation.",
     ] {
         assert!(out.contains(said), "{said}: {}", ended.out);
     }
@@ -121,7 +121,7 @@ fn a_new_failure_without_time_for_another_try_is_tried_by_the_next_campaign() {
     temblor.write("night.toml", text);
     let said = |ended: Ended| ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
     let short = said(temblor.run("campaign night.toml --seed 1 --jobs 1").expect(1));
-    assert!(short.contains("in 1 run; there was no time to try it again; not shrunk automatically"), "{short}");
+    assert!(short.contains("in 1 run; not replayed yet; not shrunk automatically"), "{short}");
     let long = said(temblor.run("campaign night.toml --seed 1 --runs 1").expect(1));
     assert!(
         long.contains("in 1 run; fails in 4 of 4 replays on real processes without any fault; not shrunk"),

@@ -149,7 +149,7 @@ fn ending(setting: Setting, (_, action, blow, code): Ending) {
     let end = run.end();
     assert_eq!(end.code, code, "{end:?}");
     if let Some(signal) = code.filter(|&code| code > 128).map(|code| code - 128) {
-        assert!(end.errors.contains(&format!("signal {signal} ended the run")), "{}", end.errors);
+        assert!(end.errors.contains(&format!("the run was killed by signal {signal}")), "{}", end.errors);
     }
 }
 

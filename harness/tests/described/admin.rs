@@ -120,20 +120,20 @@ fn drawn() {
     let names: Vec<&Value> = faults.as_array().unwrap().iter().map(|fault| &fault["fault"]["action"]["name"]).collect();
     assert!(!names.is_empty() && names.iter().all(|name| *name == "compact"), "{faults}");
     assert_says(&temblor.run("run store.toml --nemesis compat").expect(2), "did you mean compact?");
-    assert_says(&registers("none").run("run store.toml --nemesis action").expect(2), "names no [[action]]");
+    assert_says(&registers("none").run("run store.toml --nemesis action").expect(2), "has no [[action]]");
     assert_says(&temblor.run("run raft --nemesis shutdown").expect(2), "it is not a real system");
 }
 
 fn mistakes() {
     for (lines, words) in [
-        ("action = [{ name = 'kill', command = ['true'] }]", "kill already names a fault or an action"),
-        ("action = [{ name = '../x', command = ['true'] }]", "can't be a name"),
-        ("action = [{ name = 'a', command = ['true'], on = 'leader' }]", "no process has `leader` texts"),
-        ("process = [{ name = 'd', command = ['true'], events.ready = ['x'] }]", "every system has the event ready"),
-        ("process = [{ name = 'd', command = ['true'], events.e = [''] }]", "needs a text"),
+        ("action = [{ name = 'kill', command = ['true'] }]", "kill is already the name of a fault or an action"),
+        ("action = [{ name = '../x', command = ['true'] }]", "is not a valid name"),
+        ("action = [{ name = 'a', command = ['true'], on = 'leader' }]", "no process has a `leader` pattern"),
+        ("process = [{ name = 'd', command = ['true'], events.ready = ['x'] }]", "ready is a built-in event"),
+        ("process = [{ name = 'd', command = ['true'], events.e = [''] }]", "needs a string"),
         (
             "process = [{ name = 'd', command = ['echo', '{peer.name}'] }]",
-            "only actions and changes of the members have a peer",
+            "only actions and membership commands have a peer",
         ),
         ("adapter.supports = ['deletes']", "unknown variant `deletes`"),
         ("rate = 0", "0 is not a rate"),

@@ -73,7 +73,7 @@ fn tests_and_programs() {
     let (reader, files, listing) = sent(sender);
     assert_eq!(files, ["my-test/my.toml", "tests/check.py", "tests/expected.py"]);
     assert!(listing.contains("not packed: napper, a program or image of the system"), "{listing}");
-    assert_says(&reader.run("replay run.zip --trust").expect(2), "the archive lacks the system's napper");
+    assert_says(&reader.run("replay run.zip --trust").expect(2), "the archive is missing the system's napper");
     link("/bin/sleep".as_ref(), &reader.file("napper"));
     assert_says(&reader.run_in_time("replay run.zip --trust --times 1", 1), "returned in 1 of 1 run");
 }
@@ -110,9 +110,13 @@ fn tracked_project() {
     let commit = sender.shell(script).expect(0).out;
     let (reader, files, listing) = sent(sender);
     assert_eq!(files, ["d.toml", "shop/checks.sh", "shop/code.txt", "shop/page.html", "steps.sh"]);
-    for words in
-        ["large, beyond the limit", "tls.key, perhaps a secret", ".env, a hidden file", "link, outside", "new.py"]
-    {
+    for words in [
+        "large, over the project limit",
+        "tls.key, possibly a secret",
+        ".env, a hidden file",
+        "link, outside",
+        "new.py",
+    ] {
         assert!(listing.contains(words), "{listing}");
     }
     let replayed = reader.run_in_time("replay run.zip --trust --times 1", 1);

@@ -79,10 +79,10 @@ fn leaving() {
 fn mistakes() {
     for (line, words) in [
         ("adapter.forbidden = ['<crash>']", "did you mean <crashes>?"),
-        ("adapter.allowed = ['']", "an empty text would match every line"),
-        ("promises.lin-kv = ['majority-serves']", "majority-serves needs a bound"),
-        ("majority.serves-within = '1ms'", "a bound below 100ms"),
-        ("lock.lease = '1ms'", "a lease lasts from 100ms to 600s"),
+        ("adapter.allowed = ['']", "an empty string would match every line"),
+        ("promises.lin-kv = ['majority-serves']", "majority-serves needs a time limit"),
+        ("majority.serves-within = '1ms'", "a time limit below 100ms"),
+        ("lock.lease = '1ms'", "the lease must be between 100ms and 600s"),
         ("recovers-from = ['bitflip']", "fsync-error"),
     ] {
         let temblor = registers("none");

@@ -32,10 +32,10 @@ fn behaves_as_the_link() {
 fn refusals() {
     let temblor = server();
     for (entries, words) in [
-        ("0", "0 is no port"),
-        ("{ port = 1, to = 70000 }", "70000 is no port"),
+        ("0", "0 is not a valid port"),
+        ("{ port = 1, to = 70000 }", "70000 is not a valid port"),
         ("'80:80'", "a port, or a table"),
-        ("80, { port = 80, to = 81 }", "the port 80 twice"),
+        ("80, { port = 80, to = 81 }", "port 80 twice"),
         ("{ port = 80, node = 'client1' }", "unknown server client1"),
     ] {
         describe(&temblor, &format!("localhost = [{entries}]"));

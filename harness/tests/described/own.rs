@@ -95,7 +95,7 @@ fn a_final_request_covers_its_range() {
     assert_eq!(finals("1..50").0, 2 * 50 * 2);
     let (count, ended) = finals("1..5000");
     assert_eq!(count, 2 * 1_000);
-    assert_says(&ended, "the final get stands for 10000 requests");
+    assert_says(&ended, "the final get expands to 10000 requests");
 }
 
 fn the_example_finds_a_flaw() {
@@ -110,8 +110,8 @@ fn the_example_finds_a_flaw() {
     let shrunk: Value = serde_json::from_slice(&std::fs::read(first.join("shrunk.json")).unwrap()).unwrap();
     assert!(shrunk["operations"].as_array().unwrap().len() <= 2, "{shrunk}");
     let again = |flags: &str| temblor.run(&format!("shrink {} {flags}", first.display())).expect(1);
-    assert_says(&again("--budget 1ms"), "so it needs about --budget");
-    assert_says(&again(""), "going on from shrunk.json");
+    assert_says(&again("--budget 1ms"), "run shrink again with --budget");
+    assert_says(&again(""), "resuming from shrunk.json");
     temblor.nothing_is_left();
 }
 
@@ -236,18 +236,18 @@ fn mistakes_have_their_line() {
     for (old, new, words) in [
         ("1..50", "50..1", "line 9: the request book has the empty range"),
         ("1..50", "1...50", "line 9: \"1...50\" is not a range"),
-        ("{number}", "{unique}", "line 9: unknown word {unique}"),
+        ("{number}", "{unique}", "line 9: unknown placeholder {unique}"),
         ("seat =", "wieght = 2, seat =", "line 9: `wieght` would be sent as a field; did you mean `weight`?"),
         ("final =", "finale =", "did you mean `final`?"),
         ("seat =", "node =", "line 9: the request book has a field `node`"),
         ("type = \"book\", ", "", "line 9: this request has no `type`"),
         ("seat =", "weight = 0, seat =", "line 9: no request would be sent"),
-        ("{history}", "{histroy}", "line 10: unknown word {histroy}; did you mean {history}?"),
-        ("{history}", "{data}", "line 10: a checker runs on no node"),
+        ("{history}", "{histroy}", "line 10: unknown placeholder {histroy}; did you mean {history}?"),
+        ("{history}", "{data}", "line 10: a checker does not run on a node"),
         ("check =", "chek =", "line 10: unknown field `chek`"),
-        ("check =", "property = 'fencing'\ncheck =", "line 10: temblor has a property fencing of its own"),
+        ("check =", "property = 'fencing'\ncheck =", "line 10: fencing is a built-in property"),
         ("[\"seats\"]", "[\"saets\"]", "line 5: unknown workload saets; did you mean seats?"),
-        ("nodes = 1", "promises.seats = ['linearizable']", "line 3: linearizable can't judge the requests of seats"),
+        ("nodes = 1", "promises.seats = ['linearizable']", "line 3: linearizable can't check the requests of seats"),
         ("check.py", "gone.py", "gone.py does not exist"),
     ] {
         temblor.write("seats.toml", text.replace(old, new));

@@ -72,7 +72,7 @@ fn new_system() {
     temblor.shell("temblor new system store --test './counter.py test' -- ./counter.py serve 8080").expect(0);
     plan(&temblor, "store-test/store.toml", "1500ms", json!([kill(700_000)]));
     let run = "run store-test/store.toml --plan plan.json --settle 1s";
-    assert_says(&temblor.run_in_time(run, 0), "tests-pass held, 1 chance to fail: as load");
+    assert_says(&temblor.run_in_time(run, 0), "tests-pass held (1 check): as load");
     let whens = Vec::from_iter(executions(&temblor).into_iter().map(|(_, value)| value["when"].clone()));
     assert_eq!([&whens[0], &whens[2], whens.last().unwrap()], ["before", "during", "after"]);
 
@@ -151,10 +151,10 @@ fn beside() {
 fn refusals() {
     for (keys, said) in [
         ("copies = 2,", "can have copies only with when = \"during\""),
-        ("judges = false,", "always judges"),
+        ("judges = false,", "can set `judges = false` only"),
         ("on = 'nod',", "unknown role nod; did you mean node?"),
-        ("folder = 'tests',", "has a relative folder"),
-        ("limit = '0s',", "needs a limit above 0"),
+        ("folder = 'tests',", "has a relative `folder`"),
+        ("limit = '0s',", "needs a limit greater than 0"),
     ] {
         let refused = idle(&tests(&[("after", "true", keys)])).run(QUIET).expect(2);
         [said, "store.toml, line 7"].iter().for_each(|words| assert_says(&refused, words));
@@ -257,7 +257,7 @@ fn rust_sdk() {
     let process = format!("process = [{{ name = 'd', command = [{program:?}, '{DAEMON}'] }}]");
     let ready = "ready = ['sh', '-c', 'test -e /tmp/life-$(wc -c <lives)']";
     let temblor = idle(&format!("antithesis = true\n{process}\n{ready}\n{}", tests(&[("after", "true", "")])));
-    assert_says(&temblor.run_in_time(QUIET, 0), "assertions-hold held, 1 chance to fail");
+    assert_says(&temblor.run_in_time(QUIET, 0), "assertions-hold held (1 check)");
     let reached: Value = serde_json::from_str(&temblor.read("results/latest/run.json")).unwrap();
     assert_eq!(reached["run"]["reached"]["assertions"], json!({ "it gets old": 0, "this is not the second life": 1 }));
     let ended = temblor

@@ -62,7 +62,7 @@ fn majority() {
     assert_says(&temblor.run_in_time(RUN, 1), "a healthy majority (n1 and n2) answered no request for");
     let temblor = cut_off(2, 2_500_000);
     describe(&temblor, promise);
-    assert_says(&temblor.run_in_time(RUN, 0), "ok majority-serves held, 1 chance");
+    assert_says(&temblor.run_in_time(RUN, 0), "ok majority-serves held (1 check");
 }
 
 fn cut_until_the_end() {

@@ -80,7 +80,7 @@ fn undeclared() {
     for (request, sizes, words) in [
         ("delete", json!({}), r#"supports "delete""#),
         ("write", json!({ "1": 2_000 }), r#"supports "large-values""#),
-        ("read", json!({ "1": 2_000 }), "`read` has no value"),
+        ("read", json!({ "1": 2_000 }), "`read` does not support large values"),
     ] {
         write_plan(&temblor, &[(0, request, 1)], json!({ "sizes": sizes }));
         describe(&temblor, "adapter.supports = []");

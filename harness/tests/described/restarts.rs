@@ -86,10 +86,10 @@ fn leader() {
 fn mistakes() {
     for (lines, words) in [
         (daemon(IDLE, "restart = 'allways',"), "always"),
-        (daemon(IDLE, "restart.codes = [256],"), "an exit code is from 0 to 255"),
-        (daemon(IDLE, ALWAYS) + "\nmodel.crashes = 'stop'", "no daemon comes back"),
+        (daemon(IDLE, "restart.codes = [256],"), "exit codes must be between 0 and 255"),
+        (daemon(IDLE, ALWAYS) + "\nmodel.crashes = 'stop'", "daemons never restart"),
         ("ready.interval = '1s'".to_owned(), "`ready` needs `command`"),
-        ("ready.healthcheck = true".to_owned(), "`healthcheck` needs `in`"),
+        ("ready.healthcheck = true".to_owned(), "`healthcheck` requires `in`"),
         (
             format!(
                 "role.b.after = 'node'\nrole.b.{}\nsetup = [{{ command = ['true'], on = 'node', awaits = ['b'] }}]",

@@ -66,7 +66,7 @@ fn faults() {
     );
     assert!(plan["faults"][1]["for_us"].is_u64());
     temblor.run_in_time("run store.toml --plan results/latest/plan.json", 3);
-    assert_says(&temblor.run("ctl heal").expect(2), "no cluster answers");
+    assert_says(&temblor.run("ctl heal").expect(2), "failed to reach a cluster");
 }
 
 fn replay() {
@@ -75,7 +75,7 @@ fn replay() {
         &up(&temblor, "echo x >>runs; temblor ctl kill n1; exit 9").expect(1),
         "the test script failed (code 9)",
     );
-    assert_says(&temblor.run("shrink").expect(2), "its command has asked for the faults");
+    assert_says(&temblor.run("shrink").expect(2), "a script injected this run's faults");
     assert_says(&temblor.run("replay --times 1").expect(1), "returned in 1 of 1");
     assert_eq!(temblor.read("runs"), "x\nx\n");
     temblor.shell("sed -i s/script.sh/other.sh/ results/latest/run.json").expect(0);
@@ -100,8 +100,8 @@ fn recorded() {
     let said = [
         "5 requests (3 acknowledged, 1 refused, 1 unknown)",
         "needs `key`",
-        "no promise judges txn",
-        "no open operation",
+        "no promised property checks txn",
+        "no pending operation",
     ];
     said.iter().for_each(|words| assert_says(&ended, words));
     assert_says(&python(&temblor, &script(1)).expect(1), "VIOLATION of linearizable");
@@ -116,7 +116,8 @@ fn stays() {
     let temblor = cluster();
     describe(&temblor, "setup = [{ command = ['sh', '-c', 'echo no quorum; exit 1'], limit = '4s' }]");
     let ended = up(&temblor, "temblor ctl exec n1 -- hostname").expect(4);
-    let said = ["set-up step 1 on n1 still ends with code 1: no quorum", "its logs are in results/", "failed to start"];
+    let said =
+        ["setup step 1 on n1 is still failing with code 1: no quorum", "its logs are in results/", "failed to start"];
     said.iter().for_each(|words| assert_says(&ended, words));
     assert!(ended.out.starts_with("n1\n"));
 }
@@ -150,7 +151,7 @@ until(b"files:")
 print("status", os.waitpid(pid, 0)[1])
 "#;
     temblor.write("person.py", script);
-    assert_says(&temblor.shell("python3 person.py").expect(0), "fault 1 is in force status 0");
+    assert_says(&temblor.shell("python3 person.py").expect(0), "fault 1 is active status 0");
     assert_says(&temblor.run_in_time("replay --times 1", 3), "1 fault");
 }
 

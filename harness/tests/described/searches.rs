@@ -224,11 +224,11 @@ fn long_holders() {
 }
 
 fn cut_short() {
-    for (variant, why) in [("wedges", "the system did not serve"), ("exits", "n1 exited by itself")] {
+    for (variant, why) in [("wedges", "the system was unavailable"), ("exits", "n1 exited by itself")] {
         let temblor = single("");
         let ended =
             temblor.run_in_time(&format!("run single.toml --variant {variant} --time-limit 10m --rate 20 --seed 1"), 1);
-        assert_says(&ended, &format!("the rest of the plan was left out, because {why}"));
+        assert_says(&ended, &format!("the rest of the plan was skipped because {why}"));
     }
 }
 
@@ -241,7 +241,7 @@ fn overtime() {
     assert_says(&temblor.run("run single.toml --plan plan.json").expect(3), "had no effect");
     keys["surroundings"] = json!({ "overtime_us": 15_000_000 });
     plan(&temblor, "single.toml", &keys);
-    assert_says(&temblor.run_in_time("run single.toml --plan plan.json", 0), "the run went on for");
+    assert_says(&temblor.run_in_time("run single.toml --plan plan.json", 0), "the run was extended by");
     assert_eq!(effects(&temblor, "crash-at-io").len(), 1);
 }
 
@@ -262,7 +262,7 @@ fn moments() {
     };
     damage("format", json!({ "bitflip": { "node": "n1", "at_ppm": 0 } })).expect(0);
     assert_eq!(effects(&temblor, "bitflip")[0]["files"][0]["file"], "db/format");
-    assert_says(&damage("log", json!({ "pause": { "node": "n1" } })).expect(2), "pause can't be aimed at a file");
+    assert_says(&damage("log", json!({ "pause": { "node": "n1" } })).expect(2), "pause can't target a file");
 }
 
 fn ports() {

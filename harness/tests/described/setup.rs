@@ -83,7 +83,7 @@ fn controlled() {
     describe(&temblor, &format!("{variant}\nprograms = ['{{here}}/store.py']\nbreaks = ['linearizable']"));
     plan_with_kill(&temblor, "./store.toml");
     let found = temblor.shell("temblor run store.toml --variant bad --plan plan.json --out 'my runs'").expect(1);
-    assert_says(&found, "known: the description says that faults break linearizable");
+    assert_says(&found, "known: the description lists linearizable under `breaks`");
     let why = found.err.lines().find_map(|line| line.strip_prefix("why:")).unwrap();
     assert_says(&temblor.shell(why).expect(0), "linearizable");
     temblor

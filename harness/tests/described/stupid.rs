@@ -92,7 +92,7 @@ fn shutdowns_and_leases() -> Vec<Trial> {
             assert_says(&temblor.run_in_time(RUN, code), words);
         }));
     }
-    for (flaw, code, words) in [("none", 0, "ok lease-kept held,"), ("takes-leases-back", 1, "before the lease ended")]
+    for (flaw, code, words) in [("none", 0, "ok lease-kept held ("), ("takes-leases-back", 1, "before the lease ended")]
     {
         trials.push(trial(format!("lease-kept with the flaw {flaw}"), move || {
             let temblor = store("lock", "mutual-exclusion,lease-kept", flaw);

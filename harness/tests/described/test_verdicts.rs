@@ -110,7 +110,7 @@ fn load() {
     let script = format!("{}; {}", outlasts(), junit(cases));
     let run = |keys| served(&[("during", &script, keys), ("after", "true", "")]).run(&format!("{PLANNED} --settle 2s"));
     let (ended, offered) = (run("fail-on = ['b:'],").expect(0), "fail-on = [\"a: AssertionError: * are gone\"]");
-    assert_says(&ended, &format!("t: a: AssertionError: 3 are gone {offered} Broken connections of load:"));
+    assert_says(&ended, &format!("t: a: AssertionError: 3 are gone {offered} Connection errors in load tests:"));
     let keys = format!("{offered},");
     let ended = run(&keys).expect(1);
     assert_says(&ended, "a of the test t failed (code 0) on client1 under faults");
@@ -123,7 +123,7 @@ fn crashes() {
         ("sh -c 'kill -SEGV $$'; exit", "", 1, "\"SIGSEGV\""),
         ("kill -ABRT $$", "", 0, "t: signal 6"),
         ("sleep 99", "judges = true, limit = '3s',", 1, "did not end within its limit"),
-        (&endless, "judges = true, until-end = true, limit = '1s',", 0, "held, 2 chances"),
+        (&endless, "judges = true, until-end = true, limit = '1s',", 0, "held (2 checks"),
     ] {
         let temblor =
             served(&[("during", &format!("ulimit -c 0; {}; {end}", outlasts()), keys), ("after", "true", "")]);
@@ -148,7 +148,7 @@ fn contact() {
 fn long_suite() {
     let script = format!("sleep 1; for i in $(seq 12); do {LIFE}; sleep 0.4; done");
     let temblor = served(&[("before", &script, ""), ("during", &script, ""), ("after", "true", "")]);
-    assert_says(&temblor.run(PLANNED).expect(0), "since a test takes longer than the plan");
+    assert_says(&temblor.run(PLANNED).expect(0), "because a test outlasted the plan");
     let ops = temblor.json_lines("results/latest/history.jsonl");
     let first = |f: &str| ops.iter().find(|op| op["f"] == f).unwrap();
     assert!(first("contact")["value"]["from_ns"].as_u64().unwrap() < first("kill")["time"].as_u64().unwrap());

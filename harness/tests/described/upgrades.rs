@@ -177,7 +177,7 @@ fn own_node() {
     assert_eq!(temblor.read("results/latest/nodes/n0.stderr"), lives);
     assert!(versions(&temblor)["new"].as_str().unwrap().starts_with("store-2 ("));
     assert_says(&temblor.run_in_time(&test("bad/store"), 1), "reads-invent-nothing");
-    assert_says(&temblor.run("shrink results/latest -x lockstep").expect(2), "--executor processes only");
+    assert_says(&temblor.run("shrink results/latest -x lockstep").expect(2), "--executor processes");
 }
 
 fn campaign() {
@@ -235,17 +235,17 @@ fn refusals() {
     for (words, said) in [
         ("run store.toml --upgrade-to absent/store", "absent/store does not exist"),
         ("run store.toml --upgrade-to store-2", "--upgrade-to store="),
-        ("run store.toml --upgrade-to store=store-2 --upgrade-to store=bad/store", "--upgrade-to names two files"),
-        ("run store.toml --plan with.json", "name the new program with --upgrade-to"),
-        ("run store.toml --nemesis upgrade", "name the new program with --upgrade-to"),
+        ("run store.toml --upgrade-to store=store-2 --upgrade-to store=bad/store", "--upgrade-to specifies two files"),
+        ("run store.toml --plan with.json", "pass the new program with --upgrade-to"),
+        ("run store.toml --nemesis upgrade", "pass the new program with --upgrade-to"),
         ("run store.toml --plan without.json --upgrade-to bad/store", "without.json has no upgrade"),
         ("run stops.toml --upgrade-to bad/store", "model.crashes = \"recover\""),
-        ("run kv --upgrade-to store-2", "name your old program with --bin"),
+        ("run kv --upgrade-to store-2", "pass your old program with --bin"),
         ("run kv --bin old/store --upgrade-to store.toml", "not executable"),
-        ("run kv --bin old/store --upgrade-to store-2 -x lockstep", "--executor processes only"),
+        ("run kv --bin old/store --upgrade-to store-2 -x lockstep", "--executor processes"),
         ("run g-set --bin old/store --upgrade-to store-2", "add --over durable-eager"),
         ("test -w g-set --upgrade-to store-2", "name the old version too"),
-        ("campaign lockstep.toml", "line 9: an upgrade runs with --executor processes only"),
+        ("campaign lockstep.toml", "line 9: an upgrade requires --executor processes"),
         ("campaign old.toml", "line 6: an upgrade needs a new version"),
     ] {
         assert_says(&temblor.run(words).expect(2), said);

@@ -72,8 +72,8 @@ fn hang() {
     let ended = store("hangs")
         .run("run store.toml -w lin-kv --for 5s --nemesis kill --time-limit 2s --jobs 1 --seed 1")
         .expect(3);
-    assert_says(&ended, "cut short when the time was up");
-    assert_says(&ended, "it waited for n1 to get ready");
+    assert_says(&ended, "cut short when the search ended");
+    assert_says(&ended, "while waiting for n1 to get ready");
 }
 
 fn conditions() {

@@ -18,7 +18,7 @@ const FLAGS: &str = "--jobs 2 --for 4m --seed 1";
 /// How `store.py` goes wrong, the flags that show it, and what the account of the failure says.
 const MISTAKES: [(&str, &str, &str); 6] = [
     ("no-fsync", "--nemesis power-failure", "reads-complete"),
-    ("acknowledges-first", "--nemesis power-failure", "(not made: sync log"),
+    ("acknowledges-first", "--nemesis power-failure", "(not executed: sync log"),
     ("rename-unsynced", "--nemesis power-failure", "rename snapshot.new"),
     ("forgets-directory", "--nemesis power-failure --disk posix", "log: "),
     ("retries-fsync", "--nemesis fsync-error", "EIO"),
@@ -158,7 +158,7 @@ fn library() {
     let adapter = "mine-test/mine-adapter.py";
     temblor.write(adapter, temblor.read(adapter).replace("= extra", "= off"));
     let error = check.try_explore(5_000).unwrap_err().to_string();
-    assert!(error.contains("The acknowledged writes") && error.contains("its data directory: "), "{error}");
+    assert!(error.contains("The acknowledged writes") && error.contains("data directory: "), "{error}");
 }
 
 fn sqlite() {
@@ -196,10 +196,10 @@ fn killed() {
 
 fn refusals() {
     let temblor = store("fsync", "");
-    assert_says(&temblor.run("explore fifo").expect(2), "no real system");
+    assert_says(&temblor.run("explore fifo").expect(2), "not a real system");
     assert_says(&temblor.run("explore store.toml --nemesis partition").expect(2), "partition can't be explored");
     describe(&temblor, "model.crashes = 'stop'");
-    assert_says(&temblor.run("explore store.toml").expect(2), "crash and come back");
+    assert_says(&temblor.run("explore store.toml").expect(2), "crash and restart");
 }
 
 fn after_setup_event() {

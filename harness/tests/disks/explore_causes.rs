@@ -73,11 +73,9 @@ fn shortcuts() {
 
 fn refuted() {
     let (_, ended) = explore("maps needs-map", "--states 5", 0);
-    for text in [
-        "real kills at such a call held",
-        "not tried: power-failure, disk-full, fsync-error",
-        "log (create, sync, write)",
-    ] {
+    for text in
+        ["real kills there passed", "not tried: power-failure, disk-full, fsync-error", "log (create, sync, write)"]
+    {
         assert_says(&ended, text);
     }
 }
@@ -89,5 +87,5 @@ fn commands() {
     temblor.shell("chmod +x load check").expect(0);
     temblor.run("new system mine --library --init :>note --load ./load --check ./check").expect(0);
     temblor.run_in_time("explore mine-test/mine.toml --nemesis kill --fail-fast --jobs 1 --for 4m", 1);
-    assert!(temblor.read(&format!("{}/crash.txt", example(&temblor))).contains("(not made: symlink note)"));
+    assert!(temblor.read(&format!("{}/crash.txt", example(&temblor))).contains("(not executed: symlink note)"));
 }

@@ -76,7 +76,7 @@ fn damaged() {
     let temblor = store("fsync", "");
     let ended = run(&temblor, &[json!({ "bitflip": { "node": "n1", "at_ppm": 0 } })], 3);
     assert_says(&ended, "n1 stopped (code 1) after bitflip #1");
-    assert_says(&ended, "ok survives");
+    assert_says(&ended, "survives no violation");
     assert_eq!(value(&temblor, "ok", "bitflip")["files"][0]["at"], 0);
 }
 

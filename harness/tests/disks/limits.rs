@@ -49,11 +49,11 @@ fn without_device() {
         temblor.shell(&format!("unshare -rm sh -c 'mount --bind -o nodev /dev/fuse /dev/fuse && temblor {words}'"))
     };
     let ended = without("run store.toml --nemesis power-failure").expect(2);
-    assert_says(&ended, "power-failure is impossible here: /dev/fuse can't be opened: Permission denied");
+    assert_says(&ended, "power-failure is not available here: /dev/fuse can't be opened: Permission denied");
     assert_says(&ended, "sudo chmod 666 /dev/fuse");
     assert!(!temblor.file("results").exists());
     let ended = without("run store.toml --time-limit 1s --seed 1").expect(0);
-    assert_says(&ended, "`all` leaves out power-failure, lose-unsynced,");
+    assert_says(&ended, "`all` skips power-failure, lose-unsynced,");
     assert!(!temblor.read("results/latest/plan.json").contains("disk"));
     assert_says(&without("doctor"), "disks /dev/fuse can't be opened");
 }
@@ -75,6 +75,6 @@ fn claims() {
     assert_says(&plan("[]", "--nemesis wipe").expect(2), "or \"wipe\" to `survives` in its description");
     assert_says(
         &plan("['bitflop']", "").expect(2),
-        "line 5: bitflop is not a fault of disks or clocks; did you mean bitflip?",
+        "line 5: bitflop is not a disk or clock fault; did you mean bitflip?",
     );
 }

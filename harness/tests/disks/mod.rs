@@ -22,7 +22,7 @@ const MISTAKES: [(&str, &str, &str); 7] = [
     ),
     ("rename-unsynced", POWER, "which it had not synced"),
     ("forgets-directory", r#"{"lose-unsynced":{"node":"n1","keep_ppm":0}}"#, "n1 lost the file log"),
-    ("retries-fsync", r#"{"fsync-error":{"node":"n1","count":8}}"#, "of log on n1, whose data never got to the disk"),
+    ("retries-fsync", r#"{"fsync-error":{"node":"n1","count":8}}"#, "of log on n1, whose data never reached the disk"),
     ("cuts-first", r#"{"crash-at-io":{"node":"n1","at":{"call":"rename"}}}"#, "crashed n1 just"),
     ("trusts-files", r#"{"bitflip":{"node":"n1","at_ppm":0}}"#, "damaged log on n1: changed at byte"),
 ];

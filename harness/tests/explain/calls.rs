@@ -87,3 +87,9 @@ fn hostile_evidence_stays_text() {
     let page = temblor.read("page.html");
     assert!(page.contains("true reply: &lt;img") && !page.contains("<img src=x>"));
 }
+
+#[apply(trial!)]
+fn a_call_fault_is_not_counted_as_a_connection_fault() {
+    let ended = failed_test("now", &json!({})).run("check history.jsonl").expect(1);
+    assert!(ended.out.contains("faults that took effect: call 1\n"), "{}", ended.out);
+}

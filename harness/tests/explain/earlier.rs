@@ -47,10 +47,10 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
         (10_005, "nemesis", "ok", "partition", cut),
     ]);
     let text = explained(&temblor);
-    assert!(text.contains("Partition #1 (n2 | n3) was over 10.0 s before; it is the only fault"), "{text}");
-    assert!(text.contains("partition #1 is lifted"), "{text}");
+    assert!(text.contains("Partition #1 (n2 | n3) ended 10.0 s before; it was the only fault"), "{text}");
+    assert!(text.contains("partition #1 is healed"), "{text}");
     temblor.run("report .").expect(0);
-    assert!(temblor.read("report.html").contains("was over 10.0 s before"));
+    assert!(temblor.read("report.html").contains("ended 10.0 s before"));
     let text = explained(&stale_read(&crash(1, 9_000, "n3")));
     assert!(text.contains("n3 was killed") && text.contains("ms n1 n3") && text.contains("starts again"), "{text}");
 }
@@ -59,7 +59,7 @@ fn the_only_fault_is_named_and_drawn_however_long_ago_it_ended() {
 fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
     let temblor = stale_read(&[crash(1, 3_000, "n3"), crash(2, 6_000, "n2"), crash(3, 9_000, "n2")].concat());
     let text = explained(&temblor);
-    assert!(text.contains("which of the 3 faults") && !text.contains("#1"), "{text}");
+    assert!(text.contains("Any of the 3 faults") && !text.contains("#1"), "{text}");
     let mut plan: Value = serde_json::from_str(&temblor.run("plan kv --nemesis none --seed 1").expect(0).out).unwrap();
     plan["faults"] = json!([{ "id": 1, "when": { "at_us": 1 }, "fault": { "kill": { "node": "n3" } } }]);
     temblor.write("shrunk.json", plan.to_string());

@@ -15,7 +15,7 @@ fn the_first_violation_is_in_full_and_the_others_are_folded_unless_all_are_wante
     assert_eq!((first.matches("  who  ").count(), all.matches("  who  ").count()), (1, 2));
     assert!(
         first.ends_with(
-            "1 more violation (--all shows it as above):\n  no-duplication: n2 delivered m2 more than once\n"
+            "1 more violation (--all shows it in full):\n  no-duplication: n2 delivered m2 more than once\n"
         )
     );
     assert!(!all.contains("more violation"));

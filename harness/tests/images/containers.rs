@@ -120,11 +120,11 @@ fn data_elsewhere() {
     let failure = json!({ "id": 1, "when": { "at_us": 300_000 }, "for_us": 100_000, "fault": { "power-failure": { "nodes": ["n1"] } } });
     temblor.write_plan("store.toml --time-limit 1s", &json!({ "faults": [failure] }));
     let run = "run store.toml --plan plan.json";
-    assert_says(&temblor.run_in_time(run, 0), "to /var/db, where no disk fault reaches");
+    assert_says(&temblor.run_in_time(run, 0), "to /var/db, which disk faults don't affect");
     describe(&temblor, "process = [{ name = 'd', image = '{here}/d.tar', data = ['/var/db'] }]");
     describe(&temblor, "ready = ['test', '-s', 'd/var/db/log']");
     let ended = temblor.run_in_time(run, 0);
-    assert!(!ended.said().contains("no disk fault reaches"));
+    assert!(!ended.said().contains("disk faults don't affect"));
 }
 
 fn commands() {
@@ -150,7 +150,7 @@ test = [{ name = 'beside', when = 'before', on = 'first', in = 'd', command = ['
     let script = "temblor ctl look n1; echo typed | inside 'cat; cat /set-up; exit 7' || echo code $?
         temblor ctl exec n1 --in e -- true || temblor ctl exec n1 --in d -- none || echo code $?";
     let ended = up(&temblor, "", "--plain", script).expect(0);
-    for words in ["typed usual code 7", "e is no daemon with an image on this node (known: d)", "code 127"] {
+    for words in ["typed usual code 7", "e is not a daemon with an image on this node (known: d)", "code 127"] {
         assert_says(&ended, words);
     }
     assert_eq!(log("n1.action-look"), "usual\n");
@@ -196,7 +196,7 @@ fn upgrade() {
     temblor.run_in_time("run store.toml --bin 1.tar --upgrade-to d=2.tar --nemesis none --time-limit 3s --seed 1", 0);
     assert_eq!(temblor.read("results/latest/nodes/n1.d.log"), "1 / 1\n1 2 / 2\n");
     assert_eq!(temblor.json_lines("results/latest/history.jsonl")[0]["value"]["versions"]["new"], "version 2");
-    assert_says(&temblor.run(&format!("{QUIET} --bin e=1.tar")).expect(2), "e is no process or role with an image");
+    assert_says(&temblor.run(&format!("{QUIET} --bin e=1.tar")).expect(2), "e is not a process or role with an image");
     assert_says(&temblor.run("run etcd --bin 1.tar").expect(2), "has no etcd in its PATH");
 }
 
@@ -221,7 +221,7 @@ fn killed() {
     let temblor = running(&format!("echo begun; {IDLE}"), "");
     let run = temblor.start(&QUIET.replace("300ms", "60s"));
     until("it has begun", || temblor.shell("grep -qs begun results/*/nodes/n1.d.log").code == Some(0));
-    assert_says(&temblor.run("prune --images").expect(0), "0 images gone, 1 left");
+    assert_says(&temblor.run("prune --images").expect(0), "0 images deleted, 1 left");
     let first = temblor.shell("pgrep -f '^sh -c echo begun; while'").out;
     run.signal(Signal::SIGKILL);
     run.end();
@@ -237,19 +237,19 @@ fn refusals() {
     let temblor = running(IDLE, "");
     let daemon = |keys: &str| format!("process = [{{ name = 'd', image = '{{here}}/d.tar', {keys} }}]");
     for (lines, words) in [
-        ("process = [{ name = 'd', image = './d.tar' }]", "is no image"),
+        ("process = [{ name = 'd', image = './d.tar' }]", "is not a valid image"),
         ("process = [{ name = 'd', image = 'd.tar' }]", "write {here}/d.tar"),
         ("process = [{ name = 'd', image = '{here}/e.tar' }]", "e.tar does not exist"),
-        ("process = [{ name = '../d', image = '{here}/d.tar' }]", "needs a name of letters"),
+        ("process = [{ name = '../d', image = '{here}/d.tar' }]", "can contain only letters"),
         ("process = [{ name = 'd' }]", "needs a `command` or an `image`"),
-        ("process = [{ name = 'd', command = ['true'], data = ['/d'] }]", "`data` needs an `image`"),
-        (&daemon("data = ['/a/../..']"), "is no path in an image"),
-        (&daemon("stop-signal = 'SIGNO'"), "is no signal"),
+        ("process = [{ name = 'd', command = ['true'], data = ['/d'] }]", "`data` requires `image`"),
+        (&daemon("data = ['/a/../..']"), "is not a valid path in an image"),
+        (&daemon("stop-signal = 'SIGNO'"), "is not a signal"),
         (&daemon("user = 'nobody'"), "has no user nobody"),
-        (&daemon("entrypoint = []"), "has no command"),
+        (&daemon("entrypoint = []"), "has no default command"),
         (&daemon("file = [{ path = '/f', source = '{here}/f' }]"), "the source"),
         ("ready = { in = 'e', command = ['true'] }", "has no process e"),
-        ("test = [{ name = 't', in = 'd', command = ['true'] }]", "say `on = "),
+        ("test = [{ name = 't', in = 'd', command = ['true'] }]", "set `on = "),
     ] {
         assert_refuses(&temblor, lines, words);
     }

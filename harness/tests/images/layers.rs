@@ -207,11 +207,11 @@ fn escapes() {
         assert_says(&unpack(&temblor, &of_layers(&[&[&format!("{link}/f"), "h=>l", "l=x", "h=x"]])), UNPACKED);
     }
     for (entry, words) in [
-        (&*format!("{up}{folder}/f=x"), "this name leaves the image"),
-        (&format!("h=>{up}{folder}/f"), "this link leaves the image"),
+        (&*format!("{up}{folder}/f=x"), "this path points outside the image"),
+        (&format!("h=>{up}{folder}/f"), "this link points outside the image"),
         (&format!("h=>{folder}/f"), "a link to"),
-        (".wh...=", "names nothing"),
-        (".wh.=", "names nothing"),
+        (".wh...=", "does not refer to an entry"),
+        (".wh.=", "does not refer to an entry"),
     ] {
         assert_says(&unpack(&temblor, &of_layers(&[&[entry]])), words);
         assert_eq!(cached(&temblor), [] as [PathBuf; 0]);
@@ -242,17 +242,17 @@ fn refusals() {
     };
     for (archive, words) in [
         (saved(&usual, &[layer(&["a=2"])]), "has the wrong digest"),
-        (saved(&usual, &[gzip(&layers[0])[..40].to_vec()]), "cut or damaged"),
+        (saved(&usual, &[gzip(&layers[0])[..40].to_vec()]), "truncated or damaged"),
         (saved(&usual, &[]), "its manifest has 0 layers"),
-        (whole[..2_000].to_vec(), "the archive is cut within 0/layer.tar"),
-        (gzip(&whole)[..100].to_vec(), "cut or damaged"),
-        (b"#!/bin/sh\n".repeat(100), "no tar archive"),
+        (whole[..2_000].to_vec(), "the archive is truncated in 0/layer.tar"),
+        (gzip(&whole)[..100].to_vec(), "truncated or damaged"),
+        (b"#!/bin/sh\n".repeat(100), "not a tar archive"),
         (layer(&["a=1"]), "neither manifest.json nor index.json"),
         (layer(&["manifest.json=[{},{}]"]), "it has 2 images"),
         (with("architecture", json!("s390x")), "it is for linux/s390x"),
-        (with("rootfs", json!({ "diff_ids": ["sha256:../x"] })), "is not a digest"),
+        (with("rootfs", json!({ "diff_ids": ["sha256:../x"] })), "is not a SHA-256 digest"),
         (with("config", json!({ "Volumes": { "/../x": {} } })), "its volume /../x"),
-        (claiming(EntryType::Regular, 30_000_000_000), "huge: the image has more than 20 GB"),
+        (claiming(EntryType::Regular, 30_000_000_000), "huge: the image is larger than 20 GB"),
         (claiming(EntryType::GNULongName, 1 << 33), "longer than 1 MB"),
     ] {
         let ended = unpack(&temblor, &archive);
@@ -281,7 +281,7 @@ fn interrupted() {
     all.iter().for_each(|ended| assert_says(ended, UNPACKED));
     assert!(all.iter().filter(|ended| ended.err.contains("unpacking /")).count() <= 1);
     assert_eq!(temblor.shell("find cache -path '*/root/*' -type f | wc -l").out.trim(), "10000");
-    assert_says(&temblor.run("prune --images --older-than 1h").expect(0), "0 images gone, 1 left");
-    assert_says(&temblor.run("prune --images").expect(0), "1 image gone, 0 left");
+    assert_says(&temblor.run("prune --images --older-than 1h").expect(0), "0 images deleted, 1 left");
+    assert_says(&temblor.run("prune --images").expect(0), "1 image deleted, 0 left");
     assert_eq!(cached(&temblor), [] as [PathBuf; 0]);
 }

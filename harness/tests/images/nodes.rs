@@ -63,12 +63,12 @@ fn refusals() {
     describe(&temblor, "node = [{}, {}]");
     for (lines, words) in [
         ("nodes = 3", "lists 2 nodes"),
-        ("node = [{ hosts = ['a b'] }, {}]", "can't name a host"),
-        ("node = [{ hosts = [\"a\\n1.2.3.4 b\"] }, {}]", "can't name a host"),
+        ("node = [{ hosts = ['a b'] }, {}]", "is not a valid hostname"),
+        ("node = [{ hosts = [\"a\\n1.2.3.4 b\"] }, {}]", "is not a valid hostname"),
         ("node = [{ host = ['a'] }, {}]", "did you mean `hosts`?"),
         ("node = [{ command = ['no-such-program'] }, {}]", "needs no-such-program"),
         ("node = [{ command = [] }, {}]", "a command is empty"),
-        ("node = [{ user = 'a' }, {}]", "`user` needs an `image`"),
+        ("node = [{ user = 'a' }, {}]", "`user` requires `image`"),
     ] {
         assert_refuses(&temblor, lines, words);
     }

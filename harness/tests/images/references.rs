@@ -58,7 +58,7 @@ fn engines() {
     assert_says(&ended, &format!("docker: {}", ended.out.trim()));
     stand_ins(&temblor, &[("docker", "echo no engine >&2; exit 1")]);
     let ended = calls().1.expect(2);
-    ["docker: no engine", "skopeo: it ended with code 3", "docker save -o"]
+    ["docker: no engine", "skopeo: it exited with code 3", "docker save -o"]
         .iter()
         .for_each(|words| assert_says(&ended, words));
 }

@@ -48,7 +48,7 @@ fn of_root() {
 
 fn needs_root() {
     let temblor = running("echo must start as root; exit 1", "ready = ['false']");
-    assert_says(&temblor.run(QUIET).expect(4), "write user = \"root\"");
+    assert_says(&temblor.run(QUIET).expect(4), "set user = \"root\"");
 }
 
 fn shared(flags: &str) {
@@ -88,13 +88,13 @@ fn refusals() {
     let temblor = running(IDLE, "");
     let test = |keys: &str| format!("test = [{{ name = 't', command = ['true'], volumes = [{{ {keys} }}] }}]");
     for (lines, words) in [
-        ("process = [{ name = 'd', command = ['true'], init = true }]", "`init` needs an `image`"),
-        (&daemon("tmpfs = ['tmp']"), "is no path in an image"),
-        (&daemon("tmpfs = ['/tmp:size=1m']"), "without options"),
+        ("process = [{ name = 'd', command = ['true'], init = true }]", "`init` requires `image`"),
+        (&daemon("tmpfs = ['tmp']"), "is not a valid path in an image"),
+        (&daemon("tmpfs = ['/tmp:size=1m']"), "no mount options"),
         (&test("node = 'n2', variable = 'V'"), "unknown server n2"),
-        (&test("node = 'n1', from = '../n2', variable = 'V'"), "without .. or braces"),
-        (&test("node = 'n1', from = '/etc', variable = 'V'"), "/etc is in no volume of n1"),
-        (&test("node = 'n1', path = '/data'"), "in a variable"),
+        (&test("node = 'n1', from = '../n2', variable = 'V'"), "without .. or placeholders"),
+        (&test("node = 'n1', from = '/etc', variable = 'V'"), "/etc is not in any volume of n1"),
+        (&test("node = 'n1', path = '/data'"), "in an environment variable"),
     ] {
         assert_refuses(&temblor, lines, words);
     }

@@ -26,7 +26,7 @@ pub fn advice_is_enough() {
     for left_out in &added {
         let (code, said) = run(&Vec::from_iter(added.iter().copied().filter(|other| other != left_out)));
         let said = Vec::from_iter(said.split_whitespace()).join(" ");
-        assert!(code == refused && said.contains(&format!("root lacks {left_out} here")), "{left_out}: {said}");
+        assert!(code == refused && said.contains(&format!("root is missing {left_out} here")), "{left_out}: {said}");
     }
     let (code, said) = temblor.repeat_if_late(|| run(&added), |(code, _)| *code != Some(3));
     assert!(code == Some(0) && !said.contains("docker"), "{said}");

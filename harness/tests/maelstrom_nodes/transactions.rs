@@ -72,7 +72,7 @@ pub fn models_replace_the_levels() {
         ("run -w txn-list-append --min-txn-length 3 --max-txn-length 2", "is more than --max-txn-length"),
         ("run -w bank --consistency-models serializable", "only for txn-list-append"),
         ("run -w bank --key-count 3", "only for txn-list-append"),
-        ("plan -w txn-list-append --consistency-models serializable", "no part of a plan"),
+        ("plan -w txn-list-append --consistency-models serializable", "not part of a plan"),
     ] {
         says(&temblor.run(&format!("{line} -x sim")).expect(2), words);
     }

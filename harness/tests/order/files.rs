@@ -5,7 +5,7 @@ use crate::command::Temblor;
 
 /// The logs of p1, p2, ..., with `,` for the end of a line; the flags; the exit code; and a part of the output.
 const CASES: &[(&str, &str, i32, &str)] = &[
-    ("b 1,d 1 1,|d 1 1,", "", 0, "not judged: liveness"),
+    ("b 1,d 1 1,|d 1 1,", "", 0, "not checked: liveness"),
     ("b 1,b 2,|d 1 2,d 1 1,", "", 0, "--require fifo-order"),
     ("b 1,d 1 1,|", "", 0, "1 broadcast, 1 delivery"),
     ("b 1,d 1 1,|", "--settled", 1, "but p2 never did"),
@@ -36,7 +36,7 @@ const CASES: &[(&str, &str, i32, &str)] = &[
     // Names.
     ("b 1,d 0 1,d 1 1,d 1 2,|b 1,b 2,", "", 3, "not a known node"),
     ("b 1,d 1 1,d 7 1,", "", 3, "not a known node"),
-    ("b 1\r,hello\r,d 01 1\r,", "", 0, "1 line in another form from p1.txt:2 on"),
+    ("b 1\r,hello\r,d 01 1\r,", "", 0, "1 unrecognized line from p1.txt:2 on"),
     // Other texts.
     (
         "9:00 got a,9:01 got b,forgot a,|got b,got a,",

@@ -119,10 +119,10 @@ fn a_wrong_text_is_refused_with_its_line() {
     let temblor = Temblor::new();
     for (keys, error) in [
         ("deliver = ['got <number>']", "needs either <id>, or <sender> and <number>"),
-        ("broadcast = ['sent <id>']", "needs a `deliver` text too"),
-        ("broadcast = ['sent <number>'], deliver = ['got <id>']", "must name a message in the same way"),
-        ("vote = ['for <id> in <term>']", "can't have <id>"),
-        ("log-file = '/var/log/x'", "must be below {data}"),
+        ("broadcast = ['sent <id>']", "also needs a `deliver` pattern"),
+        ("broadcast = ['sent <number>'], deliver = ['got <id>']", "must identify messages in the same way"),
+        ("vote = ['for <id> in <term>']", "can't contain <id>"),
+        ("log-file = '/var/log/x'", "must be under {data}"),
     ] {
         describe(&temblor, &format!("process = [{{ name = 'p', command = ['true'], {keys} }}]"));
         let ended = temblor.run("plan my.toml").expect(2);

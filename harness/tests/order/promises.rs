@@ -25,7 +25,7 @@ fn up_keeps_the_promises_that_need_no_workload() {
     let up = "up my.toml --plain -- true";
     assert_says(&with_leaders("1", "'one-leader-per-term'").run_in_time(up, 1), "both led term 1");
     let correct = with_leaders("{number}", "'one-leader-per-term'").run_in_time(up, 0);
-    assert_says(&correct, "not judged, since their workloads did not run: fifo-order, reads-complete");
+    assert_says(&correct, "not checked, because their workloads did not run: fifo-order, reads-complete");
     assert_says(&with_leaders("1", "").run_in_time(up, 0), r#"under [promises]: logs = ["one-leader-per-term"]"#);
 }
 
@@ -45,7 +45,7 @@ fn a_script_takes_the_place_of_the_workload() {
         "all numbers or all strings",
         "must be unique",
         "unknown f exit",
-        "no promise judges leader",
+        "no promised property checks leader",
         "no node reported `deliver`",
     ] {
         assert_says(&refused, text);
@@ -70,6 +70,6 @@ fn a_bundled_model_asks_only_for_the_reports_that_a_node_offers() {
             code,
         )
     };
-    assert_says(&run("['leader']", 0), "one-vote-per-term not judged: no node reported `vote`");
+    assert_says(&run("['leader']", 0), "one-vote-per-term not checked: no node reported `vote`");
     assert_says(&run("['leader', 'vote']", 3), "one-vote-per-term is unknown: no node reported `vote`");
 }

@@ -1,4 +1,4 @@
-//! Code against the API of 621c35f, after the upgrade steps of the stability page.
+//! Code against the API of 621c35f, after the upgrade steps of the changelog.
 
 #![allow(dead_code, deprecated, reason = "that it compiles is the test")]
 

@@ -1,6 +1,6 @@
 //! What was released keeps working. Each folder here has files that one release wrote; never write them anew.
 //!
-//! `expected.tsv` has commands with their exit codes; one changes only if `stability.md` lists the result as corrected. `flags.txt` has the flags of each verb, with `=` if they take a value,
+//! `expected.tsv` has commands with their exit codes; one changes only if the changelog lists the result as corrected. `flags.txt` has the flags of each verb, with `=` if they take a value,
 //! and after it the values that must parse, with `|` between them.
 
 mod api_621c35f;

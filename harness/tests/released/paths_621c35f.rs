@@ -1,4 +1,4 @@
-//! The public paths of the release 621c35f that 8419b5c lacks, except those that the stability page lists as gone. Never remove one.
+//! The public paths of the release 621c35f that 8419b5c lacks, except those that the changelog lists as gone. Never remove one.
 
 #![allow(unused_imports, deprecated, reason = "that they resolve is the test")]
 

@@ -50,7 +50,7 @@ pub fn check(args: &CheckArgs) -> Result<Exit> {
             let (reading, nodes) = (reading::text(&history), roster::text(&history)?);
             answer(&format!(
                 "{title}{reading}{nodes}{}",
-                summary::verdict_with(&verdict, history.outages().as_deref())
+                summary::verdict_with(&summary::with_named_faults(&verdict, &history), history.outages().as_deref())
             ))?;
         }
     }

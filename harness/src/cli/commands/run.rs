@@ -376,7 +376,10 @@ fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
         answer_json(&serde_json::to_string(verdict)?)?;
     } else {
         // The verdict matters more than these lines.
-        let nodes = History::open(folder.path()).and_then(|history| roster::text(&history)).unwrap_or_default();
+        let history = History::open(folder.path()).ok();
+        let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
+        let shown = history.map(|history| summary::with_named_faults(verdict, &history));
+        let verdict = shown.as_ref().unwrap_or(verdict);
         answer(&format!("{nodes}{}", summary::of_run(verdict, run.outages.as_deref(), run.promising.as_deref())))?;
     }
     let path: &Path = folder.path();

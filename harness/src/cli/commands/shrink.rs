@@ -140,8 +140,8 @@ fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Opt
 
 fn not_here(failure: &Failure, executor: Executor) -> String {
     format!(
-        "the violation of {} does not reproduce in {}, either with the run's plan or message by message, so there is \
-         no way to try smaller plans. `temblor replay` shows how often it recurs on real processes\n",
+        "the violation of {} does not reproduce in {}, either with the run's plan or message by message. Try \
+         --executor processes to shrink it in real time\n",
         failure.property,
         executor.name()
     )

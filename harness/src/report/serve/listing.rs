@@ -87,7 +87,7 @@ impl Run {
         let outcome = match &verdict["outcome"] {
             Value::String(word) => word.clone(),
             Value::Object(reason) => reason.keys().next().cloned().unwrap_or_default(),
-            _ => "not checked".to_owned(),
+            _ => "not judged".to_owned(),
         };
         let properties = verdict["properties"].as_array().into_iter().flatten();
         let broken =

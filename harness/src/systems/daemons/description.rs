@@ -1,4 +1,4 @@
-//! A description from a file, `NAME.toml`; `harness/docs/systems.md` explains each key.
+//! A description from a file, `NAME.toml`; `harness/docs/descriptions.md` explains each key.
 
 use std::collections::BTreeMap;
 

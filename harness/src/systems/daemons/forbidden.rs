@@ -7,7 +7,7 @@ use crate::config::diagnostic::Mistake;
 
 /// The word that stands for [`CRASHES`].
 const WORD: &str = "<crashes>";
-/// What runtimes write when a thread or a child crashes; `systems.md` lists them. With `true`, a line has to begin with it.
+/// What runtimes write when a thread or a child crashes; `descriptions.md` lists them. With `true`, a line has to begin with it.
 const CRASHES: [(&str, bool); 19] = [
     ("' panicked at ", false),
     (") panicked at ", false),

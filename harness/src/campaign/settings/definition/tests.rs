@@ -101,7 +101,7 @@ fn every_name_is_looked_up_before_anything_runs() {
         ("algorithms = ['fifo']\ntopology = 'ring'", "\"ring\": unknown topology; use one of "),
         ("algorithms = ['fifo']\nconcurrency = 'many'", "\"many\": not a number of requests; write 10, or 4n"),
         ("algorithms = ['fifo']\nfaults = ['disk']", "this scenario can't run"),
-        ("algorithms = ['fifo']\nbug = 'votes-twice'", "votes-twice is a bug of raft"),
+        ("algorithms = ['fifo']\nbug = 'votes-twice'", "votes-twice is a bug in raft"),
         ("algorithms = ['fifo']\nnode = { bin = './no-such-program' }", "no-such-program"),
         ("algorithms = ['fifo']\nprograms = [{ bin = 'true' }, { bin = './nor-this' }]", "nor-this"),
         (

@@ -82,11 +82,13 @@ pub fn system(args: &NewSystemArgs, test: Option<&str>) -> Result<Exit> {
     let [description, source, campaign] =
         [&description, &fill(files[0].0), "campaign.toml"].map(|file| argument(&folder.join(file)));
     let build = if build.is_empty() { String::new() } else { format!("  (cd {} && {build})\n", argument(&folder)) };
+    let nodes = "This starts three nodes. For a standalone server, add `nodes = 1` below `about`.\n\n";
+    let nodes = if is_cluster(&command) { "" } else { nodes };
     answer(&format!(
         "Edit these two files to match your system:\n\
          \x20 {description}   how a node starts, and what the system promises\n\
          \x20 {source}   how each request reaches the system\n\n\
-         Run the system first without faults, then with some:\n\
+         {nodes}Run the system first without faults, then with some:\n\
          {build}\x20 temblor run {description} --nemesis none\n\
          \x20 temblor run {description} --nemesis partition,kill,pause\n\n\
          Then run it many times, here or in CI:\n\
@@ -216,8 +218,7 @@ fn with_test(
     };
     let ready = port(command).map_or_else(|| format!("# {}", ready(8080)), ready);
     let localhost = port(command).map_or("# localhost = [8080]".to_owned(), |port| format!("localhost = [{port}]"));
-    // Servers that don't know each other are no cluster.
-    let is_cluster = command.iter().any(|word| word.contains("{peers") || word.contains("{first."));
+    let is_cluster = is_cluster(command);
     let own = [
         ("%LOCALHOST%", format!("{localhost:<41}")),
         ("%TEST%", keys),
@@ -309,6 +310,11 @@ fn placed_in(folder: &Path, path: &str) -> Result<String> {
     } else {
         format!("{{here}}/{}", seen_from(folder, Path::new(path))?.display())
     })
+}
+
+/// Servers that don't know each other are no cluster.
+fn is_cluster(command: &[String]) -> bool {
+    command.iter().any(|word| word.contains("{peers") || word.contains("{first."))
 }
 
 /// The first number in the command that can be a port.

@@ -143,6 +143,7 @@ impl Runs<'_> {
         let mut exit = series.exit();
         if self.interrupts.count() > 0 && series.finished < args.runs {
             // Some requested runs are missing.
+            note(&format!("interrupted by {} before all runs had finished", self.interrupts.name()));
             exit = exit.worst(Exit::Inconclusive);
         }
         if args.runs > 1 {
