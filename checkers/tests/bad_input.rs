@@ -70,11 +70,11 @@ fn a_whole_last_line_needs_no_lf() {
 
 #[test]
 fn what_no_killed_writer_leaves_behind_is_not_called_torn() {
-    check("hello", expect!["line 1 (byte 0): not an op: every line is a JSON object and ends with LF; found hello"]);
+    check("hello", expect!["line 1 (byte 0): not an op: every line must be a JSON object ending with LF; found hello"]);
     check(
         format!("{HEADER}\n\0\0\0\0"),
         expect![[
-            r#"line 2 (byte 208): not an op: every line is a JSON object and ends with LF; found \u{0}\u{0}\u{0}\u{0}"#
+            r#"line 2 (byte 208): not an op: every line must be a JSON object ending with LF; found \u{0}\u{0}\u{0}\u{0}"#
         ]],
     );
 }
@@ -83,7 +83,9 @@ fn what_no_killed_writer_leaves_behind_is_not_called_torn() {
 fn garbage_is_no_op() {
     check(
         "PK\x03\x04\x14\0\0\n",
-        expect![[r#"line 1 (byte 0): not an op: every line is a JSON object; found PK\u{3}\u{4}\u{14}\u{0}\u{0}"#]],
+        expect![[
+            r#"line 1 (byte 0): not an op: every line must be a JSON object; found PK\u{3}\u{4}\u{14}\u{0}\u{0}"#
+        ]],
     );
 }
 
@@ -91,7 +93,7 @@ fn garbage_is_no_op() {
 fn blank_lines_are_skipped_but_counted_and_limited() {
     check_after_header(
         "\n \r\nhello\n",
-        expect!["line 4 (byte 212): not an op: every line is a JSON object; found hello"],
+        expect!["line 4 (byte 212): not an op: every line must be a JSON object; found hello"],
     );
     check_after_header(
         &"\n".repeat(LINE_MAX + 1),
@@ -106,7 +108,7 @@ fn the_nodes_of_the_first_line_are_all_there_are() {
     check(
         format!("{header}\n{}", deliver(1, "17")),
         expect![
-            "line 2 (byte 1185): unknown node n1; the first line names node-1, node-2, node-3, node-4, node-5, node-6, node-7, node-8, node-9, nod... and 90 more"
+            "line 2 (byte 1185): unknown node n1; the first line lists node-1, node-2, node-3, node-4, node-5, node-6, node-7, node-8, node-9, nod... and 90 more"
         ],
     );
 }
@@ -124,7 +126,7 @@ fn names_that_no_node_can_have_are_refused() {
 #[test]
 fn more_nodes_than_have_a_number_are_refused() {
     let lines: String = (0..=65_536).map(|n| deliver(n, "17").replace("\"n1\"", &format!("\"{n:x}\""))).collect();
-    check(lines, expect!["line 65537 (byte 5543972): a history can name at most 65,536 nodes; this is one more"]);
+    check(lines, expect!["line 65537 (byte 5543972): a history can have at most 65,536 nodes"]);
 }
 
 #[test]
@@ -153,7 +155,10 @@ fn text_is_utf8_without_a_byte_order_mark() {
             r#"line 2 (byte 208): not UTF-8: byte 0xe9 in column 36: {"index":1,"time":1,"process":"n1",\xe9type":"info","f":"deliver","value":1..."#
         ]],
     );
-    check(format!("\u{feff}{HEADER}\n"), expect!["line 1 (byte 0): a byte order mark; a history is UTF-8 without one"]);
+    check(
+        format!("\u{feff}{HEADER}\n"),
+        expect!["line 1 (byte 0): found a byte order mark; save the history as UTF-8 without one"],
+    );
 }
 
 #[test]
@@ -171,7 +176,7 @@ fn nuls_are_shown_and_do_nothing() {
     );
     check_after_header(
         &deliver(1, "17").replace("\"n1\"", "\"n1\\u0000\""),
-        expect![[r#"line 2 (byte 208): unknown node n1\u{0}; the first line names n1, n2, n3"#]],
+        expect![[r#"line 2 (byte 208): unknown node n1\u{0}; the first line lists n1, n2, n3"#]],
     );
 }
 
@@ -180,7 +185,7 @@ fn what_is_quoted_is_escaped_and_short() {
     check_after_header(
         "\x1b[2J\x1b[1;31mhello\u{202e}\n",
         expect![[
-            r#"line 2 (byte 208): not an op: every line is a JSON object; found \u{1b}[2J\u{1b}[1;31mhello\u{202e}"#
+            r#"line 2 (byte 208): not an op: every line must be a JSON object; found \u{1b}[2J\u{1b}[1;31mhello\u{202e}"#
         ]],
     );
     check_after_header(
@@ -198,7 +203,7 @@ fn what_is_quoted_is_escaped_and_short() {
     check_after_header(
         &deliver(1, "17").replace("n1", &"x".repeat(100_000)),
         expect![
-            "line 2 (byte 208): unknown node xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx...; the first line names n1, n2, n3"
+            "line 2 (byte 208): unknown node xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx...; the first line lists n1, n2, n3"
         ],
     );
 }

@@ -324,8 +324,7 @@ fn compose_sees_only_the_variables_that_are_passed() {
     refused(&temblor, new("--env TEMBLOR_UNSET"), "your shell has no such variable");
     let out = flat(&new("--env A --env D=d").expect(0).out);
     assert_eq!(description(&temblor)["role"]["db"]["process"][0]["command"], json!(["a---d"]));
-    for words in ["B: no value", "C: the value in your shell was not used", "x: the whole service (its profile is off"]
-    {
+    for words in ["B: not set", "C: the value in your shell was not used", "x: the whole service (its profile is off"] {
         assert!(out.contains(words), "{out}");
     }
 }

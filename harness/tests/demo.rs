@@ -18,7 +18,7 @@ fn in_virtual_time_the_matrix_of_an_algorithm_is_always_the_same() {
           over best-effort    ok    ok    ok     ok                     ok
           over durable-eager  ok    ok    ok     ok         ok          ok    ok
 
-        4 combinations skipped: outside a model (see campaign.json)
+        4 combinations skipped: outside the fault model (see campaign.json)
 
         reached:
           fifo under pause: 0 restarts; 1 planned fault skipped

@@ -157,13 +157,13 @@ fn histories_are_judged_by_what_they_show() {
         5,
         &["check garbage.jsonl", "explain garbage.jsonl"],
         expect![[r#"
-        $ temblor check garbage.jsonl
-        error: failed to read garbage.jsonl: line 5 (byte 505): not an op: every line is
-        a JSON object; found garbage
-        $ temblor explain garbage.jsonl
-        error: failed to read garbage.jsonl: line 5 (byte 505): not an op: every line is
-        a JSON object; found garbage
-    "#]],
+            $ temblor check garbage.jsonl
+            error: failed to read garbage.jsonl: line 5 (byte 505): not an op: every line
+            must be a JSON object; found garbage
+            $ temblor explain garbage.jsonl
+            error: failed to read garbage.jsonl: line 5 (byte 505): not an op: every line
+            must be a JSON object; found garbage
+        "#]],
     );
 }
 
@@ -284,17 +284,17 @@ fn results_that_cannot_be_written_are_5() {
         &format!("{words} --out file"),
         5,
         expect![[r#"
-        error: failed to create the results folder file: File exists (os error 17)
-    "#]],
+            error: failed to create the results directory file: File exists (os error 17)
+        "#]],
     );
     check(
         &temblor,
         &format!("{words} --out /proc/nowhere"),
         5,
         expect![[r#"
-        error: failed to create the results folder /proc/nowhere: No such file or
-        directory (os error 2)
-    "#]],
+            error: failed to create the results directory /proc/nowhere: No such file or
+            directory (os error 2)
+        "#]],
     );
 }
 

@@ -19,23 +19,23 @@ fn an_absent_path_is_2_before_anything_is_judged() {
         2,
         &["check nowhere.jsonl", "check hollow", "explain nowhere.jsonl", "explain", "explain loop", "replay loop"],
         expect![[r#"
-        $ temblor check nowhere.jsonl
-        error: nowhere.jsonl does not exist; `temblor run` writes its history to
-        results/latest
-        $ temblor check hollow
-        error: hollow has no history.jsonl; name a run folder, such as results/latest
-        $ temblor explain nowhere.jsonl
-        error: nowhere.jsonl does not exist; `temblor run` writes its history to
-        results/latest
-        $ temblor explain
-        error: results/latest does not exist; `temblor run` writes its history to
-        results/latest
-        $ temblor explain loop
-        error: failed to open loop: Too many levels of symbolic links (os error 40)
-        $ temblor replay loop
-        error: failed to open loop/plan.json: Too many levels of symbolic links (os
-        error 40)
-    "#]],
+            $ temblor check nowhere.jsonl
+            error: nowhere.jsonl does not exist; `temblor run` writes its history to
+            results/latest
+            $ temblor check hollow
+            error: hollow has no history.jsonl; pass a run directory, such as results/latest
+            $ temblor explain nowhere.jsonl
+            error: nowhere.jsonl does not exist; `temblor run` writes its history to
+            results/latest
+            $ temblor explain
+            error: results/latest does not exist; `temblor run` writes its history to
+            results/latest
+            $ temblor explain loop
+            error: failed to open loop: Too many levels of symbolic links (os error 40)
+            $ temblor replay loop
+            error: failed to open loop/plan.json: Too many levels of symbolic links (os
+            error 40)
+        "#]],
     );
     let ended = check(
         &temblor,
@@ -98,8 +98,8 @@ fn a_wrong_command_line_is_2() {
 
             For more information, try '--help'.
             $ temblor run
-            error: name a system: `temblor run etcd`, any of `temblor list`, or your
-            NAME.toml
+            error: specify a system: `temblor run etcd`, another from `temblor list`, or
+            your NAME.toml
             $ temblor rum fifo
             error: unrecognized subcommand 'rum'
 
@@ -199,7 +199,7 @@ fn an_unknown_name_is_2_and_the_known_ones_are_said() {
             error: unknown bug skips-gaps; did you mean skips-gap? (fifo has
             ignores-numbers, skips-gap, releases-newest-first)
             $ temblor run fifo --bug no-deduplication
-            error: no-deduplication is a bug of retransmit, not of fifo; fifo has
+            error: no-deduplication is a bug in retransmit, not in fifo; fifo has
             ignores-numbers, skips-gap, releases-newest-first
             $ temblor run fifo --nemesis partitions
             error: unknown fault partitions; did you mean partition? (known: all, bitflip,

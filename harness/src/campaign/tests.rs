@@ -60,11 +60,10 @@ fn what_was_hardly_tested_is_not_green_and_says_why() {
     expect![[r#"
                     none           kill
         shop: fifo  no run         hardly tested
-        ../fifo     ok
+        ../fifo     held
 
         INCONCLUSIVE: 2 of 2 runs: 1 hardly tested, 1 held; hardly tested: shop: fifo
-        under kill (nodes answered 1 of 99 requests); longer runs, or fewer at once
-        (--jobs), test more. Seed 7.
+        under kill (nodes answered 1 of 99 requests). Seed 7.
     "#]]
     .assert_eq(&report::text(&idle, folder));
     assert_eq!(idle.exit, 3);
@@ -111,7 +110,7 @@ fn each_cell_says_what_it_reached_and_the_campaign_what_it_never_did() {
 #[test]
 fn github_is_told_in_its_commands() {
     expect![[r#"
-        ::error title=fifo broke fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo: fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001
+        ::error title=fifo violated fifo-order (new)::n1 delivered m2 | <b>, 100%25 early:%0Anever m1%0Afifo: fifo-order (gap), in 1 run of shop%0Atemblor explain c/runs/000001
     "#]].assert_eq(&annotations(&summary("violation", true), Path::new("c")));
     expect![[r#"
         ::warning title=temblor::INCONCLUSIVE: 2 of 2 runs: 2 held; temblor missed the planted bug skips-gap in sim. Seed 7.
@@ -119,7 +118,7 @@ fn github_is_told_in_its_commands() {
     expect![[r#"
         ## temblor: trial
 
-        VIOLATION: 1 new failure; 1 of 2 runs broke a promise. Seed 7.
+        VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
 
         | | none | kill |
         |---|---|---|
@@ -135,7 +134,7 @@ fn github_is_told_in_its_commands() {
 fn gitlab_is_told_in_a_section() {
     let summary = summary("violation", true);
     expect![[r#"
-        temblor: VIOLATION: 1 new failure; 1 of 2 runs broke a promise. Seed 7.
+        temblor: VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
                     none           kill
         shop: fifo  no run         1 of 1 failed
         ../fifo     ok
@@ -145,7 +144,7 @@ fn gitlab_is_told_in_a_section() {
           temblor explain results/c/runs/000001
           temblor shrink results/c/runs/000001
 
-        VIOLATION: 1 new failure; 1 of 2 runs broke a promise. Seed 7.
+        VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.
     "#]]
     .assert_eq(&section(&summary, &report::text(&summary, Path::new("results/c"))));
 }
@@ -157,7 +156,7 @@ fn junit_has_a_case_for_each_scenario_and_failure() {
         <testsuites name="temblor" tests="5" failures="1" errors="1" skipped="0" time="0.008">
           <testsuite name="trial" tests="5" failures="1" errors="1" skipped="0" time="0.008">
             <testcase classname="shop: fifo" name="none">
-              <error message="not found: no run">not found: no run</error>
+              <error message="no run">no run</error>
             </testcase>
             <testcase classname="../fifo" name="none"/>
             <testcase classname="shop: fifo" name="fifo-order (gap)">
@@ -171,7 +170,7 @@ fn junit_has_a_case_for_each_scenario_and_failure() {
             </testcase>
             <testcase classname="campaign" name="canary in sim"/>
             <testcase classname="campaign" name="as a whole"/>
-            <system-out>VIOLATION: 1 new failure; 1 of 2 runs broke a promise. Seed 7.</system-out>
+            <system-out>VIOLATION: 1 new failure; 1 of 2 runs had a violation. Seed 7.</system-out>
           </testsuite>
         </testsuites>
     "#]].assert_eq(&junit::junit(&summary("violation", true), Path::new("c")));

@@ -48,7 +48,7 @@ pub fn keep_violations() {
     temblor.write("campaign.toml", MIXED.replace("bug = \"skips-gap\"", ""));
     shard(&temblor, "--seed 5", "second");
     temblor.write("second/latest/invocation.json", temblor.read("first/latest/invocation.json"));
-    assert!(temblor.run("merge first/latest second/latest").expect(1).out.contains("of 12 runs broke"));
+    assert!(temblor.run("merge first/latest second/latest").expect(1).out.contains("of 12 runs had"));
     let failures = |out: &str| {
         let summary = temblor.read(&format!("{out}/latest/campaign.json"));
         serde_json::from_str::<serde_json::Value>(&summary).unwrap()["failures"].take()

@@ -68,12 +68,12 @@ fn what_is_no_plan_is_refused_with_its_line() {
     check(
         "1000000",
         "1.5",
-        expect!["line 4, column 16: invalid type: floating point `1.5`, expected a whole number that is not negative"],
+        expect!["line 4, column 16: invalid type: floating point `1.5`, expected a non-negative whole number"],
     );
     check(
         "1000000",
         "-1",
-        expect!["line 4, column 15: invalid value: integer `-1`, expected a whole number that is not negative"],
+        expect!["line 4, column 15: invalid value: integer `-1`, expected a non-negative whole number"],
     );
     check(
         "\"at_us\": 1000",
@@ -88,7 +88,7 @@ fn what_is_no_plan_is_refused_with_its_line() {
         ],
     );
     check(GOOD, "", expect!["line 1, column 1: the file is empty"]);
-    check(GOOD, "[]", expect!["line 1, column 1: a plan must be a JSON object, beginning with {"]);
+    check(GOOD, "[]", expect!["line 1, column 1: a plan must be a JSON object, starting with {"]);
 }
 
 #[test]
@@ -140,33 +140,33 @@ fn numbers_that_clash_are_refused_with_their_line() {
     check(
         "{\"id\": 1, \"when\"",
         "{\"id\": 0, \"when\"",
-        expect!["line 10, column 3: fault id 0 is 0 or already used; each fault needs a unique number from 1 on"],
+        expect!["line 10, column 3: fault id 0 is 0 or already used; each fault needs a unique positive number"],
     );
 }
 
 #[test]
 fn nodes_are_named_once_and_by_names_that_mean_nothing_else() {
     check("[\"n1\", \"n2\", \"n3\"]", "[]", expect!["line 3, column 10: a plan needs at least one node"]);
-    check("[\"n1\", \"n2\"", "[\"n1\", \"n1\"", expect!["line 3, column 10: n1 is named twice"]);
+    check("[\"n1\", \"n2\"", "[\"n1\", \"n1\"", expect!["line 3, column 10: n1 is listed twice"]);
     check(
         "[\"n1\", \"n2\"",
         "[\"n1\", \"observer\"",
         expect![[
-            r#"line 3, column 10: "observer" can't be a node's name: use at most 64 letters, digits, - _ . and don't begin with c and a digit (clients) or a dot; leader, nemesis, observer are reserved"#
+            r#"line 3, column 10: "observer" is not a valid node name: use at most 64 letters, digits, - _ . and don't start with a dot, or with c and a digit (a client name); leader, nemesis, observer are reserved"#
         ]],
     );
     check(
         "[\"n1\", \"n2\"",
         "[\"n1\", \"c2\"",
         expect![[
-            r#"line 3, column 10: "c2" can't be a node's name: use at most 64 letters, digits, - _ . and don't begin with c and a digit (clients) or a dot; leader, nemesis, observer are reserved"#
+            r#"line 3, column 10: "c2" is not a valid node name: use at most 64 letters, digits, - _ . and don't start with a dot, or with c and a digit (a client name); leader, nemesis, observer are reserved"#
         ]],
     );
     check(
         "[\"n1\", \"n2\"",
         "[\"n1\", \"../n2\"",
         expect![[
-            r#"line 3, column 10: "../n2" can't be a node's name: use at most 64 letters, digits, - _ . and don't begin with c and a digit (clients) or a dot; leader, nemesis, observer are reserved"#
+            r#"line 3, column 10: "../n2" is not a valid node name: use at most 64 letters, digits, - _ . and don't start with a dot, or with c and a digit (a client name); leader, nemesis, observer are reserved"#
         ]],
     );
 }
@@ -181,7 +181,7 @@ fn a_fault_that_can_do_nothing_is_refused() {
     check_fault(r#"{"partition": {"cut": [["n3", "n3"]]}}"#, expect!["line 10, column 3: n3 has no link to itself"]);
     check_fault(
         r#"{"partition": {"shape": "halves"}}"#,
-        expect!["line 10, column 3: a partition needs cut or around_leader; shape is only a name for people"],
+        expect!["line 10, column 3: a partition needs cut or around_leader; shape is only a label"],
     );
     check_fault(
         r#"{"partition": {"cut": [["n1", "n2"]], "around_leader": {}}}"#,
@@ -191,7 +191,10 @@ fn a_fault_that_can_do_nothing_is_refused() {
         r#"{"loss": {"chance_ppm": 1000001, "links": [["n1", "n2"]]}}"#,
         expect!["line 10, column 3: a probability of 1000001 millionths is more than 100 %"],
     );
-    check_fault(r#"{"delay": {"delay_us": 5, "links": []}}"#, expect!["line 10, column 3: the fault names no links"]);
+    check_fault(
+        r#"{"delay": {"delay_us": 5, "links": []}}"#,
+        expect!["line 10, column 3: the fault specifies no links"],
+    );
     check_fault(
         r#"{"pause": {"node": "n7"}}"#,
         expect!["line 10, column 3: unknown node n7; the plan's nodes are n1, n2, n3"],
@@ -224,7 +227,7 @@ fn what_waits_for_what_never_comes_is_refused() {
     check(
         "{\"fault\": {\"id\": 1}}",
         "{\"deliveries\": {\"node\": \"n1\", \"count\": 0}}",
-        expect!["line 7, column 3: counts begin at 1"],
+        expect!["line 7, column 3: counts start at 1"],
     );
 }
 

@@ -399,7 +399,7 @@ pub(crate) mod tests {
     fn no_name_in_a_regression_leads_to_another_folder() {
         let folder = tempfile::tempdir().unwrap();
         let text = serde_json::to_string(&regression()).unwrap();
-        for (name, why) in [("n1", "can't be a node's name"), ("linearizable", "is not a property")] {
+        for (name, why) in [("n1", "is not a valid node name"), ("linearizable", "is not a property")] {
             std::fs::write(folder.path().join("one.json"), text.replace(name, "/home/you")).unwrap();
             let error = load(folder.path()).unwrap_err().to_string();
             assert!(error.contains("one.json") && error.contains(why), "{error}");
