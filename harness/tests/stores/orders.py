@@ -7,6 +7,7 @@ import sys
 import threading
 
 orders = []
+first = ["first"] if "creates" in sys.argv else []  # a path for the first order, which is never idempotent
 
 
 def serve(connection, peer):
@@ -15,7 +16,7 @@ def serve(connection, peer):
             while lines.readline().strip():
                 pass
             order = line[1].decode().split("/")[-1]
-            if line[0] == b"POST" and not ("idempotent" in sys.argv and order in orders):
+            if line[0] == b"POST" and not ("idempotent" in sys.argv and order in orders and b"/first/" not in line[1]):
                 orders.append(order)
             body = json.dumps([orders, peer[:2]]).encode()
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
@@ -37,7 +38,8 @@ def call(line):
 
 def answer(request):
     body = request["body"]
-    found = call(f"POST /orders/{body['element']}" if body["type"] == "add" else "GET /orders")
+    path = first.pop() if first and body["type"] == "add" else "orders"
+    found = call(f"POST /{path}/{body['element']}" if body["type"] == "add" else "GET /orders")
     reply = {"type": body["type"] + "_ok", "in_reply_to": body["msg_id"], "value": [int(order) for order in found]}
     os.write(1, json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}).encode() + b"\n")
 

@@ -12,8 +12,9 @@ use crate::faults::{Call, Effect, Hold, Response};
 use crate::plan::{Condition, Kind, Link, Plan};
 use crate::setting::Crashes;
 
-/// The situation of the recording, and what its steps begin with.
+/// The situations of the two recordings, and what their steps begin with.
 const SITUATION: &str = "makes calls";
+const FIRST_SITUATION: &str = "handles its first request";
 const PREFIX: &str = "call:";
 /// The fewest requests, and the longest wait for the tests, in us.
 const REQUESTS: u64 = 10;
@@ -22,6 +23,17 @@ const TESTS_US: u64 = 600_000_000;
 const READING: u32 = 24;
 const UNKNOWN: u32 = 4;
 const DEEPER: u32 = 20;
+/// The rank of the recording of the first request, which the likeliest faults of the others precede.
+const FIRST_RANK: u32 = 4;
+
+/// The requests whose calls a plan records or hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Requests {
+    /// The very first one, which may create what the others only update.
+    First,
+    /// Those after a write has shown that the system works.
+    Later,
+}
 
 /// A kind of remote call, as a step of a recording.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -74,11 +86,14 @@ impl ItemPlanner {
             place: Situation::plain(0, State::Follows),
             task,
         };
-        let mut items =
-            vec![item(SITUATION.to_owned(), "no fault", "record its calls".to_owned(), 0, Task::Call(None))];
-        for (step, call) in
-            recordings.get(SITUATION).into_iter().flatten().filter_map(|step| Some((step, RemoteCall::of(step)?)))
-        {
+        let recording = |situation: &str, rank, requests| {
+            item(situation.to_owned(), "no fault", "record its calls".to_owned(), rank, Task::Call(None, requests))
+        };
+        let (mut items, calls) = (vec![recording(SITUATION, 0, Requests::Later)], recorded(recordings));
+        if calls.iter().any(|(_, call, _)| call.during.is_some()) {
+            items.push(recording(FIRST_SITUATION, FIRST_RANK, Requests::First));
+        }
+        for (step, call, requests) in calls {
             let Some(links) = self.links_of(&call) else { continue };
             let (is_http, reads) = (call.name.contains(" /"), Call::only_reads(&call.name));
             // A conditional write is how stores commit.
@@ -110,7 +125,7 @@ impl ItemPlanner {
                         nth,
                         ..fault.clone()
                     };
-                    let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())));
+                    let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())), requests);
                     let text = if nth > 1 { format!("{text} at #{nth}") } else { text.to_owned() };
                     items.push(item(call.in_words(), name, text, base + 2 * place + depth * DEEPER, task));
                 }
@@ -163,13 +178,23 @@ impl ItemPlanner {
     }
 }
 
+/// Each recorded call, with the requests that make it. One that every write makes occurs at least twice among the later ones.
+fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
+    let steps = |situation: &str| recordings.get(situation).into_iter().flatten();
+    let recurs = |step: &Step| steps(SITUATION).any(|later| later.event == step.event && later.times > 1);
+    let first = Vec::from_iter(steps(FIRST_SITUATION).filter(|step| !recurs(step)));
+    let later = steps(SITUATION).filter(|step| first.iter().all(|own| own.event != step.event));
+    let all = later.map(|step| (step, Requests::Later)).chain(first.iter().map(|step| (*step, Requests::First)));
+    all.filter_map(|(step, requests)| Some((step, RemoteCall::of(step)?, requests))).collect()
+}
+
 impl Script<'_> {
     /// Writes the plan of the recording, or of this fault. Returns its id, and the scenes whose calls count.
-    pub fn play_calls(&mut self, fault: Option<&Kind>) -> (Vec<Vec<u32>>, Range<usize>) {
+    pub fn play_calls(&mut self, fault: Option<&Kind>, requests: Requests) -> (Vec<Vec<u32>>, Range<usize>) {
         let (nodes, has_requests) = (self.planner.setting.serving(), !self.draft.has_no_requests());
         let answered =
             |script: &mut Self| script.wait_for(vec![Condition::Answered(nodes.clone())], 4 * script.settle_us());
-        if has_requests {
+        if has_requests && requests == Requests::Later {
             self.wait_until_it_works(false);
             answered(self);
         }
@@ -177,8 +202,11 @@ impl Script<'_> {
             (self.draft.plan.scenes.len(), fault.map(|kind| self.draft.add(self.now(), None, kind.clone())));
         self.draft.plan.surroundings.proxy_calls = fault.is_none();
         self.now_us += 1;
-        let count =
-            if has_requests { REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64) } else { 0 };
+        let count = match requests {
+            _ if !has_requests => 0,
+            Requests::First => 1,
+            Requests::Later => REQUESTS.max(2 * self.planner.setting.features.requests.len() as u64),
+        };
         for (nth, node) in (0..count).zip(nodes.iter().cycle()) {
             let ask = if nth < 2 { self.draft.setting.asks } else { self.draft.draw_ask(nth + 1).0 };
             self.draft.add_request(self.now(), node.clone(), ask, nth % 2);
@@ -189,6 +217,12 @@ impl Script<'_> {
         }
         let scenes = first..self.draft.plan.scenes.len();
         id.into_iter().for_each(|id| self.lift(id));
+        if let (Requests::First, Some(node)) = (requests, nodes.last()) {
+            // The last request of a plan may become a read.
+            self.wait_until_it_works(false);
+            self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
+            answered(self);
+        }
         self.send_each_kind();
         (vec![Vec::from_iter(id)], scenes)
     }

@@ -72,7 +72,7 @@ enum Task {
     Record,
     Inject(Injection),
     /// The fault of a remote call, or the recording of all such calls.
-    Call(Option<Kind>),
+    Call(Option<Kind>, calls::Requests),
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
@@ -99,12 +99,12 @@ pub struct ItemPlan {
 impl Item {
     /// Whether its run shows the steps of its situation.
     pub fn is_recording(&self) -> bool {
-        matches!(self.task, Task::Record | Task::Call(None))
+        matches!(self.task, Task::Record | Task::Call(None, _))
     }
 
     /// Whether it is about remote calls.
     pub fn is_of_calls(&self) -> bool {
-        matches!(self.task, Task::Call(_))
+        matches!(self.task, Task::Call(..))
     }
 
     /// Whether it is a plain fault at no particular step, which every search should try.
@@ -157,7 +157,7 @@ impl ItemPlanner {
         let (faults, scenes) = match &first.task {
             Task::Record => script.play(None),
             Task::Inject(injection) => script.play(Some(injection)),
-            Task::Call(fault) => script.play_calls(fault.as_ref()),
+            Task::Call(fault, requests) => script.play_calls(fault.as_ref(), *requests),
             Task::Sweep { .. } => (script.sweep(items), 0..0),
         };
         let (victim, mut plan) = (script.victim.clone(), script.finish());
