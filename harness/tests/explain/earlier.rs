@@ -68,3 +68,28 @@ fn after_shrinking_the_necessary_fault_takes_the_place_of_the_latest_ones() {
     let text = explained(&temblor);
     assert!(text.contains("needs kill #1 at n3, and no other fault.") && text.contains("ms n1 n3"), "{text}");
 }
+
+#[apply(trial!)]
+fn a_kill_of_a_server_during_a_failed_test_is_named_beside_another_fault() {
+    let header = json!({ "format": 1, "system": "store", "nodes": ["n1", "n2"], "crashes": "recover", "faulty_max": 1,
+        "ok": "taken", "promises": { "tests-pass": "always" } });
+    let test = json!({ "node": "n2", "name": "suite", "when": "during", "judges": true, "status": "code 1" });
+    let pause = |id: u64| json!({ "id": id, "class": "pause", "node": "n1", "process": "app" });
+    let mut ops = vec![(0, "nemesis", "info", "run", header), (100, "nemesis", "invoke", "pause-process", pause(1))];
+    ops.extend([(200, "1", "invoke", "test", test.clone()), (300, "nemesis", "ok", "pause-process", pause(1))]);
+    ops.extend([
+        (400, "nemesis", "invoke", "pause-process", pause(2)),
+        (900, "nemesis", "ok", "pause-process", pause(2)),
+    ]);
+    ops.extend(crash(3, 2_000, "n1").into_iter().chain([(4_000, "1", "fail", "test", test)]));
+    let lines = ops.iter().enumerate().map(|(index, (ms, process, kind, f, value))| {
+        let process = process.parse().unwrap_or(json!(process));
+        json!({ "index": index, "time": ms * 1_000_000, "process": process, "type": kind, "f": f, "value": value })
+            .to_string()
+            + "\n"
+    });
+    let temblor = Temblor::new();
+    temblor.write("history.jsonl", String::from_iter(lines));
+    let text = explained(&temblor);
+    assert!(text.contains("was paused") && text.contains("Kill #3 at n1 happened during these steps"), "{text}");
+}

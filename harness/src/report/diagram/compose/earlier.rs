@@ -63,6 +63,14 @@ impl Scene<'_> {
         all
     }
 
+    /// The last kills between the first step and the last one that have no rows.
+    pub(super) fn undrawn_kills(&self) -> Vec<usize> {
+        let (mut all, drawn, faults) = (self.before_end(), self.drawn_faults(), &self.evidence.faults);
+        let is_kill = |fault: &FaultSpan| fault.f == "kill" || fault.f == "kill-process";
+        all.retain(|at| is_kill(&faults[*at]) && faults[*at].began.1 >= self.window().0 && !drawn.contains(at));
+        all.split_off(all.len().saturating_sub(GUESSED))
+    }
+
     fn before_end(&self) -> Vec<usize> {
         let (faults, end) = (&self.evidence.faults, self.last_step());
         let is_idle = |fault: &FaultSpan| match &fault.hit {

@@ -112,7 +112,7 @@ pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> D
     }
     let diagram = annotated(material, &[], None);
     if !needs_guess(material, &diagram) {
-        return diagram;
+        return with_kills_of_servers(material).unwrap_or(diagram);
     }
     let scene = arrange(material, &[]);
     let guessed = scene.guess();
@@ -121,6 +121,16 @@ pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> D
         scene.about_guess(&guessed).filter(|_| needs_guess(material, &diagram) || scene.drawn_faults().is_empty());
     diagram.cluster.causes.extend(guess);
     diagram
+}
+
+/// The witness of a failed test may name only the test's machine, so kills of servers during the test would go unmentioned.
+fn with_kills_of_servers(material: Material<'_>) -> Option<Diagram> {
+    let scene = (material.property == "tests-pass").then(|| arrange(material, &[]))?;
+    let kills = scene.undrawn_kills();
+    let sentence = scene.about_guess(&kills)?;
+    let mut diagram = annotated(material, &kills, None);
+    diagram.cluster.causes.push(sentence);
+    Some(diagram)
 }
 
 /// Whether the words above a violation name no fault.
