@@ -23,7 +23,8 @@ fn an_absent_path_is_2_before_anything_is_judged() {
             error: nowhere.jsonl does not exist; `temblor run` writes its history to
             results/latest
             $ temblor check hollow
-            error: hollow has no history.jsonl; pass a run directory, such as results/latest
+            error: hollow has no history.jsonl; pass a run directory, such as
+            results/latest, or use `temblor check --text` for log files
             $ temblor explain nowhere.jsonl
             error: nowhere.jsonl does not exist; `temblor run` writes its history to
             results/latest

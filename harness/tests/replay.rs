@@ -34,7 +34,11 @@ fn a_scene_waits_for_a_leader_and_lends_it_a_name() {
     }
     temblor.write("plan.json", plan(1).to_string());
     let hurried = temblor.run("run raft -x sim --plan plan.json").said();
-    assert!(hurried.contains("2 of 2 scenes started before") && hurried.contains("1 kill (n1 is down)"), "{hurried}");
+    assert!(
+        hurried.contains("the plan continued before the system had recovered, in 2 of 2")
+            && hurried.contains("1 kill (n1 is down)"),
+        "{hurried}"
+    );
 }
 
 #[apply(trial!)]

@@ -230,8 +230,8 @@ impl Conductor<'_> {
         let Scenes { begun, forced, .. } = self.scenes;
         if forced > 0 {
             self.report.notes.push(format!(
-                "{forced} of {} started before the system had recovered",
-                counted(begun, "scene", "scenes")
+                "the plan continued before the system had recovered, in {forced} of {}",
+                counted(begun, "wait", "waits")
             ));
         }
     }

@@ -23,7 +23,7 @@ use crate::host::info;
 use crate::host::terminal::note;
 use crate::host::text::{quoted, quoted_path, wrap};
 use crate::runner::trace_plan::concrete;
-use crate::store::history::{History, unpacked, unzipped};
+use crate::store::history::{History, refuse_campaign, unpacked, unzipped};
 use crate::store::manifest::Manifest;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
@@ -139,6 +139,7 @@ impl PastRun {
             return Ok(Self { origin: folder.to_owned(), _unpacked: Some(unpacked), ..inside });
         }
         if !is_there(&folder.join("plan.json"))? || !is_there(&folder.join("run.json"))? {
+            refuse_campaign(folder)?;
             return Err(usage(format!(
                 "{} is not a run directory: it needs the plan.json and run.json that `temblor run` writes",
                 folder.display()

@@ -403,6 +403,22 @@ fn spool(mut input: impl Read) -> io::Result<File> {
 }
 
 fn absent(path: &Path, history: &Path) -> anyhow::Error {
+    if let Err(error) = refuse_campaign(path) {
+        return error;
+    }
+    if path.join("test.jepsen").is_file() {
+        let why = "temblor can't read test.jepsen, and the test wrote no history.edn, history.txt or jepsen.log";
+        return usage(format!("{}: {why}", path.display()));
+    }
+    if path.is_dir() {
+        let advice = "pass a run directory, such as results/latest, or use `temblor check --text` for log files";
+        return usage(format!("{} has no history.jsonl; {advice}", path.display()));
+    }
+    usage(format!("{} does not exist; `temblor run` writes its history to results/latest", history.display()))
+}
+
+/// A search is a campaign too, so `results/latest` is often one.
+pub(crate) fn refuse_campaign(path: &Path) -> Result<()> {
     if path.join("campaign.json").is_file() {
         let runs = std::fs::read_dir(path.join("runs")).into_iter().flatten().flatten().map(|entry| entry.path());
         let first = runs.filter(|run| run.is_dir()).min();
@@ -410,16 +426,9 @@ fn absent(path: &Path, history: &Path) -> anyhow::Error {
             || " (it kept none, because only failed runs are saved)".to_owned(),
             |run| format!(", such as {}; runs.jsonl in the same directory lists all results", run.display()),
         );
-        return usage(format!("{} is a campaign; choose one of its runs{such}", path.display()));
+        return Err(usage(format!("{} is a campaign; choose one of its runs{such}", path.display())));
     }
-    if path.join("test.jepsen").is_file() {
-        let why = "temblor can't read test.jepsen, and the test wrote no history.edn, history.txt or jepsen.log";
-        return usage(format!("{}: {why}", path.display()));
-    }
-    if path.is_dir() {
-        return usage(format!("{} has no history.jsonl; pass a run directory, such as results/latest", path.display()));
-    }
-    usage(format!("{} does not exist; `temblor run` writes its history to results/latest", history.display()))
+    Ok(())
 }
 
 #[cfg(test)]

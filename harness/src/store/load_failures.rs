@@ -55,7 +55,7 @@ impl LoadFailures {
     pub fn text(&self) -> String {
         let mut text = String::new();
         for (kind, heading) in [
-            (FailureKind::Assertion, "Failed assertions in load tests. To enforce one, add its line to the test:"),
+            (FailureKind::Assertion, "Failed assertions in load tests. To enforce one, add it to the `during` test:"),
             (FailureKind::Error, "Other failures in load tests:"),
             (FailureKind::Connection, "Connection errors in load tests:"),
         ] {

@@ -62,7 +62,7 @@ impl System {
             self.disk(plan, executor).map(|_| named(Kind::needs_disk).or(named(Kind::is_of_disk)).unwrap_or("--disk"));
         let of_clock = named(Kind::is_of_clock);
         if executor != Executor::Processes {
-            let refusal = |name| usage(format!("{name} needs real machines, so it requires --executor processes"));
+            let refusal = |name| usage(format!("{name} only works in real time, so it requires --executor processes"));
             return of_disk.or(of_clock).or(named(Kind::needs_packets)).map_or(Ok(()), |name| Err(refusal(name)));
         }
         let obstacle = of_disk.and_then(|name| Some((name, obstacle("disk")?)));

@@ -10,6 +10,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("each fault of a call leaves its evidence, and an idempotent server passes", each_form),
         trial("trying every call of a test finds an unsafe retry with one fault", every_call),
+        trial("a call that only the first request makes is tried too", first_request),
     ]
 }
 
@@ -82,4 +83,14 @@ fn every_call() {
     let plan: Value = serde_json::from_str(&temblor.read(&format!("{folder}/plan.json"))).unwrap();
     assert_eq!(plan["faults"].as_array().unwrap().len(), 1);
     assert_says(&temblor.run(&format!("explain {folder}")), "POST /orders/*");
+}
+
+fn first_request() {
+    let client = "role.app = { after = 'web', adapter = { command = [RUN, 'web1', 'creates'], asks = ['g-set'] } }";
+    let temblor = orders("idempotent", &format!("{client}\npromises.g-set = ['reads-repeat-nothing']"));
+    let ended = temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1").expect(1);
+    assert_says(&ended, "at the call app -> web:80 POST /first/*");
+    for command in ["replay", "shrink", "export --format zip", "export --format markdown"] {
+        assert_says(&temblor.run(command).expect(2), "choose one of its runs, such as");
+    }
 }

@@ -70,5 +70,5 @@ fn it_is_drawn_by_name_only_and_refused_in_virtual_time() {
         assert_eq!(plan.out.contains(r#"{"silent-drop":"#), is_drawn, "{nemesis}");
     }
     let ended = temblor.run("run raft --executor sim --nemesis silent-drop --seed 1").expect(2);
-    assert_says(&ended, "silent-drop needs real machines");
+    assert_says(&ended, "silent-drop only works in real time");
 }

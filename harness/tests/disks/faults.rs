@@ -106,7 +106,7 @@ fn own_nodes() {
     assert_eq!(value(&temblor, "info", "run")["disk"], "posix");
     temblor.run(&format!("{words} -x sim")).expect(0);
     assert_eq!(value(&temblor, "ok", "power-failure")["files"][0]["file"], "stable.log");
-    assert_says(&temblor.run(&format!("{words},disk-slow -x sim")).expect(2), "disk-slow needs real machines");
+    assert_says(&temblor.run(&format!("{words},disk-slow -x sim")).expect(2), "disk-slow only works in real time");
 }
 
 fn lifted() {

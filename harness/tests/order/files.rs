@@ -76,3 +76,10 @@ fn a_witness_has_the_lines_of_each_file_whatever_their_order() {
     assert_says(&explained, "p10 delivers m2 4");
     temblor.shell("mkdir all && gzip p2.txt && mv p*.txt* all && temblor check all --require fifo-order").expect(1);
 }
+
+#[apply(trial!)]
+fn the_logs_of_a_run_are_not_taken_for_one_node_each() {
+    let temblor = write("b 1|d 1 1");
+    temblor.write("log-times.txt", "");
+    assert_says(&temblor.run("check . --text leader=won").expect(2), "has several logs for each node");
+}

@@ -255,7 +255,7 @@ fn small_while(
     let system = &cell.system;
     let at_hand: &[Executor] = match (cell.executor, &cell.foreign) {
         // Daemons know nothing of a virtual clock.
-        _ if system.real().is_some() => return Ok(Small::None(format!("{} only runs in real time", system.name()))),
+        _ if system.real().is_some() => return Ok(Small::None("that takes minutes on a real system".to_owned())),
         _ if cell.has_upgrade() => return Ok(Small::None("upgrades only run in real time".to_owned())),
         (Executor::Sim, _) => &[Executor::Sim],
         (_, None) => &[Executor::Sim, Executor::Lockstep],

@@ -233,6 +233,7 @@ impl Exploration {
                 time(*at_ms),
                 time(self.took_ms)
             ),
+            None if self.behaviours == 0 => "no log lines or disk calls were observed".to_owned(),
             None => format!("{all}, none of them new"),
         }];
         let until = |part: u64| (self.took_ms / PARTS).saturating_add(1).saturating_mul(part);

@@ -109,8 +109,11 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
         let read = logs.read_file(node, &file.path, matcher.as_ref(), crashed.contains(&node));
         skipped.extend(read.with_context(|| format!("failed to read {}", file.path.display()))?);
     }
-    sentences
-        .extend(crashed.is_empty().then(|| "assumed: no node crashed (list any that did with --crashed)".to_owned()));
+    sentences.extend(
+        crashed
+            .is_empty()
+            .then(|| "assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned()),
+    );
     sentences.extend(
         (!settings.is_settled)
             .then(|| "not checked: liveness (add --settled if all messages had time to arrive)".to_owned()),
@@ -238,6 +241,10 @@ fn expand(path: &Path) -> io::Result<Vec<(Option<String>, PathBuf)>> {
 fn named(paths: &[PathBuf]) -> Result<Vec<LogFile>> {
     let mut files = Vec::new();
     for path in paths {
+        if path.join(crate::store::logs::TIMES).exists() {
+            let advice = "check the run's directory instead, or list one log per node";
+            return Err(usage(format!("{} has several logs for each node; {advice}", path.display())));
+        }
         files.extend(expand(path).map_err(|error| usage(format!("failed to open {}: {error}", path.display())))?);
     }
     if !(1..=FILES_MAX).contains(&files.len()) {

@@ -17,12 +17,13 @@ use crate::report::html::run::{REPORT, page_for};
 use crate::runner::replay::PastRun;
 use crate::store::export::{Additions, zip_with};
 use crate::store::folder::history_of;
-use crate::store::history::History;
+use crate::store::history::{History, refuse_campaign};
 use crate::store::manifest::{Project, SYSTEM};
 use crate::systems::sources::{Sources, relative};
 
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     if !args.run.is_dir() || !is_there(&history_of(&args.run))? {
+        refuse_campaign(&args.run)?;
         return Err(usage(format!("{} is not a run directory; `temblor run` creates one", args.run.display())));
     }
     let path = destination(args)?.context("an archive has a name")?;
