@@ -88,7 +88,7 @@ fn every_call() {
 fn first_request() {
     let client = "role.app = { after = 'web', adapter = { command = [RUN, 'web1', 'creates'], asks = ['g-set'] } }";
     let temblor = orders("idempotent", &format!("{client}\npromises.g-set = ['reads-repeat-nothing']"));
-    let ended = temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1").expect(1);
+    let ended = temblor.run("run orders.toml --nemesis call --for 4m --fail-fast --jobs 1 --seed 1").expect(1);
     assert_says(&ended, "at the call app -> web:80 POST /first/*");
     for command in ["replay", "shrink", "export --format zip", "export --format markdown"] {
         assert_says(&temblor.run(command).expect(2), "choose one of its runs, such as");

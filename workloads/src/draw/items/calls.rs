@@ -219,7 +219,6 @@ impl Script<'_> {
         id.into_iter().for_each(|id| self.lift(id));
         if let (Requests::First, Some(node)) = (requests, nodes.last()) {
             // The last request of a plan may become a read.
-            self.wait_until_it_works(false);
             self.draft.add_request(self.now(), node.clone(), self.draft.setting.asks, 0);
             answered(self);
         }
