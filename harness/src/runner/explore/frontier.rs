@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use temblor_workloads::plan::Call;
 
+use super::agenda::START_MS;
 use super::states::{Recording, State};
 use super::ways::{Ways, power};
 use crate::testbed::disk::served::{Digest, Period};
@@ -16,6 +17,9 @@ const MISSES_MAX: u8 = 40;
 /// The most recordings that are kept: of the first start, and in all.
 const FIRSTS_MAX: usize = 8;
 const RECORDINGS_MAX: usize = 64;
+/// After so many, a state of the first start counts as an ordinary start. It has no data and so looks cheap, but often fails to open,
+/// and hundreds of them would then run for each large state.
+const CHEAP_FIRST_STARTS: u64 = 50;
 
 /// All of them.
 #[derive(Debug, Default)]
@@ -28,6 +32,8 @@ pub(super) struct Frontier {
     groups: Vec<(String, u64)>,
     /// The system calls at which a shutdown has been crashed.
     closing_calls: Vec<Call>,
+    /// How many states of a first start have been admitted.
+    first_starts: u64,
 }
 
 #[derive(Debug)]
@@ -174,7 +180,9 @@ impl Frontier {
         let is_first_of_kind = !std::mem::replace(&mut kind.is_tried, true);
         // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
         let weight = if kind.period == Period::Service || is_urgent { 1 } else { 4 };
-        *self.spent.entry(kind.period).or_default() += weight * cost;
+        self.first_starts += u64::from(is_new && kind.period == Period::FirstStart);
+        let is_surplus = is_new && kind.period == Period::FirstStart && self.first_starts > CHEAP_FIRST_STARTS;
+        *self.spent.entry(kind.period).or_default() += weight * if is_surplus { cost.max(START_MS) } else { cost };
         if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
             return Drawn { is_new, is_first_of_kind, has_exhausted: false };
