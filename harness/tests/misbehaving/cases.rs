@@ -84,30 +84,33 @@ fn try_out(case: &Case) -> Result<(), Failed> {
     assert!(temblor.processes().is_empty(), "left: {:#?}", temblor.processes());
     let verdict = one_verdict(&ended);
     assert_eq!(broken(&verdict), case.broken, "{verdict:#}");
-    check_history(&temblor, case, &verdict);
-    check_words(&temblor, case, &ended, &node);
+    let culprit = check_history(&temblor, case, &verdict);
+    check_words(&temblor, case, &ended, &node, &culprit);
     check_log(&temblor, case);
     Ok(())
 }
 
-/// The history can be judged again, with the same result, and holds what happened.
-fn check_history(temblor: &Temblor, case: &Case, verdict: &Value) {
+/// The history can be judged again, with the same result, and holds what happened. Returns the process that it happened to
+/// first: the nodes race, and a run can end before the other one misbehaves.
+fn check_history(temblor: &Temblor, case: &Case, verdict: &Value) -> String {
     let again = temblor.run("check results/latest --json").expect(case.code);
     assert_eq!(&one_verdict(&again), verdict);
     let (f, part) = case.recorded;
     let f = format!("\"f\":\"{f}\"");
     let history = temblor.read("results/latest/history.jsonl");
-    assert!(history.lines().any(|line| line.contains(&f) && line.contains(part)), "no {f} with {part}");
+    let line = history.lines().find(|line| line.contains(&f) && line.contains(part));
+    let op: Value = serde_json::from_str(line.unwrap_or_else(|| panic!("no {f} with {part}"))).unwrap();
+    op["process"].as_str().unwrap().to_owned()
 }
 
 /// stderr and `explain` name the node, what it did, how it was started, and what it last said.
-fn check_words(temblor: &Temblor, case: &Case, ended: &Ended, node: &Path) {
+fn check_words(temblor: &Temblor, case: &Case, ended: &Ended, node: &Path, culprit: &str) {
     let explained = temblor.run("explain results/latest").expect(0);
     let command = format!("{} role {}", node.display(), case.role);
     let last_words = format!("{} {LAST_WORDS}", case.role);
     if !case.trouble.is_empty() {
         let said = ended.said();
-        for part in [case.trouble, "n1 ", &command, &last_words] {
+        for part in [case.trouble, &format!("{culprit} "), &command, &last_words] {
             assert!(said.contains(part), "{part:?} is not in: {}", ended.err);
         }
     }
