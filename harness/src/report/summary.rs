@@ -222,7 +222,7 @@ pub(crate) fn with_named_faults(verdict: &Verdict, history: &History) -> Verdict
 fn faults(counts: &Counts) -> String {
     let bites: Vec<String> = counts.bites.iter().map(|(name, count)| format!("{name} {count}")).collect();
     match bites.as_slice() {
-        [] => "no fault took effect".to_owned(),
+        [] => "faults that took effect: none recorded".to_owned(),
         bites => wrap(&format!("faults that took effect: {}", bites.join(", ")), 0),
     }
 }
@@ -296,6 +296,9 @@ fn property(property: &PropertyVerdict, outcome: &Outcome, width: usize) -> Stri
             let checks = counted(property.exercised, "check", "checks");
             // Nothing is "ok" in a run that has no verdict.
             let (mark, held) = match (outcome, property.exercised) {
+                (Outcome::Clean | Outcome::Violation, 0) if property.property == "recovers" => {
+                    ("  ok ", "held, but no request was recorded after the heal".to_owned())
+                }
                 (Outcome::Clean | Outcome::Violation, 0) => {
                     ("  ok ", "held, but there was nothing to check".to_owned())
                 }

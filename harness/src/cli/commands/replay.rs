@@ -28,7 +28,7 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, Trials, first_failure};
 use crate::store::diff::Difference;
 use crate::store::history::{History, as_then, options};
-use crate::store::ranking::violations;
+use crate::store::ranking::{names, violations};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
@@ -174,7 +174,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         note(&format!(
             "  {}",
             match first_failure(&run.verdict) {
-                Some(now) => format!("violated {}", now.property),
+                Some(_) => format!("violated {}", names(&run.verdict)),
                 None if run.exit == Exit::Clean => "no violation".to_owned(),
                 None => summary::closing(&run.verdict),
             }

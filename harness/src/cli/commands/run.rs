@@ -350,12 +350,14 @@ fn frames(ended: &RunEnd) -> Option<u64> {
 fn announce(args: &RunArgs, system: &System, plan: &Plan) {
     let bug = args.bug.as_ref().map_or(String::new(), |bug| format!(", bug {bug}"));
     let roles = system.roles(&system.setting(plan.nodes.clone()));
+    // "2 nodes (1 node, 1 client)" would contradict itself.
+    let unit = if roles.iter().any(|role| role.name == "node") { "machine" } else { "node" };
     let roles: Vec<String> = roles.iter().map(|role| format!("{} {}", role.nodes.len(), role.name)).collect();
     let roles = if roles.is_empty() { String::new() } else { format!(" ({})", roles.join(", ")) };
     let text = format!(
         "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
         system.name(),
-        counted(plan.nodes.len(), "node", "nodes"),
+        counted(plan.nodes.len(), unit, &format!("{unit}s")),
         match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
             Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
             Some(_) => "its own tests".to_owned(),

@@ -85,7 +85,7 @@ mod tests {
     fn the_summary_names_one_level_that_held_and_draws_each_cycle_once() {
         expect![[r#"
             3 requests (3 acknowledged, 0 refused, 0 unknown); the history is cut short
-            no fault took effect
+            faults that took effect: none recorded
             strongest isolation: strong-session-serializable; not strong-snapshot-isolation,
             because of G-single-realtime
 

@@ -87,12 +87,15 @@ impl Scene<'_> {
             let fault = &self.evidence.faults[*at];
             let verb = if fault.f == "kill" { "came" } else { "ended" };
             let over = fault.ended.map(|(_, time)| time).filter(|time| *time < first);
-            let when = over.map_or("happened during these steps".to_owned(), |time| {
+            over.map_or("happened during these steps".to_owned(), |time| {
                 format!("{verb} {} before", span(first - time))
-            });
-            format!("{} {when}", named(fault, &self.evidence.nodes))
+            })
         };
-        let text = Vec::from_iter(guessed.iter().map(when)).join(", and ");
+        let clauses = guessed.chunk_by(|one, next| when(one) == when(next)).map(|group| {
+            let names = Vec::from_iter(group.iter().map(|at| named(&self.evidence.faults[*at], &self.evidence.nodes)));
+            format!("{} {}", and_listed(names.iter().map(String::as_str)), when(&group[0]))
+        });
+        let text = Vec::from_iter(clauses).join(", and ");
         match (guessed.len(), self.before_end().len()) {
             (0, _) => None,
             (1, 1) => Some(format!("{}; it was the only fault up to that point", capitalised(&text))),
