@@ -67,6 +67,8 @@ fn shortcuts() {
             "{counts}"
         );
         assert_eq!(counts["shortcuts"].as_u64() > Some(0), flag.is_empty(), "{counts}");
+        let plans = temblor.shell("ls results/latest/regressions/*.plans").expect(0).out;
+        assert!(plans.contains("truncate-log.json") && plans.contains("not-synced.json"), "{plans}");
         temblor.nothing_is_left();
     }
 }

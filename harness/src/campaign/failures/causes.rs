@@ -100,10 +100,9 @@ fn groups<'a>(runs: &[&'a RunLine], lines: &'a [Line], regressions: &'a [Regress
     sights.sort_cold_by_key(|(identity, sight)| sight.rank(identity));
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (identity, sight) in sights {
-        // An exploration knows more about its causes.
-        let cause = if let Sight::Run(case) = &sight { case.run.cause() } else { None };
+        let cause = if let Sight::Run(case) = &sight { case.explored_cause() } else { None };
         let has_cause = |group: &Group<'_>| {
-            group.cases.iter().all(|case| case.run.cause().zip(cause).is_none_or(|(its, cause)| its == cause))
+            group.cases.iter().all(|case| case.explored_cause().zip(cause).is_none_or(|(its, cause)| its == cause))
         };
         let by_cause = identity.error().is_some() || matches!(&sight, Sight::Run(case) if case.has_cause());
         let is_it = |group: &Group<'_>| has_cause(group) && is_same(&group.identity, &identity, by_cause);
@@ -122,7 +121,7 @@ fn groups<'a>(runs: &[&'a RunLine], lines: &'a [Line], regressions: &'a [Regress
     }
     // The plan that fails most often is the best to keep, if its run is still there.
     for group in &mut groups {
-        let size = |case: &Case<'_>| case.run.cause().map(|_| case.run.ops);
+        let size = |case: &Case<'_>| case.run.cause().map(|_| (case.cause.shape == FIRST_START, case.run.ops));
         group.cases.sort_cold_by_key(|case| {
             // A crash in the first start proves less, `explain` shows the first failure of a run, and a short run is the quickest to shrink.
             let is_long = case.has_cause() && case.triage.is_none_or(|triage| triage.reproduced.is_none());
@@ -169,6 +168,11 @@ impl Sight<'_> {
 }
 
 impl Case<'_> {
+    /// The cause that an exploration has found. Crashes differ only by their errors, as their regressions do.
+    fn explored_cause(&self) -> Option<&str> {
+        self.run.cause().filter(|_| self.cause.crash().is_none())
+    }
+
     fn has_cause(&self) -> bool {
         !self.run.recorded_causes().is_empty()
     }
@@ -200,7 +204,6 @@ impl Group<'_> {
                 run,
                 items: BTreeSet::new(),
             });
-            entry.run = entry.run.min(run);
             entry.is_new |= is_known && case.triage.is_some_and(|triage| triage.unshrunk.ends_with(situations::FIRST));
             entry.items.insert(item.text.clone());
         }
@@ -377,6 +380,19 @@ mod tests {
                 "when a node leads (run 0): crash 0"
             ]
         );
+    }
+
+    #[test]
+    fn an_explored_crash_is_one_failure_and_its_example_is_not_the_first_start() {
+        let runs = [(1, FIRST_START), (2, "never-ready")].map(|(k, shape)| {
+            let cause = json!({ "property": "recovers", "shape": shape, "sentence": "", "error": "torn" });
+            let run = json!({ "k": k, "system": "store", "under": "all", "nodes": 1, "executor": "processes", "workload": "",
+                "seed": k, "plan": "", "mark": "violation", "why": "", "ops": k, "exercised": {}, "bites": {}, "took_ms": 1,
+                "at_ms": 1, "failure": cause, "reached": { "causes": [cause], "explored": { "cause": shape } } });
+            serde_json::from_value::<RunLine>(run).expect("a run")
+        });
+        let all = failures(&Vec::from_iter(&runs), &[], &[]);
+        assert_eq!(Vec::from_iter(all.into_iter().map(|of| of.runs)), [[2, 1]]);
     }
 
     #[test]

@@ -84,7 +84,7 @@ pub(crate) struct FailedItems {
     pub situation: String,
     /// Whether the failure is known, but not in this situation.
     pub is_new: bool,
-    /// The first run that showed it there.
+    /// The run that shows it best there.
     pub run: u64,
     pub items: BTreeSet<String>,
 }

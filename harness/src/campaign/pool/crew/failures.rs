@@ -10,7 +10,6 @@ use crate::campaign::failures::situations;
 use crate::campaign::failures::triage::{Triaged, of_cause};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
-use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::reached::occasion;
 use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
 use crate::campaign::settings::cells::Cell;
@@ -34,10 +33,12 @@ impl Crew<'_> {
     pub(crate) fn look_into_run(&self, run: &RunLine, cell: &Cell, lines: &[Line]) -> Result<()> {
         let is_open =
             |cause: &&Cause| !lines.iter().any(|line| matches!(line, Line::Triage(of) if of.is_about(run.k, cause)));
-        run.causes().iter().filter(is_open).try_for_each(|cause| self.examine(run.k, cell, cause, run.item()))
+        // Several causes of an exploration can share a regression, and each needs its plan.
+        let situation = run.item().map(|item| &*item.situation).or(run.cause());
+        run.causes().iter().filter(is_open).try_for_each(|cause| self.examine(run.k, cell, cause, situation))
     }
 
-    fn examine(&self, k: u64, cell: &Cell, cause: &Cause, item: Option<&RunItem>) -> Result<()> {
+    fn examine(&self, k: u64, cell: &Cell, cause: &Cause, situation: Option<&str>) -> Result<()> {
         // The triage of a real system makes no runs. One at a time, each knows the failures of the others.
         let board = cell.system.real().map(|_| self.board());
         let bound = self.time.map(|(_, until)| until).filter(|_| cell.system.search.is_some());
@@ -54,7 +55,7 @@ impl Crew<'_> {
             board.to_retry = (board.to_retry + u32::from(line.is_new)).max(1);
         }
         let (name, run) = (regression.name(), self.ground.folder.below(&CampaignFolder::run(k)));
-        let is_first = item.map_or(Ok(false), |item| situations::keep(folder, &name, &item.situation, &run))?;
+        let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
         line.unshrunk.extend(is_first.then_some(situations::FIRST));
         board.append(&Line::Triage(line.clone()))?;
         drop(board);
@@ -63,8 +64,8 @@ impl Crew<'_> {
             let size =
                 format!("{}, {}", counted(operations, "operation", "operations"), counted(faults, "fault", "faults"));
             progress(&format!("run {k}: {} ({}; {size}): {sentence}", regression.property, split_error(shape).0));
-        } else if let Some(item) = item.filter(|_| is_first) {
-            progress(&format!("run {k}: {name} also appears {}", occasion(&item.situation)));
+        } else if let Some(situation) = situation.filter(|_| is_first && cell.system.search.is_some()) {
+            progress(&format!("run {k}: {name} also appears {}", occasion(situation)));
         }
         Ok(())
     }
