@@ -93,7 +93,7 @@ impl Scene<'_> {
         };
         let clauses = guessed.chunk_by(|one, next| when(one) == when(next)).map(|group| {
             let names = Vec::from_iter(group.iter().map(|at| named(&self.evidence.faults[*at], &self.evidence.nodes)));
-            format!("{} {}", and_listed(names.iter().map(String::as_str)), when(&group[0]))
+            format!("{} {}", names.join(" and "), when(&group[0]))
         });
         let text = Vec::from_iter(clauses).join(", and ");
         match (guessed.len(), self.before_end().len()) {
