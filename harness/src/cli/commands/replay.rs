@@ -174,7 +174,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         note(&format!(
             "  {}",
             match first_failure(&run.verdict) {
-                Some(_) => format!("violated {}", names(&run.verdict)),
+                Some(_) => wrap(&format!("violated {}", names(&run.verdict)), 2),
                 None if run.exit == Exit::Clean => "no violation".to_owned(),
                 None => summary::closing(&run.verdict),
             }
