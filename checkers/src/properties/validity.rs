@@ -6,7 +6,7 @@
 //!
 //! A message counts as broadcast if the node reported the broadcast or acknowledged the request. So there are two more kinds
 //! of violation. *Acknowledged, not taken*: a node that reports its broadcasts acknowledged a request but never reported the
-//! broadcast, whether or not it delivered the message. A life that crashed is excused, because its last reports may be lost.
+//! broadcast, whether or not it delivered the message. A node that crashed or is faulty is excused: its last reports may be lost.
 //! *Acknowledged for ever*: if `ok` means `delivered`, some correct node must have delivered the message, even if the sender
 //! crashed.
 //!
@@ -73,10 +73,10 @@ fn owes(id: Id, entry: &MessageState, sender: Node, end: &Ending<'_>) -> bool {
 fn breach(id: Id, entry: &MessageState, sender: Node, correct: &[Node], end: &Ending<'_>) -> Option<Breach> {
     let (ledger, state) = (end.ledger, end.ledger.nodes.get(sender));
     let silent = ledger.stream(sender).reporting != Reporting::Reports || entry.is(MessageFlag::Broadcast);
-    if !silent && state.crashes == 0 && ledger.members.has(sender) {
-        return Some(Breach::NotTaken);
-    }
     if !ledger.faulty(sender) {
+        if !silent && state.crashes == 0 {
+            return Some(Breach::NotTaken);
+        }
         return (!state.ever(id)).then_some(Breach::Undelivered);
     }
     let kept = correct.iter().any(|node| ledger.nodes.get(*node).ever(id));

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proptest::prelude::*;
-use temblor_checkers::header::Header;
+use temblor_checkers::header::{Acknowledges, Crashes, Header};
+use temblor_checkers::options::Options;
 
 use crate::judge::random::{self, agrees_with_twins};
 use crate::judge::replicas;
+use crate::judge::script::{header, judge, ops};
 
 /// Replaces each line `change n2 3` by the next three steps of n2 on its way out of the group and back in.
 pub fn with_changes(lines: impl IntoIterator<Item = String>, spares: &[String]) -> Vec<String> {
@@ -49,6 +51,22 @@ fn changing(lines: impl Strategy<Value = Vec<String>>) -> impl Strategy<Value = 
         lines.push("nemesis ok drained".to_owned());
         lines
     })
+}
+
+#[test]
+fn only_a_correct_sender_has_to_report_what_it_acknowledged() {
+    let (crashes, ok, spares) = (Crashes::Recover, Acknowledges::Delivered, vec!["n3".to_owned()]);
+    let header = Header { crashes, ok, spares, ..header(3, &["validity"]) };
+    let shapes = |exit: &str, delivery: &str| {
+        let lines =
+            ["c1 ok n3 m4", exit, "change n3 2", delivery, "n3 broadcasts m1", "n3 delivers m1", "nemesis ok drained"];
+        let lines = with_changes(lines.map(str::to_owned), &header.spares);
+        let verdict = judge(Some(&header), &ops(&lines.join("\n")), &Options::default());
+        Vec::from_iter(random::find(&verdict, "validity").witnesses.iter().map(|witness| witness.shape.clone()))
+    };
+    assert_eq!(shapes("n3 exits signal 9", "n1 delivers m4"), [""; 0]);
+    assert_eq!(shapes("n3 exits signal 9", ""), ["forgotten"]);
+    assert_eq!(shapes("", "n1 delivers m4"), ["acknowledged-not-taken"]);
 }
 
 proptest! {
