@@ -127,6 +127,11 @@ pub fn counted(count: impl Display, one: &str, many: &str) -> String {
 
 /// Names as a list; three or more consecutive ones become `n4-n50`.
 pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    with_ranges(names).join(", ")
+}
+
+/// The items of that list.
+fn with_ranges<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut runs: Vec<(&str, &str, u64)> = Vec::new();
     for name in names {
         match runs.last_mut() {
@@ -137,18 +142,20 @@ pub fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
             _ => runs.push((name, name, 1)),
         }
     }
-    let words = runs.iter().map(|(first, last, count)| match count {
-        1 => (*first).to_owned(),
-        2 => format!("{first}, {last}"),
-        _ => format!("{first}-{last}"),
+    let words = runs.iter().flat_map(|(first, last, count)| match count {
+        1 => vec![(*first).to_owned()],
+        2 => vec![(*first).to_owned(), (*last).to_owned()],
+        _ => vec![format!("{first}-{last}")],
     });
-    words.collect::<Vec<_>>().join(", ")
+    words.collect()
 }
 
-/// The same with `and` before the last one.
+/// Such a list with `and` before the last one.
 pub fn and_listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let list = listed(names);
-    list.rsplit_once(", ").map_or(list.clone(), |(others, last)| format!("{others} and {last}"))
+    match with_ranges(names).as_slice() {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        few => few.concat(),
+    }
 }
 
 /// Whether a name follows another: the same word with the next number.
@@ -237,6 +244,15 @@ mod tests {
     fn names_that_count_up_are_a_range() {
         let names: Vec<String> = [1, 2, 4, 5, 6, 7, 9].iter().map(|n| format!("n{n}")).collect();
         assert_eq!(listed(names.iter().map(String::as_str)), "n1, n2, n4-n7, n9");
+    }
+
+    #[test]
+    fn a_comma_within_an_item_stays() {
+        let list = |items: &[&str]| and_listed(items.iter().copied());
+        assert_eq!(list(&["partition n1 | n2, n3"]), "partition n1 | n2, n3");
+        assert_eq!(list(&["kill", "partition n1 | n2, n3"]), "kill and partition n1 | n2, n3");
+        assert_eq!(list(&["n1", "n3", "n4"]), "n1, n3 and n4");
+        assert_eq!(list(&[]), "");
     }
 
     #[test]
