@@ -159,3 +159,31 @@ fn a_regression_is_judged_by_what_its_run_required() {
     fs::write(&kept, fs::read_to_string(&kept).unwrap().replace("\"fifo\"", "\"causal\"")).unwrap();
     temblor.run("regressions verify --new-plans 2").expect(0);
 }
+
+#[apply(trial!)]
+fn a_regression_is_only_fixed_once_all_of_its_plans_pass() {
+    let temblor = Temblor::new();
+    let mut regression: Regression = serde_json::from_str(&duplicate("total-sequencer", Some("orders-twice"))).unwrap();
+    regression.needs_faults = false;
+    let name = regression.name();
+    let other = format!("regressions/{name}.plans/other.json");
+    fs::create_dir_all(temblor.file(&other).parent().unwrap()).unwrap();
+    temblor.write(&other, regression.plan.to_json());
+    regression.plan.operations.truncate(1);
+    regression.plan.faults.clear();
+    temblor.write(&format!("regressions/{name}.json"), serde_json::to_string(&regression).unwrap());
+    let says = |words: &str, code: i32, text: &str| {
+        let out = Vec::from_iter(temblor.run(words).expect(code).out.split_whitespace()).join(" ");
+        assert!(out.contains(text), "{out}");
+    };
+    let verify = "regressions verify --close --new-plans 0";
+    says(verify, 1, "still there: its first plan passes, but in other.json");
+
+    temblor.write(&other, "{");
+    says(verify, 3, "other.json, line 1");
+
+    regression.plan.seed += 1;
+    temblor.write(&other, regression.plan.to_json());
+    says(verify, 0, "1 other saved plan passed too");
+    assert_eq!(fs::read_dir(temblor.file("regressions")).unwrap().count(), 0);
+}

@@ -295,8 +295,8 @@ pub fn load(folder: &Path) -> Result<Vec<Regression>> {
     files(folder)?.iter().map(|path| read(path)).collect()
 }
 
-/// Their files.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// The JSON files in a folder.
+pub(super) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.with_context(|| format!("failed to read {}", folder.display()))?,

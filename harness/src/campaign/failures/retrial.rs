@@ -14,6 +14,7 @@ use temblor_checkers::verdict::{Judgement, PropertyVerdict, Verdict};
 use temblor_workloads::plan::Plan;
 
 use super::regressions::Regression;
+use super::situations;
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::config::options::Executor;
@@ -21,7 +22,7 @@ use crate::executor::processes::Interrupts;
 use crate::host::exit::usage;
 use crate::host::info;
 use crate::host::terminal::progress;
-use crate::host::text::counted;
+use crate::host::text::{counted, harmless};
 use crate::runner::batch::{self, Batch, Finished};
 use crate::runner::cause::Cause;
 use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec};
@@ -115,6 +116,39 @@ impl Regression {
             _ => {}
         }
         RegressionLine { name, identity, today, is_changed, why: evidence.sentence }
+    }
+
+    /// The same for a regression in this folder. It is only fixed if the plans of its other causes and situations pass too.
+    pub(crate) fn retry_all(
+        &self,
+        folder: &Path,
+        launch: Result<Launch>,
+        scratch: &Path,
+        times: u32,
+        time: &TimeLeft,
+    ) -> RegressionLine {
+        let started = launch.as_ref().ok().cloned();
+        let mut line = self.retry(launch, scratch, times, time);
+        let Some(launch) = started.filter(|_| line.today == Today::Fixed) else { return line };
+        let plans = match situations::others(folder, self) {
+            Ok(plans) => plans,
+            Err(error) => return RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line },
+        };
+        let count = plans.len();
+        for (file, plan) in plans {
+            progress(&format!("{}: trying {}", line.name, harmless(&file)));
+            let other = Self { plan, ..self.clone() }.retry(Ok(launch.clone()), scratch, times, time);
+            let (today, why) = match other.today {
+                Today::Fixed => continue,
+                Today::Unclear if !time.is_enough() => (Today::NotSeen, "time ran out"),
+                today => (today, other.why.as_str()),
+            };
+            return RegressionLine { today, why: format!("its first plan passes, but in {file}: {why}"), ..other };
+        }
+        if count > 0 {
+            line.why += &format!("; {} passed too", counted(count, "other saved plan", "other saved plans"));
+        }
+        line
     }
 
     fn run(&self, launch: &Launch, scratch: &Path, times: u32, time: &TimeLeft) -> Result<(Today, RetrialResult)> {

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+use temblor_workloads::plan::Plan;
 
+use super::regressions::{Regression, files};
 use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::occasion;
 use crate::host::files::{PLAN_MAX, read_text, replace};
@@ -35,6 +37,21 @@ fn copy_plan(from: &Path, folder: &Path, file: &Path) -> Result<bool> {
     }
     let copied = fs::create_dir_all(folder).and_then(|()| replace(&to, read_text(from, PLAN_MAX)?.as_bytes()));
     copied.map(|()| true).with_context(|| format!("failed to copy {} to {}", from.display(), to.display()))
+}
+
+/// The saved plans of a failure that differ from the one in its regression, each with its file name.
+pub(super) fn others(regressions: &Path, regression: &Regression) -> Result<Vec<(String, Plan)>> {
+    let mut plans = Vec::new();
+    for path in files(&folder(regressions, &regression.name()))? {
+        let text = read_text(&path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+        let mut plan = Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?;
+        // Only the regression's system has been trusted, and only its path follows the folder.
+        (plan.algorithm, plan.over) = (regression.plan.algorithm.clone(), regression.plan.over.clone());
+        if plan != regression.plan {
+            plans.push((path.file_name().unwrap_or_default().to_string_lossy().into_owned(), plan));
+        }
+    }
+    Ok(plans)
 }
 
 /// Deletes the plans of a failure.

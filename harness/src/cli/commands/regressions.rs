@@ -134,7 +134,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
             progress(&format!("{name}: up to {enough} runs on real processes"));
         }
         let started = launch.as_ref().ok().cloned();
-        let mut line = regression.retry(launch, scratch.path(), enough, &TimeLeft::default());
+        let mut line = regression.retry_all(folder, launch, scratch.path(), enough, &TimeLeft::default());
         let (plans, mut command) = (new_plans.unwrap_or(regression.new_plans()), String::new());
         if let (Some(launch), Today::Fixed, 1..) = (started, line.today, plans) {
             let new = counted(plans, "new plan", "new plans");

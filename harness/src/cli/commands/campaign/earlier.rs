@@ -96,7 +96,8 @@ fn try_one(
         return Ok(late);
     }
     let launch = regression.launch(&ground.definition.base);
-    let line = regression.retry(launch, ground.scratch()?.path(), regression.attempts(), &time);
+    let folder = &ground.definition.regressions;
+    let line = regression.retry_all(folder, launch, ground.scratch()?.path(), regression.attempts(), &time);
     Ok(match line.today {
         Today::Unclear if ground.is_interrupted() => without(regression, Today::Untried, INTERRUPTED),
         Today::Unclear if time.is_over() => late,
