@@ -10,7 +10,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("the worklist finds a crash between two renames, and its results are old after a change", two_renames)
             .and([Need::Fuse]),
-        trial("the workloads that can feed the required properties take turns", turns),
+        trial("the workloads that can feed the required properties take turns", turns).and([Need::Fuse]),
         trial("a search ends although a node hangs, and names what it waited for", hang),
         trial("scenes wait for a fault, lift it, and drop one whose event never came", conditions).and([Need::Fuse]),
         trial("shards of a search lose nothing in one folder, and merge unites what they learned", shards),
@@ -64,6 +64,8 @@ fn turns() {
     let runs = temblor.json_lines("results/latest/runs.jsonl");
     assert_eq!(Vec::from_iter(runs.iter().filter_map(|line| line["workload"].as_str()).take(2)), ["lin-kv", "g-set"]);
     assert_says(&ended, "`all` left out power-failure");
+    let left_out = read(&temblor, "results/latest/search.json")["left_out"].to_string();
+    assert!(left_out.contains("power-failure") && !left_out.contains("crash-at-io"), "{left_out}");
     let ended = temblor.run_in_time("run store.toml --for 1ms --nemesis pause --seed 1 --out short", 0);
     assert_says(&ended, "workloads that were not tried: g-set");
 }

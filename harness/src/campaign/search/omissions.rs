@@ -6,12 +6,17 @@ use temblor_workloads::faults::{FAULTS, FaultEntry};
 use temblor_workloads::setting::{Crashes, Setting};
 
 use crate::campaign::settings::cells::Cell;
+use crate::systems::needs::can_serve_disks;
 
 /// One sentence for each way to add some, if the combination has `all` and has got these faults.
-pub(super) fn of(cell: &Cell, allowed: &[&str]) -> Vec<String> {
+pub(super) fn of(cell: &Cell, allowed: &[&str], has_worklist: bool) -> Vec<String> {
     let (setting, mut groups) = (cell.system.setting(cell.nodes_of(0)), BTreeMap::<&str, Vec<&str>>::new());
     let has_all = cell.faults.iter().any(|name| name.starts_with("all")) && !allowed.is_empty();
-    for fault in FAULTS.iter().filter(|fault| has_all && !allowed.contains(&fault.name)) {
+    // A kill may come at any moment, so the worklist also aims it at calls on the disk.
+    let kills = setting.crashes == Crashes::Recover && ["kill", "restart"].iter().any(|name| allowed.contains(name));
+    let is_included =
+        |name: &str| allowed.contains(&name) || name == "crash-at-io" && kills && has_worklist && can_serve_disks();
+    for fault in FAULTS.iter().filter(|fault| has_all && !is_included(fault.name)) {
         if let Some(remedy) = remedy(fault, &setting, cell) {
             groups.entry(remedy).or_default().push(fault.name);
         }

@@ -70,6 +70,8 @@ impl Searcher {
         let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
             rows.extend(sources.iter_mut().flat_map(|source| source.rows(known, cell)));
+        }
+        for cell in &cells {
             let Some(real) = cell.system.real() else { continue };
             let (system, allowed) = (cell.system.name(), planner(cell)?.faults());
             let named = |text: &str| {
@@ -79,7 +81,7 @@ impl Searcher {
                     format!("{system}: {text}")
                 }
             };
-            report.left_out.extend(omissions::of(cell, &allowed).iter().map(|text| named(text)));
+            report.left_out.extend(omissions::of(cell, &allowed, !rows.is_empty()).iter().map(|text| named(text)));
             report
                 .without_effect
                 .extend(allowed.into_iter().filter(|name| !effective.contains(&(system.clone(), *name))).map(named));
