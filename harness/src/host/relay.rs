@@ -2,14 +2,15 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use nix::fcntl::OFlag;
+use nix::poll::{PollFd, PollFlags, poll};
 use nix::pty::{grantpt, posix_openpt, ptsname_r, unlockpt};
 use nix::sys::stat::Mode;
 use nix::sys::termios::{OutputFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
@@ -26,6 +27,56 @@ const RESIZE: Duration = Duration::from_millis(200);
 const LAST_OUTPUT: Duration = Duration::from_secs(5);
 /// The most output that is copied to a log, in bytes.
 const LOG_MAX: u64 = 64 << 20;
+/// So many reads empty a full pipe or terminal. A process that the command left behind may write for ever.
+const FLUSH_READS: usize = 256;
+/// How often a reader looks for output that [`flush_logs`] has taken, in ms.
+const POLL_MS: u16 = 100;
+
+/// The outputs that are being copied.
+static OUTPUTS: Mutex<Vec<Weak<Output>>> = Mutex::new(Vec::new());
+
+/// Logs all that commands have written so far, even if the threads that copy it are behind or blocked.
+pub(crate) fn flush_logs() {
+    for output in OUTPUTS.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(Weak::upgrade) {
+        for _ in 0..FLUSH_READS {
+            if matches!(output.read(), None | Some(0)) {
+                break;
+            }
+        }
+    }
+}
+
+/// One output of a command.
+struct Output {
+    from: File,
+    log: Option<File>,
+    /// How many bytes have been read, and those that the user has not got yet.
+    progress: Mutex<(u64, Vec<u8>)>,
+}
+
+impl Output {
+    fn is_readable_within(&self, ms: u16) -> bool {
+        poll(&mut [PollFd::new(self.from.as_fd(), PollFlags::POLLIN)], ms) == Ok(1)
+    }
+
+    /// Reads and logs a piece without waiting for one. Returns its length, or `None` at the end.
+    fn read(&self) -> Option<usize> {
+        let (total, pending) = &mut *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.is_readable_within(0) {
+            return Some(0);
+        }
+        let mut piece = [0; 16 << 10];
+        let length = (&self.from).read(&mut piece).ok().filter(|length| *length > 0)?;
+        *total += length as u64;
+        let _ = self.log.as_ref().filter(|_| *total <= LOG_MAX).map(|mut log| log.write_all(&piece[..length]));
+        pending.extend_from_slice(&piece[..length]);
+        Some(length)
+    }
+
+    fn take_pending(&self) -> Vec<u8> {
+        std::mem::take(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner).1)
+    }
+}
 
 /// The connection of one command. It lasts until this is dropped.
 pub(crate) struct Relay {
@@ -86,20 +137,24 @@ impl Relay {
 
     fn copy(
         &self,
-        mut from: File,
+        from: File,
         mut to: Box<dyn Write + Send>,
         log: Option<File>,
         first: impl FnOnce() + Send + 'static,
     ) {
         let (alive, mut first) = (self.readers.0.clone(), Some(first));
+        let output = Arc::new(Output { from, log, progress: Mutex::default() });
+        OUTPUTS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&output));
         thread::spawn(move || {
-            let (mut piece, mut copied) = (vec![0; 64 << 10], 0);
-            while let Ok(length @ 1..) = from.read(&mut piece) {
-                first.take().into_iter().for_each(|first| first());
-                copied += length as u64;
-                let _ = log.as_ref().filter(|_| copied <= LOG_MAX).map(|mut log| log.write_all(&piece[..length]));
-                // A reader that has gone away must not hold the command up.
-                let _ = to.write_all(&piece[..length]).and_then(|()| to.flush());
+            let mut is_open = true;
+            while is_open {
+                is_open = !output.is_readable_within(POLL_MS) || output.read().is_some();
+                let pending = output.take_pending();
+                if !pending.is_empty() {
+                    first.take().into_iter().for_each(|first| first());
+                    // A reader that has gone away must not hold the command up.
+                    let _ = to.write_all(&pending).and_then(|()| to.flush());
+                }
             }
             drop(alive);
         });

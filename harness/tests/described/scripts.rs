@@ -15,6 +15,7 @@ pub fn trials() -> Vec<Trial> {
     vec![
         trial("scripts: faults are in force at the reply, wrong ones change nothing, and the plan is kept", faults),
         trial("scripts: a failure is a violation, and replay starts the command again if it is trusted", replay),
+        trial("scripts: the history has the last output, even if stdout is blocked", last_output),
         trial("scripts: recorded operations are judged, and wrong ones are refused", recorded),
         trial("scripts: the cluster stays when a set-up step fails", stays),
         trial("scripts: the socket has limits, and only its user can open it", limits),
@@ -81,6 +82,18 @@ fn replay() {
     temblor.shell("sed -i s/script.sh/other.sh/ results/latest/run.json").expect(0);
     assert_says(&temblor.run("replay --times 1").expect(2), "sh -e other.sh");
     assert_says(&temblor.run("up store.toml -- no-such").expect(2), "no-such does not exist");
+}
+
+fn last_output() {
+    let temblor = cluster();
+    // That is more than one pipe holds, and less than two.
+    temblor.write("script.sh", "seq 15000; sleep 0.3; echo the end; exit 9");
+    let wait = "for _ in $(seq 600); do grep -qs 'code 9' results/latest/history.jsonl && break; sleep 0.1; done";
+    let ended = temblor.shell(&format!("temblor up store.toml --plain -- sh script.sh | {{ {wait}; cat; }}"));
+    let ops = temblor.json_lines("results/latest/history.jsonl");
+    let failure = ops.iter().find(|op| op["f"] == "test" && op["type"] == "fail").unwrap();
+    assert!(failure["value"]["output"].as_str().unwrap().ends_with("15000\nthe end"), "{failure}");
+    assert!(ended.out.starts_with(&(String::from_iter((1..=15_000).map(|n| format!("{n}\n"))) + "the end\n")));
 }
 
 fn recorded() {

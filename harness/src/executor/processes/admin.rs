@@ -6,6 +6,7 @@ use temblor_workloads::plan::CloseBy;
 
 use super::Machine;
 use super::child::NodeProcess;
+use crate::host::relay::flush_logs;
 use crate::run::inputs::Input;
 use crate::run::order::{Admin, Outcome};
 use crate::store::logs::last_lines;
@@ -81,7 +82,12 @@ impl Machine<'_> {
         let logs = self.setup.folder.file("nodes");
         // The output of a script goes to the user, and from there to its log.
         let log = logs.join(format!("{}.test-{}.log", self.setup.plan.nodes[node], test.name));
-        let output = if test.judges && test.when == When::Script { last_lines(&log, LINES).join("\n") } else { output };
+        let output = if test.judges && test.when == When::Script {
+            flush_logs();
+            last_lines(&log, LINES).join("\n")
+        } else {
+            output
+        };
         self.read_sdk(node, Extent::All);
         self.read_traffic();
         self.read_remote_calls();
