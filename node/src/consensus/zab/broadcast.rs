@@ -99,7 +99,9 @@ impl Zab {
 
     /// The last committed zxid in the leader's epoch; counter 0 stands for its initial history.
     pub(super) fn committed_zxid(&self) -> Zxid {
-        Zxid { epoch: self.leading.epoch, counter: self.commit.saturating_sub(self.leading.initial) }
+        // Until the epoch is established, all commits belong to earlier ones. A heartbeat from then may arrive much later.
+        let counter = if self.phase == Phase::Broadcast { self.commit.saturating_sub(self.leading.initial) } else { 0 };
+        Zxid { epoch: self.leading.epoch, counter }
     }
 
     /// Step f.3.2: a follower delivers the committed transactions that it has.
