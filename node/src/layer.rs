@@ -220,6 +220,13 @@ impl<'a> Context<'a> {
         self.outbox.push(Wish::Indicate(indication));
     }
 
+    /// Reports the term in which a node restarts, if it has stored one. The crash may have lost the first report.
+    pub(crate) fn indicate_restored_term(&mut self, term: u64) {
+        if term > 0 {
+            self.indicate(Indication::Term { term });
+        }
+    }
+
     /// Answers a request with a named value.
     pub fn answer(&mut self, request: u64, name: &'static str, value: Payload) {
         self.reply(request, Reply::Value(name, value));

@@ -9,7 +9,7 @@ use crate::op::Node;
 pub struct ReplicaHistory {
     /// Its log.
     pub log: ReplicatedLog,
-    /// Its current term.
+    /// Its current term, if this life has reported one.
     pub term: Option<u64>,
     /// The highest term that it entered or voted in.
     pub highest: Option<u64>,
@@ -58,6 +58,8 @@ impl Replicas {
     pub fn restarted(&mut self, node: Node) {
         let replica = self.get_mut(node);
         replica.log.restarted();
+        // The node may have stored a later term and crashed before it reported that.
+        replica.term = None;
         (replica.leads, replica.committed) = (None, 0);
     }
 

@@ -6,7 +6,8 @@
 //!
 //! If a node reports an entry as committed, it was committed in the node's current term or earlier. So we take the highest entry
 //! committed in the terms before the leader's, and look it up in the leader's log. Hashes cover whole prefixes, so this one entry
-//! covers all earlier ones. The order of the two reports in the file does not matter.
+//! covers all earlier ones. The order of the two reports in the file does not matter. After a restart, a node's commits count
+//! only once it has reported its term again.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -119,6 +120,8 @@ impl Property for LeaderCompleteness {
             }
             ReportContent::Committed(index) => {
                 let Some((term, entry)) = replica.term.zip(replica.log.entry(index)) else { return };
+                // No commit is older than its entry, even if the node has not reported that term.
+                let term = term.max(entry.term);
                 let commitment = Commitment { entry, term, node, at };
                 let farthest = self.commitments.entry(term).or_insert(commitment);
                 if commitment.reach() > farthest.reach() {

@@ -131,6 +131,7 @@ impl Layer for Election {
             Some(Err(error)) => cx.complain(format!("a stored record can't be read: {error}")),
             None => {}
         }
+        cx.indicate_restored_term(self.stable.term);
     }
 
     fn start(&mut self, cx: &mut Context<'_>) {

@@ -65,7 +65,7 @@ fn before(past: &Past, p: u16, at: usize) -> Model {
 impl Model {
     fn takes(&mut self, step: Step) {
         match step {
-            Step::Starts => (self.end, self.leads, self.committed) = (None, None, 0),
+            Step::Starts => *self = Model { log: std::mem::take(&mut self.log), ..Model::default() },
             Step::Leads(term) => (self.term, self.leads) = (Some(term), Some(term)),
             Step::Follows(term) => (self.term, self.leads) = (Some(term), self.leads.filter(|leads| *leads > term)),
             Step::Term(term) => (self.term, self.leads) = (Some(term), self.leads.filter(|leads| *leads >= term)),
@@ -128,7 +128,8 @@ pub fn leader_completeness(past: &Past) -> Vec<Option<u16>> {
         .filter_map(|(step, model)| {
             let Step::Commits(index) = step else { return None };
             model.end?;
-            Some((model.term?, *index, model.log.get(index)?.1))
+            let (made_in, hash) = *model.log.get(index)?;
+            Some((model.term?.max(made_in), *index, hash))
         })
         .collect();
     let lacks = |(step, model): &&(Step, Model)| {

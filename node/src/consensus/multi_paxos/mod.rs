@@ -138,6 +138,7 @@ impl Layer for MultiPaxos {
                 Err(error) => cx.complain(format!("a record that can't be read: {error}")),
             }
         }
+        cx.indicate_restored_term(self.acceptor.ballot_num().map_or(0, |ballot| ballot.term()));
     }
 
     fn answers_later(&self) -> bool {

@@ -139,6 +139,7 @@ impl Layer for Paxos {
                 Err(error) => cx.complain(format!("a record that can't be read: {error}")),
             }
         }
+        cx.indicate_restored_term(self.acceptor.promised().map_or(0, |ballot| ballot.term()));
     }
 
     fn answers_later(&self) -> bool {

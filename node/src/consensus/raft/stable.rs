@@ -46,6 +46,7 @@ impl Raft {
             }
         }
         let committed = self.commit_index.min(self.log.last_index());
+        cx.indicate_restored_term(self.term);
         self.indicate_end(cx);
         self.resume_from_snapshot(cx);
         self.commit_to(committed, cx);
