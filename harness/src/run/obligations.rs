@@ -21,8 +21,8 @@ pub struct Obligations {
     owes_acknowledged: bool,
     /// Whether some node must lead.
     owes_leader: bool,
-    /// The last node that claimed to lead, with its term, unless something contradicts that.
-    leader: Option<(usize, u64)>,
+    /// For each role that elects: the last node that claimed to lead, with its term, unless something contradicts that.
+    leaders: BTreeMap<usize, Option<(usize, u64)>>,
     counter: Counter,
     /// If every node must decide on a value.
     decision: Option<Decision>,
@@ -49,7 +49,7 @@ struct Counter {
 struct Open {
     delivered: NodeSet,
     acknowledged_by: NodeSet,
-    /// The nodes that broadcast it, and have run ever since.
+    /// The nodes that broadcast it. They still owe it after a restart.
     broadcast_by: NodeSet,
     /// Whether it is owed whatever becomes of these nodes.
     is_owed: bool,
@@ -66,10 +66,11 @@ impl Obligations {
     /// The same for a run with this header.
     #[must_use]
     pub fn promised_by(self, header: &Header) -> Self {
-        let promises = |property| header.promises.contains_key(property);
+        let requires = |property: &str| header.require.iter().flatten().any(|name| name == property);
+        let promises = |property: &str| header.promises.contains_key(property) || requires(property);
         let decision = promises("termination").then(Decision::default);
-        let is_required = header.require.iter().flatten().any(|name| name == "acknowledged-survives");
-        let owes_acknowledged = is_required || header.ok == Acknowledges::Delivered && header.settle_us.is_some();
+        let owes_acknowledged =
+            requires("acknowledged-survives") || header.ok == Acknowledges::Delivered && header.settle_us.is_some();
         Self {
             owes_acknowledged,
             owes_own: promises("validity"),
@@ -79,25 +80,32 @@ impl Obligations {
         }
     }
 
-    /// Records that `node` claims to lead this term.
-    pub fn led(&mut self, node: usize, term: u64) {
-        if self.live.contains(node) && self.leader.is_none_or(|(_, led)| led <= term) {
-            self.leader = Some((node, term));
+    /// Records that `node` claims to lead the nodes of its role in this term.
+    pub fn led(&mut self, role: usize, node: usize, term: u64) {
+        let leader = self.leaders.entry(role).or_default();
+        if self.live.contains(node) && leader.is_none_or(|(_, led)| led <= term) {
+            *leader = Some((node, term));
         }
     }
 
     /// Records a report of `node`; a node that steps down or enters a later term does not lead any more.
     pub fn record_report(&mut self, node: usize, kind: &str, value: &Value) {
-        self.leader.take_if(|(leader, _)| kind == "steps-down" && *leader == node);
-        if let ("term" | "follows", Some(term)) = (kind, value["term"].as_u64()) {
-            self.leader = self.leader.filter(|(leader, led)| *leader != node || *led >= term);
+        match kind {
+            "steps-down" => self.end_leadership(node, |_| true),
+            "term" | "follows" => self.end_leadership(node, |led| value["term"].as_u64() > Some(led)),
+            _ => {}
         }
     }
 
     /// Records the end of `node`.
     pub fn exited(&mut self, node: usize) {
-        self.leader = self.leader.filter(|(leader, _)| *leader != node);
-        self.open.values_mut().for_each(|open| open.broadcast_by.remove(node));
+        self.end_leadership(node, |_| true);
+    }
+
+    fn end_leadership(&mut self, node: usize, is_over: impl Fn(u64) -> bool) {
+        for leader in self.leaders.values_mut() {
+            leader.take_if(|(leader, term)| *leader == node && is_over(*term));
+        }
     }
 
     /// Records that `node` broadcast `message`.
@@ -112,6 +120,9 @@ impl Obligations {
 
     /// Records that `node` acknowledged `message`.
     pub fn acknowledged(&mut self, node: usize, message: u64) {
+        if let Some(decision) = &mut self.decision {
+            decision.proposed_by.insert(node);
+        }
         if !self.closed.contains(message) {
             let open = self.open.entry(message).or_default();
             open.acknowledged_by.insert(node);
@@ -162,6 +173,7 @@ impl Obligations {
     pub fn crashed(&mut self, node: usize) {
         self.live.remove(node);
         self.exited(node);
+        self.open.values_mut().for_each(|open| open.broadcast_by.remove(node));
         let complete: Vec<u64> =
             self.open.iter().filter(|(_, open)| open.delivered.covers(&self.live)).map(|(m, _)| *m).collect();
         complete.into_iter().for_each(|message| self.close(message));
@@ -212,7 +224,7 @@ impl Obligations {
     }
 
     fn lacks_leader(&self) -> bool {
-        self.owes_leader && self.leader.is_none()
+        self.owes_leader && (!self.leaders.contains_key(&0) || self.leaders.values().any(Option::is_none))
     }
 
     fn close(&mut self, message: u64) {
@@ -342,13 +354,26 @@ mod tests {
     }
 
     #[test]
-    fn a_node_owes_its_own_broadcasts_while_it_runs() {
+    fn a_node_owes_its_own_broadcasts_until_it_is_down_for_good() {
         let mut owed = Obligations { owes_own: true, ..Obligations::new(2) };
         owed.broadcast(0, 7);
         owed.broadcast(1, 8);
         assert_eq!(owed.unmet(), 4);
         owed.exited(0);
-        assert_eq!(owed.unmet(), 2);
+        assert_eq!(owed.unmet(), 4);
+        owed.crashed(0);
+        assert_eq!(owed.unmet(), 1);
+    }
+
+    #[test]
+    fn each_role_that_has_elected_owes_a_leader() {
+        let mut owed = Obligations { owes_leader: true, ..Obligations::new(3) };
+        owed.led(0, 0, 7);
+        owed.led(1, 1, 1);
+        owed.exited(1);
+        assert!(!owed.met());
+        owed.led(1, 2, 2);
+        assert!(owed.met());
     }
 
     #[test]
@@ -372,23 +397,23 @@ mod tests {
         let enters =
             |owed: &mut Obligations, node, term: u64| owed.record_report(node, "term", &json!({ "term": term }));
         assert_eq!((owed.met(), owed.unmet()), (false, 1));
-        owed.led(0, 4);
+        owed.led(0, 0, 4);
         enters(&mut owed, 0, 4);
         enters(&mut owed, 1, 5);
         owed.exited(1);
         assert!(owed.met());
         enters(&mut owed, 0, 5);
         assert!(!owed.met());
-        owed.led(1, 5);
-        owed.led(0, 4);
+        owed.led(0, 1, 5);
+        owed.led(0, 0, 4);
         assert!(owed.met());
         owed.exited(1);
         assert!(!owed.met());
-        owed.led(1, 6);
+        owed.led(0, 1, 6);
         assert!(owed.met());
         // A node that is cut off for good does not count as a leader.
         owed.crashed(1);
-        owed.led(1, 7);
+        owed.led(0, 1, 7);
         assert!(!owed.met());
     }
 

@@ -68,8 +68,8 @@ impl Conductor<'_> {
             self.happened(LEADER, node);
         }
         self.leaders.insert(role, latest.unwrap_or((rank, node)).max((rank, node)));
+        self.obligations.led(role, node, rank);
         if role == 0 {
-            self.obligations.led(node, rank);
             self.schedule.led(self.now_ns, rank);
         }
     }
