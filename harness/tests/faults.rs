@@ -4,47 +4,39 @@
 use std::thread;
 
 use crate::command::Temblor;
-use crate::command::records_lateness;
 use serde_json::{Value, json};
 
 /// The interval between broadcasts, us, from the first on.
-const EVERY_US: u64 = 10_000;
+const EVERY_US: u64 = 40_000;
 /// The faults of these plans are in force from here ...
-const BEGIN_US: u64 = 50_000;
-/// ... and for this long.
-const FOR_US: u64 = 300_000;
-/// How many times slower everything goes, one try after the other, where the machine has no time for half a second.
-const PACES: &[u64] = &[1, 4, 12];
+const BEGIN_US: u64 = 200_000;
+/// ... and for this long, so that they have an effect on a busy machine too.
+const FOR_US: u64 = 1_200_000;
 
 /// The exit code and the history of a run.
 type Ran = (Option<i32>, Vec<Value>);
 
-/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name. A late run without
-/// a verdict is repeated at a slower pace.
+/// Runs three nodes, of which n1 broadcasts all the time, under these faults. The first fault is asked for by name.
 fn run(algorithm: &str, faults: &[Value]) -> Ran {
-    let mut tries = PACES
-        .iter()
-        .map(|pace| run_at(*pace, algorithm, faults))
-        .skip_while(|ran| ran.0 == Some(3) && records_lateness(&json!(ran.1).to_string()));
-    tries.next().unwrap_or_else(|| panic!("undecided at every pace: {faults:?}"))
+    let temblor = Temblor::new();
+    temblor.unless_delayed(|| run_in(&temblor, algorithm, faults), |(code, _)| *code != Some(3))
 }
 
-fn run_at(pace: u64, algorithm: &str, faults: &[Value]) -> Ran {
-    let operation = |at: u64| json!({ "when": { "at_us": at * EVERY_US * pace }, "node": "n1", "broadcast": at + 1 });
+fn run_in(temblor: &Temblor, algorithm: &str, faults: &[Value]) -> Ran {
+    let operation = |at: u64| json!({ "when": { "at_us": at * EVERY_US }, "node": "n1", "broadcast": at + 1 });
     let operations: Vec<Value> = (0..40).map(operation).collect();
-    let faults: Vec<Value> = faults.iter().zip(1..).map(|(fault, id)| entry(id, pace, fault)).collect();
+    let faults: Vec<Value> = faults.iter().zip(1..).map(|(fault, id)| entry(id, fault)).collect();
     let requested = faults[0]["fault"].as_object().and_then(|fault| fault.keys().next().cloned());
     let plan = json!({ "format": 1, "algorithm": algorithm, "seed": 7, "nodes": ["n1", "n2", "n3"],
-                       "length_us": 450_000 * pace, "requested": [requested], "operations": operations, "faults": faults });
-    let temblor = Temblor::new();
+                       "length_us": 1_800_000, "requested": [requested], "operations": operations, "faults": faults });
     temblor.write("plan.json", plan.to_string());
     let ended = temblor.run(&format!("run {algorithm} --plan plan.json"));
     let history = temblor.json_lines("results/latest/history.jsonl");
     (ended.code, history)
 }
 
-fn entry(id: u32, pace: u64, fault: &Value) -> Value {
-    let mut entry = json!({ "id": id, "when": { "at_us": BEGIN_US * pace }, "for_us": FOR_US * pace, "fault": fault });
+fn entry(id: u32, fault: &Value) -> Value {
+    let mut entry = json!({ "id": id, "when": { "at_us": BEGIN_US }, "for_us": FOR_US, "fault": fault });
     if fault.get("kill").is_some() || fault.get("reset-connections").is_some() {
         entry.as_object_mut().expect("it is an object").remove("for_us");
     }
@@ -136,7 +128,7 @@ fn a_fault_on_a_link_that_carries_nothing_is_info_and_the_run_is_inconclusive() 
         }
         let key = if name == "partition" { "cut" } else { "links" };
         fault[name][key] = idle.clone();
-        let (code, history) = run_at(1, "best-effort", std::slice::from_ref(&fault));
+        let (code, history) = run_in(&Temblor::new(), "best-effort", std::slice::from_ref(&fault));
         let told = last_op(&history, 1);
         assert_eq!((told["type"].as_str(), bites(told)), (Some("info"), 0), "{told}");
         assert_eq!(code, Some(3), "{fault}");
@@ -188,7 +180,7 @@ fn a_process_that_is_killed_while_it_stutters_ends_the_stutter() {
         (Some("ok"), Some("fail"))
     );
     assert_eq!(code, Some(0));
-    let (code, history) = run_at(1, "eager", &[stutter, json!({ "kill": { "node": "n2" } })]);
+    let (code, history) = run_in(&Temblor::new(), "eager", &[stutter, json!({ "kill": { "node": "n2" } })]);
     assert_eq!(last_op(&history, 2)["type"], "ok");
     assert_eq!(last_op(&history, 1)["f"], "stutter");
     assert_eq!(code, Some(if last_op(&history, 1)["type"] == "ok" { 0 } else { 3 }));

@@ -5,17 +5,17 @@
 //! how often a fault bit) are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
 
 use serde_json::{Value, json};
 use temblor_workloads::faults::{FAULTS, class_of, name_of};
 use temblor_workloads::plan::Kind;
 
 use crate::command::Temblor;
+use crate::runner::Trial;
 
 /// A fault of this name. Those of nodes hit n2, those of links what goes from n1 to n2.
 fn fault(name: &str) -> Value {
-    let (links, up_us, down_us) = (json!([["n1", "n2"]]), 60_000, 30_000);
+    let (links, up_us, down_us) = (json!([["n1", "n2"]]), 250_000, 100_000);
     let parameters = match name {
         "kill" | "restart" | "pause" | "wipe" => json!({ "node": "n2" }),
         "lose-unsynced" => json!({ "node": "n2", "keep_ppm": 0 }),
@@ -47,19 +47,19 @@ fn plan(name: &str) -> Value {
     let kind: Kind = serde_json::from_value(fault.clone()).expect("a fault of the table can be read");
     let takes_time = !kind.ends_lives() && name != "reset-connections" || kind.leaves_down();
     let entry = match takes_time {
-        true => json!({ "id": 1, "when": { "at_us": 120_000 }, "for_us": 130_000, "fault": fault }),
-        false => json!({ "id": 1, "when": { "at_us": 120_000 }, "fault": fault }),
+        true => json!({ "id": 1, "when": { "at_us": 500_000 }, "for_us": 700_000, "fault": fault }),
+        false => json!({ "id": 1, "when": { "at_us": 500_000 }, "fault": fault }),
     };
     let early = [(20_000, "n1"), (30_000, "n2"), (40_000, "n3")].map(|(at_us, node)| (json!({ "at_us": at_us }), node));
     let amid = if name == "kill-all" || name == "rolling-restart" { vec![] } else { vec!["n1", "n3"] };
-    let amid = amid.into_iter().map(|node| (json!({ "at_us": 180_000 }), node));
+    let amid = amid.into_iter().map(|node| (json!({ "at_us": 850_000 }), node));
     let after = |delay_us: u64| json!({ "after": { "seen": { "fault": { "id": 1 } }, "delay_us": delay_us } });
-    let late = [(100_000, "n1"), (110_000, "n2"), (120_000, "n3")].map(|(delay_us, node)| (after(delay_us), node));
+    let late = [(500_000, "n1"), (510_000, "n2"), (520_000, "n3")].map(|(delay_us, node)| (after(delay_us), node));
     let operations = early.into_iter().chain(amid).chain(late).zip(1..);
     let operations: Vec<Value> =
         operations.map(|((when, node), number)| json!({ "when": when, "node": node, "broadcast": number })).collect();
     json!({ "format": 1, "algorithm": "fifo", "over": "durable-eager", "seed": 7, "nodes": ["n1", "n2", "n3"],
-            "length_us": 800_000, "operations": operations, "faults": [entry] })
+            "length_us": 3_000_000, "operations": operations, "faults": [entry] })
 }
 
 /// A run's result, as far as every ground has to agree.
@@ -115,24 +115,18 @@ fn run(temblor: &Temblor, name: &str, executor: &str) -> Course {
     course
 }
 
-#[apply(trial!)]
-fn every_fault_takes_the_same_course_on_every_ground() {
+/// A trial for each fault.
+pub fn trials() -> Vec<Trial> {
     // Only real systems have operators and members. They have one ground, and so have machines and upgrades.
     let faults = FAULTS.iter().filter(|fault| !["admin", "membership", "version"].contains(&fault.class));
-    let faults: Vec<_> = faults.filter(|fault| !fault.needs_machines()).collect();
-    for some in faults.chunks(6) {
-        thread::scope(|scope| {
-            for fault in some {
-                scope.spawn(|| {
-                    let temblor = Temblor::new();
-                    let [simulated, lockstep] = ["sim", "lockstep"].map(|executor| run(&temblor, fault.name, executor));
-                    assert_eq!(simulated, lockstep, "{} in sim and lockstep", fault.name);
-                    // On a busy machine an entry may come too late for the one behind it.
-                    let real =
-                        temblor.repeat_if_late(|| run(&temblor, fault.name, "processes"), |real| *real == simulated);
-                    assert_eq!(simulated, real, "{} in sim and on processes", fault.name);
-                });
-            }
-        });
-    }
+    let names = faults.filter(|fault| !fault.needs_machines()).map(|fault| fault.name);
+    names.map(|name| Trial::needing(&[], format!("{name} takes the same course"), move || compare(name))).collect()
+}
+
+fn compare(name: &str) {
+    let temblor = Temblor::new();
+    let [simulated, lockstep] = ["sim", "lockstep"].map(|executor| run(&temblor, name, executor));
+    assert_eq!(simulated, lockstep, "in sim and lockstep");
+    let real = temblor.unless_delayed(|| run(&temblor, name, "processes"), |real| *real == simulated);
+    assert_eq!(simulated, real, "in sim and on processes");
 }

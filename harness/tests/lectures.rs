@@ -103,7 +103,7 @@ fn two_leaders_of_different_terms_meet_and_the_old_one_cannot_commit() {
             leaders.as_ref().is_some_and(|(old, new)| new.0 > old.0 && new.1 != old.1 && old.2 == 0 && new.2 > 0)
         };
         // On a busy machine an election may take longer than the split, or a leader fall without one.
-        let leaders = temblor.repeat_if_late(run, is_told);
+        let leaders = temblor.unless_delayed(run, is_told);
         assert!(is_told(&leaders), "{executor}: {leaders:?}");
         // The three round trips, by the keys of their frames.
         let frames = temblor.read("results/latest/messages.jsonl");

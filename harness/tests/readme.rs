@@ -130,7 +130,7 @@ fn commands_do_what_the_pages_say() {
         let expected: i32 = comment.trim_start_matches("exit ").parse().expect("a comment is an exit code");
         let stands =
             |output: &Output| output.status.code() == Some(expected) || !matches!(output.status.code(), Some(0 | 3));
-        let output = results.repeat_if_late(|| temblor(&arguments), stands);
+        let output = results.unless_delayed(|| temblor(&arguments), stands);
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(expected), "{command}\n{said}");
         count += 1;

@@ -15,7 +15,7 @@ fn run(executor: &str, fault: &Value, for_us: Option<u64>) -> Ran {
     run_until(executor, fault, for_us, |code, _| code != Some(3))
 }
 
-/// The same; a late run is repeated unless its exit code and its history are such.
+/// Like [`run`], where a delay can explain each result that does not stand.
 fn run_until(
     executor: &str,
     fault: &Value,
@@ -35,7 +35,7 @@ fn run_until(
     temblor.write("plan.json", plan.to_string());
     let words = format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model");
     let once = || (temblor.run(&words).code, temblor.json_lines("results/latest/history.jsonl"));
-    let (code, history) = temblor.repeat_if_late(once, |(code, history)| stands(*code, history));
+    let (code, history) = temblor.unless_delayed(once, |(code, history)| stands(*code, history));
     (code, history, temblor)
 }
 

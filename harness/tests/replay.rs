@@ -128,7 +128,7 @@ fn on_real_processes_it_is_counted_how_often_a_violation_comes_back() {
     let plan = demonstration("no-deduplication");
     temblor.violate_in_time(&format!("run retransmit --bug no-deduplication --plan {plan}"));
     let counted = "the violation of no-duplication returned in 2 of 2 runs on real processes\n";
-    let replayed = temblor.repeat_if_late(|| temblor.run("replay --times 2"), |ended| ended.out.starts_with(counted));
+    let replayed = temblor.unless_delayed(|| temblor.run("replay --times 2"), |ended| ended.out.starts_with(counted));
     assert!(replayed.out.starts_with(counted), "{}", replayed.out);
     assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{}", replayed.out);
     assert_eq!(replayed.code, Some(1));

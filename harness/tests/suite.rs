@@ -92,6 +92,7 @@ fn main() -> ExitCode {
     let modules = [
         ("tutorial", tutorial::trials()),
         ("real_systems", real_systems::trials()),
+        ("grounds", grounds::trials()),
         ("flags", flags::trials()),
         ("order", order::trials()),
         ("adapters", adapters::trials()),

@@ -21,7 +21,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-pub use lateness::{TRIES, records_lateness};
+pub use lateness::{blame_delay, records_lateness};
 
 /// Nothing here takes a tenth of this even on a busy machine; anything slower hangs.
 const DEADLINE: Duration = Duration::from_secs(300);

@@ -97,7 +97,7 @@ fn minimal_host() {
         let run = "temblor run fifo --machines --nodes 2 --nemesis none --time-limit 1s --seed 1";
         temblor.shell(&format!("unshare -rm sh -c 'mount -t tmpfs none /etc && {setup} && {run}'"))
     };
-    temblor.repeat_if_late(|| run("touch /etc/hosts"), |ended| ended.code != Some(3)).expect(0);
+    temblor.unless_delayed(|| run("touch /etc/hosts"), |ended| ended.code != Some(3)).expect(0);
     let said = Vec::from_iter(run("true").expect(2).err.split_whitespace()).join(" ");
     assert!(said.ends_with("because /etc/hosts does not exist on this host; create it, even if empty"), "{said}");
 }

@@ -28,6 +28,6 @@ pub fn advice_is_enough() {
         let said = Vec::from_iter(said.split_whitespace()).join(" ");
         assert!(code == refused && said.contains(&format!("root is missing {left_out} here")), "{left_out}: {said}");
     }
-    let (code, said) = temblor.repeat_if_late(|| run(&added), |(code, _)| *code != Some(3));
+    let (code, said) = temblor.unless_delayed(|| run(&added), |(code, _)| *code != Some(3));
     assert!(code == Some(0) && !said.contains("docker"), "{said}");
 }

@@ -13,7 +13,6 @@ use temblor_workloads::plan::{self, Anchor, Fault, Kind, Link, Operation, Partit
 
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
-use crate::command::records_lateness;
 use crate::runner::Trial;
 
 /// The class of a run without faults.
@@ -27,8 +26,8 @@ const LENGTH_US: u64 = 450_000;
 const BEGIN_US: u64 = 50_000;
 /// ... and lasts this long, us.
 const FOR_US: u64 = 250_000;
-/// How many times slower everything goes, one try after the other.
-const PACES: &[u64] = &[1, 4, 12];
+/// The plans are stretched by this factor, so that their faults have an effect on a busy machine too.
+const PACE: u64 = 3;
 /// Answers have numbers from here on.
 const ANSWERS: u64 = 1_000;
 
@@ -56,29 +55,14 @@ fn classes() -> impl Iterator<Item = &'static str> {
     [NONE].into_iter().chain(all)
 }
 
-/// On a machine that is busy with other things half a second may be too short for a fault to bite, so a late run is
-/// done again at a slower pace. A promise that is broken is broken at once.
 fn keeps_its_promises(row: &Row, class: &str) -> Result<(), Failed> {
-    let mut wrong = String::new();
-    for pace in PACES {
-        let run = Observed::run(row, &day(row, class, *pace))?;
-        wrong = differences(row, class, &run);
-        if wrong.is_empty() {
-            return Ok(());
-        }
-        wrong.push_str(&run.faults()?);
-        if run.code != Some(3) && run.code != Some(0)
-            || !run.verdict.properties.iter().all(is_kept)
-            || !records_lateness(&run.faults()?)
-        {
-            break;
-        }
+    let run = Observed::run(row, &day(row, class, PACE))?;
+    let wrong = differences(row, class, &run);
+    if wrong.is_empty() {
+        return Ok(());
     }
-    Err(wrong.into())
-}
-
-fn is_kept(judged: &PropertyVerdict) -> bool {
-    judged.standing != Standing::Promised || judged.judgement != Judgement::Invalid
+    run.blame_delay();
+    Err((wrong + &run.faults()?).into())
 }
 
 /// The results of a run that contradict the matrix.

@@ -43,6 +43,11 @@ impl Observed {
         self.of(property).judgement == Judgement::Invalid
     }
 
+    /// Ends the test as delayed, if that explains a wrong result.
+    pub fn blame_delay(&self) {
+        crate::command::blame_delay(&self.folder.path().join("results/latest"));
+    }
+
     /// What the history says of the faults.
     pub fn faults(&self) -> Result<String, Failed> {
         let history = std::fs::read_to_string(self.folder.path().join("results/latest/history.jsonl"))?;

@@ -14,7 +14,6 @@ use temblor_workloads::validity::check_against;
 
 use super::hierarchy::{Cell, Row, rows};
 use super::observed::Observed;
-use crate::command::{TRIES, records_lateness};
 use crate::runner::Trial;
 
 /// What separates two levels.
@@ -112,13 +111,9 @@ fn folder() -> PathBuf {
 fn breaks(story: &Story, row: &Row) -> Result<(), Failed> {
     let (plan, within) = story.plan(row);
     let broken = story.broken_of(row);
-    let mut run = Observed::run(row, &plan)?;
-    for _ in 1..TRIES {
-        let is_shown = run.code == Some(0) && broken.iter().all(|property| run.violates(property));
-        if is_shown || run.code == Some(1) || !records_lateness(&run.faults()?) {
-            break;
-        }
-        run = Observed::run(row, &plan)?;
+    let run = Observed::run(row, &plan)?;
+    if run.code != Some(0) || !broken.iter().all(|property| run.violates(property)) {
+        run.blame_delay();
     }
     // Breaking an unpromised property is no violation unless it is required.
     assert_eq!(run.code, Some(0), "{:?}", run.verdict.outcome);

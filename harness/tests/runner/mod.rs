@@ -7,7 +7,9 @@
 mod needs;
 mod pool;
 mod process;
+mod repeats;
 mod report;
+mod tiers;
 
 use std::env;
 use std::process::ExitCode;
@@ -17,7 +19,9 @@ use libtest_mimic::{Arguments, Completion, Failed};
 
 pub use needs::Need;
 use pool::Pool;
+pub use repeats::fail_as_delayed;
 use report::Report;
+use tiers::Tiers;
 
 /// The functions with `#[apply(trial!)]`.
 #[linkme::distributed_slice]
@@ -99,11 +103,19 @@ pub fn run(mut trials: Vec<Trial>, first: &[&str]) -> ExitCode {
     arguments.test_threads = Some(wanted.unwrap_or_else(Pool::width_max));
     // expect-test can only update a file from one process.
     let is_inline = arguments.nocapture || env::var_os("UPDATE_EXPECT").is_some();
+    let tiers = Tiers::read(&Vec::from_iter(trials.iter().map(|(_, trial)| trial.name.as_str())));
+    // A test that is asked for by name runs, whatever its tier.
+    let runs_slow = is_strict() || arguments.include_ignored || arguments.filter.is_some() && !arguments.ignored;
     let shared = Arc::new((Pool::default(), Report::default()));
     let wrapped = trials.into_iter().map(|(position, trial)| {
         let shared = Arc::clone(&shared);
         let name = trial.name.clone();
+        let is_left_out = tiers.is_slow(&name) && !runs_slow;
+        if is_left_out && !arguments.ignored {
+            shared.1.add_slow();
+        }
         libtest_mimic::Trial::ignorable_test(name, move || run_one(trial, (!is_inline).then_some(position), &shared))
+            .with_ignored_flag(is_left_out)
     });
     let conclusion = libtest_mimic::run(&arguments, wrapped.collect());
     if !arguments.list {
@@ -115,9 +127,8 @@ pub fn run(mut trials: Vec<Trial>, first: &[&str]) -> ExitCode {
 /// Runs a test when it is its turn: in a new process that finds it at this position, or else here.
 fn run_one(trial: Trial, position: Option<usize>, (pool, report): &(Pool, Report)) -> Result<Completion, Failed> {
     let missing = Vec::from_iter(trial.needs.iter().copied().filter(|need| !need.is_met()));
-    let is_strict = env::var_os("TEMBLOR_REQUIRE_ALL").is_some_and(|value| value == "1");
     match missing.first() {
-        Some(need) if is_strict && !missing.contains(&Need::Root) => {
+        Some(need) if is_strict() && !missing.contains(&Need::Root) => {
             return Err(format!("needs {need}: {}", need.remedy()).into());
         }
         Some(need) => {
@@ -126,9 +137,20 @@ fn run_one(trial: Trial, position: Option<usize>, (pool, report): &(Pool, Report
         }
         None => {}
     }
-    let _turn = if trial.is_alone { pool.enter_alone() } else { pool.enter() };
+    let turn = if trial.is_alone { pool.enter_alone() } else { pool.enter() };
     let Some(position) = position else { return (trial.case)().map(|()| Completion::Completed) };
-    let (result, times) = process::run(position)?;
+    let (mut result, times) = process::run(position)?;
+    drop(turn);
+    if let Some(delay) = result.as_ref().err().and_then(|failed| repeats::delay(failed.message()?)) {
+        let _turn = pool.enter_last();
+        result = process::run(position)?.0;
+        report.add_repeat(&trial.name, &delay, &result);
+    }
     report.add_times(trial.name, times);
     result.map(|()| Completion::Completed)
+}
+
+/// Whether every test has to run.
+fn is_strict() -> bool {
+    env::var_os("TEMBLOR_REQUIRE_ALL").is_some_and(|value| value == "1")
 }

@@ -58,6 +58,18 @@ impl Pool {
         })
     }
 
+    /// Enters alone once no other test runs or waits. Emptying the pool earlier would leave the cores idle.
+    pub fn enter_last(&self) -> Turn<'_> {
+        loop {
+            thread::sleep(10 * SAMPLING);
+            let state = self.state.lock().unwrap();
+            if state.running == 0 && state.started == state.tickets {
+                break;
+            }
+        }
+        self.enter_alone()
+    }
+
     fn enter_when(&self, admits: impl Fn(&mut State) -> bool) -> Turn<'_> {
         let mut state = self.state.lock().unwrap();
         let ticket = state.tickets;

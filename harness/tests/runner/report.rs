@@ -1,10 +1,12 @@
-//! The end of the output: the slowest tests, and those that were ignored.
+//! The end of the output: the slowest tests, and those that were repeated, ignored or left out.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::sync::Mutex;
+
+use libtest_mimic::Failed;
 
 use super::Need;
 use super::process::Times;
@@ -18,6 +20,8 @@ const SLOWEST: usize = 5;
 pub struct Report {
     times: Mutex<Vec<(String, Times)>>,
     ignored: Mutex<BTreeMap<Need, usize>>,
+    repeats: Mutex<Vec<String>>,
+    slow: Mutex<usize>,
 }
 
 impl Report {
@@ -29,6 +33,15 @@ impl Report {
         for need in missing {
             *self.ignored.lock().unwrap().entry(*need).or_default() += 1;
         }
+    }
+
+    pub fn add_repeat(&self, name: &str, delay: &str, result: &Result<(), Failed>) {
+        let result = if result.is_ok() { "passed" } else { "FAILED" };
+        self.repeats.lock().unwrap().push(format!("  {name}\n    {delay}; then it {result}\n"));
+    }
+
+    pub fn add_slow(&self) {
+        *self.slow.lock().unwrap() += 1;
     }
 
     pub fn publish(&self) -> io::Result<()> {
@@ -44,10 +57,17 @@ impl Report {
         }
         let line = |(need, count): (&Need, &usize)| format!("{count:>5}  {need}: {}\n", need.remedy());
         let lines = String::from_iter(self.ignored.lock().unwrap().iter().map(line));
-        let text = if lines.is_empty() {
-            "No test was ignored.\n".to_owned()
-        } else {
-            format!("Ignored tests, by what they need:\n{lines}")
+        let mut text = match self.repeats.lock().unwrap().as_slice() {
+            [] => "No test was repeated.\n".to_owned(),
+            repeats => format!("Tests repeated alone after a delay: {}\n{}", repeats.len(), repeats.concat()),
+        };
+        if !lines.is_empty() {
+            text += &format!("Ignored tests, by what they need:\n{lines}");
+        }
+        // .ci/run looks for this line.
+        text += &match *self.slow.lock().unwrap() {
+            0 => "No slow test was left out.\n".to_owned(),
+            slow => format!("{slow} slow tests were left out; run: cargo test --workspace -- --include-ignored\n"),
         };
         fs::write(IGNORED, &text)?;
         writeln!(out, "{text}")
