@@ -6,7 +6,7 @@ use std::path::Path;
 
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
 
-use super::cause::{sentences, shapes};
+use super::engine::cause::{sentences, shapes};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{open_regular, read_within};
 use crate::host::pattern::contains;

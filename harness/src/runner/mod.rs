@@ -2,8 +2,7 @@
 
 pub(crate) mod batch;
 mod bin_watch;
-pub(crate) mod cause;
-pub(crate) mod costly;
+pub(crate) mod engine;
 pub mod execution;
 pub(crate) mod expected;
 pub(crate) mod explore;

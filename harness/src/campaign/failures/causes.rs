@@ -11,7 +11,7 @@ use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
 use crate::host::sort::SortCold;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::store::crashes::FIRST_START;
 
 /// So many runs of a failure are named.

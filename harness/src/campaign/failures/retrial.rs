@@ -24,7 +24,7 @@ use crate::host::info;
 use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless};
 use crate::runner::batch::{self, Batch, Finished};
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec};
 use crate::runner::hunt::violates;
 use crate::runner::pace::Pace;

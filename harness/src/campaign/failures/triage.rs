@@ -30,7 +30,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::text::counted;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials};
 use crate::store::history::History;

@@ -14,7 +14,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use temblor_workloads::workloads;
 
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::store::ranking::Violation;
 
 /// What stands between a shape and its error.

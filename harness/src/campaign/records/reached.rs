@@ -8,7 +8,7 @@ use serde_json::Value;
 use temblor_workloads::draw::items::RemoteCall;
 
 use crate::host::text::counted;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::explore::{Explored, add_all};
 use crate::store::load_failures::LoadFailures;
 

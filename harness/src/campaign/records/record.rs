@@ -14,7 +14,7 @@ use super::reached::{Reached, RunItem};
 use crate::campaign::records::status::{RunMark, of_run};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
-use crate::runner::cause::{Cause, causes_in};
+use crate::runner::engine::cause::{Cause, causes_in};
 use crate::runner::execution::Execution;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;

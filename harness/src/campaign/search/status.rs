@@ -6,7 +6,7 @@ use crate::campaign::records::reached::in_brief;
 use crate::campaign::records::record::RunLine;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::explore::Explored;
 
 /// The interval between two lines, if they go to a file.

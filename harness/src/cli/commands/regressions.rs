@@ -22,7 +22,7 @@ use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
 use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless, wrap};
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::first_failure;

@@ -22,7 +22,7 @@ use crate::host::files::replace;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
-use crate::runner::cause::has_returned;
+use crate::runner::engine::cause::has_returned;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, Trials, first_failure};

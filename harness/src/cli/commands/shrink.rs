@@ -23,7 +23,7 @@ use crate::host::files::{PLAN_MAX, read_text, replace};
 use crate::host::text::{counted, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{html, summary};
-use crate::runner::costly::Budget;
+use crate::runner::engine::costly::Budget;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
 use crate::store::history::{History, as_then, options};

@@ -18,7 +18,7 @@ use super::Store;
 use crate::config::options::Executor;
 use crate::executor::processes::{Continuation, Interrupts, Recorded};
 use crate::host::info;
-use crate::runner::cause;
+use crate::runner::engine::cause;
 use crate::runner::execution::{Execution, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::sort;
 use crate::store::folder::RunFolder;

@@ -14,7 +14,7 @@ use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::{FailureLine, RunLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 use crate::runner::explore::{Explorer, Kept, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.

@@ -15,7 +15,7 @@ use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
 use crate::campaign::settings::cells::Cell;
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
-use crate::runner::cause::Cause;
+use crate::runner::engine::cause::Cause;
 
 /// Shrinking on real processes takes about as long as so many runs in a row.
 const SHRINKING: u32 = 12;

@@ -15,7 +15,7 @@ use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
 use crate::host::info;
 use crate::host::text::{counted, wrap};
-use crate::runner::costly::{Budget, Confirmed, RealSearch};
+use crate::runner::engine::costly::{Budget, Confirmed, RealSearch};
 use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, die_of_panics};
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;

@@ -13,7 +13,7 @@ use super::{Confirmed, RealSearch};
 use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless};
 use crate::runner::batch::{Batch, Finished};
-use crate::runner::cause::causes_in;
+use crate::runner::engine::cause::causes_in;
 use crate::runner::execution::Execution;
 use crate::runner::trial::first_failure;
 use crate::store::crashes::FIRST_START;

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::execution::Execution;
-use super::expected::{OF_SERVICE, sort};
 use crate::host::pattern::template;
+use crate::runner::execution::Execution;
+use crate::runner::expected::{OF_SERVICE, sort};
 use crate::store::crashes::{Crash, Crashes, is_crash};
 use crate::store::ranking::Violation;
 use crate::systems::System;
