@@ -144,6 +144,10 @@ pub struct Verdict {
 
 /// The text for a requested fault that had nothing to disturb.
 pub(crate) const NO_EFFECT: &str = "was requested but had no effect";
+/// Why a run with faults is hardly tested, whatever was answered.
+pub(crate) const NO_FAULT: &str = "no fault of the plan had an effect";
+/// Starts the reason of a property that lacks the events which it is about.
+pub(crate) const NO_EVENTS: &str = "the history has no";
 /// The beginning of the reason for a run with too few answers.
 pub(crate) const HARDLY_TESTED: &str = "the run tested almost nothing";
 /// The beginning of the reason for a run whose nodes were never ready.
@@ -188,6 +192,24 @@ impl Verdict {
     pub fn only_misses(&self) -> Option<Vec<&str>> {
         let Outcome::Inconclusive(reasons) = &self.outcome else { return None };
         reasons.iter().filter(|reason| !reason.starts_with(HARDLY_TESTED)).map(|reason| missed_fault(reason)).collect()
+    }
+
+    /// Whether the run is inconclusive only because faults had no effect.
+    pub fn only_lacks_effects(&self) -> bool {
+        let none = format!("{HARDLY_TESTED}: {NO_FAULT}");
+        let is_of_faults = |reason: &String| reason.starts_with(&none) || missed_fault(reason).is_some();
+        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(is_of_faults))
+    }
+
+    /// Whether the run is inconclusive only because it tested too little: it lacks answers, effects of faults, or a kind of
+    /// request that a property needs.
+    pub fn only_lacks_coverage(&self) -> bool {
+        let lacks_requests =
+            |reason: &String| reason.contains(&format!(" is unknown: {NO_EVENTS} `")) && reason.ends_with(" requests");
+        let is_gap = |reason: &String| {
+            reason.starts_with(HARDLY_TESTED) || missed_fault(reason).is_some() || lacks_requests(reason)
+        };
+        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(is_gap))
     }
 
     /// Whether too few requests were answered, or no fault of the plan had an effect, whatever else is wrong.

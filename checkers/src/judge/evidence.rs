@@ -11,6 +11,7 @@ use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, PropertyKind, find};
 use crate::tally::Tally;
 use crate::text::seconds;
+use crate::verdict::NO_EVENTS;
 use crate::verdict::OTHER_WORKLOAD;
 
 /// What a history offers to all properties.
@@ -127,7 +128,7 @@ impl Evidence<'_> {
         let (end, logs) = (self.end, &self.end.ledger.logs);
         if !self.has(feed) {
             return Some(
-                feed.report().map_or_else(|| format!("the history has no {}", feed.events()), |f| self.unreported(f)),
+                feed.report().map_or_else(|| format!("{NO_EVENTS} {}", feed.events()), |f| self.unreported(f)),
             );
         }
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);

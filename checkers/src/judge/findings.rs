@@ -22,7 +22,8 @@ use crate::property::{Ending, Property};
 use crate::steps::TypedVerdict;
 use crate::table::{CHECKERS, Checker, PropertyKind};
 use crate::verdict::{
-    Counts, FORMAT, HARDLY_TESTED, NEVER_STARTED, NO_EFFECT, OTHER_WORKLOAD, Outcome, Standing, Verdict, with_disk,
+    Counts, FORMAT, HARDLY_TESTED, NEVER_STARTED, NO_EFFECT, NO_FAULT, OTHER_WORKLOAD, Outcome, Standing, Verdict,
+    with_disk,
 };
 
 /// The result of one reading of a history.
@@ -218,7 +219,7 @@ fn reasons(judge: &Judge, processes: &[Node]) -> Vec<String> {
     reasons.extend(missed.iter().map(|name| format!("`{name}` {NO_EFFECT}{}", because(Some(name)))));
     if judge.ledger.service.planned_faults > 0 && missed.is_empty() && !faults.has_bitten() {
         let why = Some(because(None)).filter(|why| !why.is_empty()).unwrap_or(" (none began in time)".to_owned());
-        reasons.push(format!("{HARDLY_TESTED}: no fault of the plan had an effect{why}"));
+        reasons.push(format!("{HARDLY_TESTED}: {NO_FAULT}{why}"));
     }
     // An election serves no clients, and consensus on a single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));

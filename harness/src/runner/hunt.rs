@@ -15,15 +15,16 @@ use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 use temblor_node::bugs::BugEntry;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::shrink;
 
 use self::clock::SearchClock;
 use crate::config::options::Executor;
 use crate::executor::virtual_time::RunIo;
 use crate::run::behaviours::Sequences;
+use crate::runner::engine::cause::Cause;
+use crate::runner::engine::shrink::{Limit, in_virtual_time};
 use crate::runner::feedback::{Memory, Planner};
 use crate::runner::generator::varied;
-use crate::runner::trial::{Failure, SameFailure, Trial, Trials};
+use crate::runner::trial::{Failure, Trial, Trials};
 
 /// The smallest number of broadcasts for a run to count ...
 const BROADCASTS_MIN: u64 = 100;
@@ -149,7 +150,7 @@ pub fn reduce(trials: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
 pub fn reduce_in_lockstep(trials: &Trials<'_>, simulated: &Trials<'_>, found: &mut HuntResult, budget: Duration) {
     let begun = Instant::now();
     let small = smallest(simulated, found.plan.clone(), &found.failure, begun, budget);
-    let fails = trials.run(&small).is_ok_and(|trial| trial.failure().as_ref() == Some(&found.failure));
+    let fails = trials.shows(&small, &Cause::of_failure(&found.failure)).unwrap_or(false);
     if !fails {
         return reduce(trials, found, budget);
     }
@@ -158,8 +159,8 @@ pub fn reduce_in_lockstep(trials: &Trials<'_>, simulated: &Trials<'_>, found: &m
 }
 
 fn smallest(trials: &Trials<'_>, plan: Plan, failure: &Failure, begun: Instant, budget: Duration) -> Plan {
-    let goes_on = move || begun.elapsed() < budget;
-    shrink(plan, &mut SameFailure::new(trials, failure.clone(), goes_on, |_| {}))
+    let limit = Limit { until: begun.checked_add(budget), ..Limit::default() };
+    in_virtual_time(trials, plan, &Cause::of_failure(failure), &limit, &mut |_| {}).plan
 }
 
 /// Runs a correct algorithm with the plan of this seed, and adds the result.

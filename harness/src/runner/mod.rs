@@ -1,6 +1,5 @@
 //! From a plan to a verdict: single runs, replays and searches.
 
-pub(crate) mod batch;
 mod bin_watch;
 pub(crate) mod engine;
 pub mod execution;

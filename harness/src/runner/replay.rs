@@ -22,13 +22,15 @@ use crate::host::files::{PLAN_MAX, RECORD_MAX, is_there, read_text};
 use crate::host::info;
 use crate::host::terminal::note;
 use crate::host::text::{quoted, quoted_path, wrap};
+use crate::runner::engine::settings::RunSettings;
+use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, refuse_campaign, unpacked, unzipped};
 use crate::store::manifest::Manifest;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_checker};
-use crate::systems::{System, upgrade};
+use crate::systems::{Subject, System, upgrade};
 
 /// A run folder, read.
 #[derive(Debug)]
@@ -296,6 +298,18 @@ impl PastRun {
             admit_checker(&history, consent);
         }
         Ok(Launch { in_machines: self.in_machines, ..system.launch(self.foreign.as_ref())? })
+    }
+
+    /// The settings that repeat it, with its nodes as they start now.
+    pub(crate) fn settings(&self, Subject { system, launch }: Subject<'_>) -> Result<RunSettings> {
+        Ok(RunSettings {
+            system: system.clone(),
+            launch: launch.clone(),
+            foreign: self.foreign.clone(),
+            executor: self.executor,
+            init_timeout_us: self.init_timeout_us.unwrap_or(INIT_TIMEOUT_US),
+            options: History::open(&self.folder)?.options()?,
+        })
     }
 
     /// Whether the program is still the same as during the run.

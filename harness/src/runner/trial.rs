@@ -19,9 +19,10 @@ use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run_with_facts};
 use crate::host::exit::usage;
-use crate::host::info;
 use crate::run::behaviours::Sequences;
-use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
+use crate::runner::engine::cause::{Cause, Likeness};
+use crate::runner::engine::settings::{RunSettings, Runner};
+use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::plan_clock::PlanClock;
 use crate::runner::trace_plan::{bitten, came_about};
 use crate::store::ranking::violations;
@@ -130,28 +131,44 @@ impl<'a> Trials<'a> {
         }
     }
 
+    /// Whether the first failure of a plan is this one.
+    pub(crate) fn shows(&self, plan: &Plan, cause: &Cause) -> Result<bool> {
+        self.is_shown_by(plan, &self.run(plan)?, cause)
+    }
+
+    fn is_shown_by(&self, plan: &Plan, trial: &Trial, cause: &Cause) -> Result<bool> {
+        let likeness = trial.failure().map_or(Likeness::Different, |now| cause.compare(&Cause::of_failure(&now)));
+        match &self.ground {
+            Ground::Processes { .. } => Ok(likeness >= Likeness::Similar),
+            // The error of a crash is only in the files of a run.
+            Ground::Lockstep { launch, folder } if likeness == Likeness::Same && cause.crash().is_some() => {
+                let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
+                let run = self.runner(launch)?.run(plan, scratch.path(), &Interrupts::none()).execution?;
+                Ok(cause.find_in(&violations(&run.verdict), run.folder.path()).is_some())
+            }
+            _ => Ok(likeness == Likeness::Same),
+        }
+    }
+
+    fn runner(&self, launch: &Launch) -> Result<Runner> {
+        let settings = RunSettings {
+            system: self.system.clone(),
+            launch: launch.clone(),
+            foreign: None,
+            executor: self.executor(),
+            init_timeout_us: self.init_timeout_us,
+            options: self.options.clone(),
+        };
+        settings.runner()
+    }
+
     fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<Trial> {
         let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
-        let order = RunSpec {
-            system: self.system,
-            launch,
-            program: &info::program(&launch.program)?,
-            foreign: None,
-            plan,
-            executor: Executor::Processes,
-            init_timeout_us: self.init_timeout_us.max(self.system.ready_us()),
-            results: scratch.path(),
-            options: &self.options,
-        };
-        let folder = open(&order)?;
-        let execution = block_on(async {
-            let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
-            let execution = execute(&order, folder, &interrupts).await?;
-            if interrupts.count() > 0 {
-                return Err(anyhow!("interrupted by {}", interrupts.name()));
-            }
-            Ok(execution)
-        })?;
+        let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
+        let execution = self.runner(launch)?.run(plan, scratch.path(), &interrupts).execution?;
+        if interrupts.count() > 0 {
+            return Err(anyhow!("interrupted by {}", interrupts.name()));
+        }
         let path = execution.folder.file("history.jsonl");
         let history = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
         let main_phase_ns = execution.ended.facts["main_phase_ns"].as_u64().unwrap_or(0);
@@ -240,7 +257,7 @@ pub fn mentioned(verdict: &Verdict, history: impl BufRead, main_phase_ns: u64) -
 /// Decides whether a plan still fails in the same way.
 pub struct SameFailure<'a> {
     trials: &'a Trials<'a>,
-    failure: Failure,
+    cause: Cause,
     goes_on: Box<dyn Fn() -> bool + 'a>,
     keep: Box<dyn FnMut(&Plan) + 'a>,
     /// The number of plans so far.
@@ -259,15 +276,17 @@ impl<'a> SameFailure<'a> {
         goes_on: impl Fn() -> bool + 'a,
         keep: impl FnMut(&Plan) + 'a,
     ) -> Self {
-        Self {
-            trials,
-            failure,
-            goes_on: Box::new(goes_on),
-            keep: Box::new(keep),
-            tried: 0,
-            mentioned: None,
-            ended: None,
-        }
+        Self::of_cause(trials, Cause::of_failure(&failure), goes_on, keep)
+    }
+
+    /// An oracle that also tells crashes apart by their errors.
+    pub(crate) fn of_cause(
+        trials: &'a Trials<'a>,
+        cause: Cause,
+        goes_on: impl Fn() -> bool + 'a,
+        keep: impl FnMut(&Plan) + 'a,
+    ) -> Self {
+        Self { trials, cause, goes_on: Box::new(goes_on), keep: Box::new(keep), tried: 0, mentioned: None, ended: None }
     }
 }
 
@@ -279,15 +298,13 @@ impl Oracle for SameFailure<'_> {
         self.tried += 1;
         let is_real = self.trials.executor() == Executor::Processes;
         match self.trials.run(plan) {
-            // In real time, the shape of a violation is a matter of chance.
-            Ok(trial) if is_real => {
-                let fails = trial.failure().is_some_and(|now| now.property == self.failure.property);
-                if fails {
+            Ok(trial) => {
+                let fails = self.trials.is_shown_by(plan, &trial, &self.cause).unwrap_or(false);
+                if fails && is_real {
                     self.mentioned = mentioned(&trial.verdict, trial.facts.history.as_slice(), trial.main_phase_ns);
                 }
                 fails
             }
-            Ok(trial) => trial.failure().as_ref() == Some(&self.failure),
             // A plan that can't run does not fail in the same way.
             Err(error) => {
                 self.ended = Some(error).filter(|_| is_real);

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use serde::de::DeserializeOwned;
 use temblor_checkers::verdict::{Outcome, Verdict};
 
-use super::{Check, Passed, Tally, role, violation};
+use super::{Check, Passed, Runs, role, violation};
 use crate::host::containment::end_with_parent;
 use crate::store::folder::create_group;
 use crate::systems::System;
@@ -21,7 +21,7 @@ const RUNS: usize = 3;
 impl Check {
     /// Makes the runs, one after the other.
     pub(super) fn run_on_machines(&self) -> Result<Passed> {
-        let mut tally = Tally::default();
+        let mut runs = Runs::new();
         for seed in self.seeds.clone() {
             for nth in 1..=RUNS {
                 // Each has a folder of its own, where other tests have their runs too.
@@ -33,7 +33,7 @@ impl Check {
                 }
                 let is_settled = verdict.outcome == Outcome::Clean || nth == RUNS;
                 if is_settled {
-                    tally.add(seed, &verdict);
+                    runs.add(seed, &verdict);
                 }
                 if !is_settled || verdict.outcome == Outcome::Clean {
                     std::fs::remove_dir_all(&group).context("failed to remove the run directory")?;
@@ -46,7 +46,7 @@ impl Check {
                 break;
             }
         }
-        tally.finish(&self.folder())
+        runs.finish(&self.folder())
     }
 
     /// Runs `temblor` with these words and the programs of this check, and returns the JSON that it prints.

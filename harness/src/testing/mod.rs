@@ -38,21 +38,26 @@ use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_node::layer::Layer;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::shrink;
 
 use crate::config::node_command::NodeCommand;
 pub use crate::config::options::Executor;
 use crate::config::options::SystemArgs;
 use crate::executor::processes::Interrupts;
-use crate::host::info;
+use crate::host::exit::Exit;
+use crate::host::terminal::{self, note};
 use crate::host::text::{counted, quoted_path};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
-use crate::runner::execution::{Execution, INIT_TIMEOUT_US, RunSpec, block_on, execute, open};
+use crate::runner::engine::cause::main_cause;
+use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::settings::{RunSettings, Runner};
+use crate::runner::engine::shrink::{Limit, in_virtual_time};
+use crate::runner::engine::tally::{Tally, Tolerance};
+use crate::runner::execution::{Execution, INIT_TIMEOUT_US};
 use crate::runner::generator::draw_for;
-use crate::runner::trial::{SameFailure, Trials, first_failure};
+use crate::runner::trial::first_failure;
 use crate::systems::launch::Launch;
-use crate::systems::{Layers, Subject, System, upgrade};
+use crate::systems::{Layers, System, upgrade};
 
 pub use exploration::Explored;
 
@@ -261,28 +266,35 @@ impl Check {
         if self.machines || system.real().is_some() {
             return self.run_on_machines();
         }
-        let launch = self.launch(&system)?;
-        let subject = Subject { system: &system, launch: &launch };
-        let mut tally = Tally::default();
+        let settings = RunSettings {
+            launch: self.launch(&system)?,
+            system,
+            foreign: self.node.clone(),
+            executor: self.executor,
+            init_timeout_us: INIT_TIMEOUT_US,
+            options: Options::default(),
+        };
+        let runner = &settings.runner()?;
+        let mut runs = Runs::new();
         for seed in self.seeds.clone() {
-            let plan = self.drawn(&system, seed)?;
-            let mut execution = self.settled(subject, &plan)?;
-            if let Some(failure) = execution.failures.pop() {
-                return Err(failure);
+            let plan = self.drawn(&runner.settings.system, seed)?;
+            let mut execution = self.settled(runner, &plan)?;
+            if execution.exit() == Exit::Failed {
+                return Err(execution.failures.remove(0));
             }
             match execution.verdict.outcome {
-                Outcome::Violation => return Err(self.violated(subject, &plan, &execution)?),
+                Outcome::Violation => return Err(self.violated(runner, &plan, &execution)?),
                 Outcome::Clean => {
                     std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
                 }
                 Outcome::Nothing(_) | Outcome::Inconclusive(_) => {}
             }
-            tally.add(seed, &execution.verdict);
+            runs.add(seed, &execution.verdict);
             if self.plan.is_some() {
                 break;
             }
         }
-        tally.finish(&self.folder())
+        runs.finish(&self.folder())
     }
 
     fn launch(&self, system: &System) -> Result<Launch> {
@@ -312,44 +324,29 @@ impl Check {
     }
 
     /// Runs a plan until it proves something, because real processes may get no time on a busy machine.
-    fn settled(&self, subject: Subject<'_>, plan: &Plan) -> Result<Execution> {
-        let mut execution = self.execute(subject, plan)?;
+    fn settled(&self, runner: &Runner, plan: &Plan) -> Result<Execution> {
+        let mut execution = self.execute(runner, plan)?;
         for _ in 1..RUNS {
             let is_undecided = matches!(execution.verdict.outcome, Outcome::Inconclusive(_));
             if self.executor != Executor::Processes || !is_undecided || !execution.failures.is_empty() {
                 break;
             }
             std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
-            execution = self.execute(subject, plan)?;
+            execution = self.execute(runner, plan)?;
         }
         Ok(execution)
     }
 
-    fn execute(&self, subject: Subject<'_>, plan: &Plan) -> Result<Execution> {
-        let Subject { system, launch } = subject;
-        let (results, program) = (self.folder(), info::program(&launch.program)?);
-        let options = Options::default();
-        let order = RunSpec {
-            system,
-            launch,
-            program: &program,
-            foreign: self.node.as_ref(),
-            plan,
-            executor: self.executor,
-            init_timeout_us: INIT_TIMEOUT_US,
-            results: &results,
-            options: &options,
-        };
-        let folder = open(&order)?;
-        block_on(async { execute(&order, folder, &Interrupts::none()).await })
+    fn execute(&self, runner: &Runner, plan: &Plan) -> Result<Execution> {
+        runner.run(plan, &self.folder(), &Interrupts::none()).execution
     }
 
     /// The explanation of a failed run: the witness of the smallest plan if virtual time makes it cheap to find, otherwise its
     /// own.
-    fn violated(&self, subject: Subject<'_>, plan: &Plan, execution: &Execution) -> Result<anyhow::Error> {
+    fn violated(&self, runner: &Runner, plan: &Plan, execution: &Execution) -> Result<anyhow::Error> {
         let smaller = match self.executor {
             Executor::Processes => None,
-            _ => self.smaller(subject, plan, execution)?,
+            _ => self.smaller(runner, plan, execution)?,
         };
         let shown = smaller.as_ref().unwrap_or(execution);
         let shrunk = match &smaller {
@@ -360,20 +357,15 @@ impl Check {
     }
 
     /// The run of the smallest plan that fails in the same way.
-    fn smaller(&self, subject: Subject<'_>, plan: &Plan, execution: &Execution) -> Result<Option<Execution>> {
-        let Some(failure) = first_failure(&execution.verdict) else { return Ok(None) };
-        let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-        let trials = Trials::new(subject, self.executor, scratch.path())?;
-        let tried = std::cell::Cell::new(0);
-        let goes_on = || {
-            tried.set(tried.get() + 1);
-            tried.get() <= TRIES
+    fn smaller(&self, runner: &Runner, plan: &Plan, execution: &Execution) -> Result<Option<Execution>> {
+        let Some(cause) = main_cause(&execution.verdict, &runner.settings.system, execution.folder.path()) else {
+            return Ok(None);
         };
-        let best = std::cell::RefCell::new(None);
-        let mut same = SameFailure::new(&trials, failure, goes_on, |plan| *best.borrow_mut() = Some(plan.clone()));
-        shrink(plan.clone(), &mut same);
-        drop(same);
-        best.into_inner().map(|small| self.execute(subject, &small)).transpose()
+        let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
+        let trials = runner.settings.trials(scratch.path())?;
+        let limit = Limit { plans: Some(TRIES), ..Limit::default() };
+        let smallest = in_virtual_time(&trials, plan.clone(), &cause, &limit, &mut |_| {}).plan;
+        (smallest != *plan).then(|| self.execute(runner, &smallest)).transpose()
     }
 
     /// The folder for runs: beside the build's files, if known.
@@ -388,38 +380,49 @@ impl Check {
 }
 
 /// The result of several runs, none of which violated anything.
-#[derive(Debug, Default)]
-struct Tally {
+#[derive(Debug)]
+struct Runs {
+    tally: Tally,
     passed: Passed,
-    doubtful: Vec<String>,
-    /// Why runs proved nothing since nothing happened in them: that is no harm as long as others prove something.
-    idle: Vec<String>,
+    /// The seed and the reason of each run without a verdict, and of each that tested too little.
+    undecided: Vec<String>,
+    untested: Vec<String>,
 }
 
-impl Tally {
+impl Runs {
+    fn new() -> Self {
+        let tally = Tally::new(Tolerance::SEARCH);
+        Self { tally, passed: Passed::default(), undecided: Vec::new(), untested: Vec::new() }
+    }
+
     fn add(&mut self, seed: u64, verdict: &Verdict) {
-        match &verdict.outcome {
-            Outcome::Clean | Outcome::Violation => {
+        let outcome = RunOutcome::of(verdict);
+        self.tally.add(&outcome);
+        let why = format!("seed {seed}: {}", reason(verdict));
+        match outcome {
+            RunOutcome::Undecided(_) => self.undecided.push(why),
+            RunOutcome::Untested(_) => self.untested.push(why),
+            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => {
                 self.passed.runs += 1;
                 self.passed.acknowledged += verdict.counts.acknowledged;
                 self.passed.deliveries += verdict.counts.deliveries;
             }
-            Outcome::Nothing(reason) if verdict.never_started() => self.doubtful.push(format!("seed {seed}: {reason}")),
-            Outcome::Inconclusive(reasons) if verdict.is_hardly_tested() => {
-                self.idle.push(format!("seed {seed}: {}", reasons.join("; ")))
-            }
-            Outcome::Nothing(reason) => self.idle.push(format!("seed {seed}: {reason}")),
-            Outcome::Inconclusive(reasons) => self.doubtful.push(format!("seed {seed}: {}", reasons.join("; "))),
         }
     }
 
     /// The sum, if no run was undecided and one has proved something.
-    fn finish(mut self, folder: &Path) -> Result<Passed> {
-        if self.passed.runs == 0 {
-            self.doubtful.append(&mut self.idle);
+    fn finish(self, folder: &Path) -> Result<Passed> {
+        if self.tally.exit() == Exit::Clean {
+            if let Some(first) = self.untested.first() {
+                let runs = counted(self.tally.runs, "run", "runs");
+                note(&format!("temblor: {} of {runs} tested little or nothing; {first}", self.untested.len()));
+                terminal::flush();
+            }
+            return Ok(self.passed);
         }
-        let Some(first) = self.doubtful.first() else { return Ok(self.passed) };
-        let count = counted(self.doubtful.len(), "run was inconclusive", "runs were inconclusive");
+        let reasons = if self.undecided.is_empty() { self.untested } else { self.undecided };
+        let first = reasons.first().context("the range of seeds is empty, so nothing was tested")?;
+        let count = counted(reasons.len(), "run was inconclusive", "runs were inconclusive");
         Err(anyhow!("{count}; {first}\nfiles: {}", folder.display()))
     }
 }

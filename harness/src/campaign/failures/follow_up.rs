@@ -2,15 +2,14 @@
 
 use std::path::Path;
 use std::sync::Mutex;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use temblor_workloads::shrink::shrink_costly;
 
 use super::causes::examples;
 use super::regressions::{self, Regression};
 use super::retrial::TimeLeft;
+use super::situations::FIRST;
 use super::triage::{is_shrunk_later, often, shrunk_folder};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::ground::Ground;
@@ -21,13 +20,13 @@ use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
-use crate::host::info;
 use crate::host::terminal::progress;
 use crate::host::text::counted;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::costly::{Budget, RealSearch};
-use crate::runner::execution::RunSpec;
+use crate::runner::engine::pool;
+use crate::runner::engine::shrink::{Smallest, on_processes};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::ranking::violations;
@@ -42,6 +41,9 @@ struct Open<'a> {
     run: &'a RunLine,
     cause: Cause,
     line: TriageLine,
+    /// What became of shrinking it, in words, and whether it is the first in its situation.
+    shrinking: String,
+    is_first: bool,
     regression: Regression,
 }
 
@@ -54,10 +56,11 @@ pub(crate) fn follow_up(
 ) -> Result<()> {
     let (lines, folder) = (journal::read(&ground.folder.journal())?, &ground.definition.regressions);
     let kept = regressions::load_for(&ground.definition.cells, folder)?;
-    let untried = examples(&lines).into_iter().filter(|(.., line)| line.unshrunk.starts_with(UNTRIED));
-    let mut all = Vec::from_iter(untried.filter_map(|(run, cause, line)| {
+    let mut all = Vec::from_iter(examples(&lines).into_iter().filter_map(|(run, cause, line)| {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
-        Some(Open { ground, run, cause, line: line.clone(), regression })
+        let note = line.unshrunk.strip_prefix(UNTRIED)?;
+        let shrinking = note.trim_end_matches(FIRST).to_owned();
+        Some(Open { ground, run, cause, line: line.clone(), shrinking, is_first: note.ends_with(FIRST), regression })
     }));
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
     let journal = Mutex::new(journal);
@@ -65,16 +68,16 @@ pub(crate) fn follow_up(
         let mut journal = journal.lock().expect("a panic ends the process");
         open.regression.write(folder)?;
         open.line.learn(&open.regression);
+        open.line.unshrunk = often(&open.regression) + &open.shrinking + if open.is_first { FIRST } else { "" };
         journal.append(&Line::Triage(open.line.clone()))
     };
     // Each failure is tried before any is shrunk.
-    side_by_side(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
+    in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| open.regression.percent() > 0 && is_shrunk_later(ground, cell_of(ground.definition, open.run.k)));
-    side_by_side(&mut all, width, &|open, width, turns| {
+    in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
-        let said = open.shrink(budget, width).unwrap_or_else(|error| format!("not shrunk: {error:#}"));
-        open.line.unshrunk = open.line.unshrunk.replacen(UNSHRUNK, &said, 1);
+        open.shrinking = open.shrink(budget, width).unwrap_or_else(|error| format!("not shrunk: {error:#}"));
         save(open)
     })
 }
@@ -82,17 +85,12 @@ pub(crate) fn follow_up(
 /// The work on one failure, with its number of simultaneous runs, and the number of turns that share the remaining time.
 type Work<'w> = dyn Fn(&mut Open<'_>, usize, u32) -> Result<()> + Sync + 'w;
 
-fn side_by_side(all: &mut [Open<'_>], width: usize, work: &Work<'_>) -> Result<()> {
+fn in_turns(all: &mut [Open<'_>], width: usize, work: &Work<'_>) -> Result<()> {
     let turns = all.len().div_ceil(width) as u32;
     all.chunks_mut(width).zip((1..=turns).rev()).try_for_each(|(some, turns)| {
         let width = width / some.len();
-        thread::scope(|scope| {
-            let begin = |open| thread::Builder::new().spawn_scoped(scope, move || work(open, width, turns));
-            let threads = Vec::from_iter(some.iter_mut().map(begin));
-            threads
-                .into_iter()
-                .try_for_each(|of| of.context("failed to start a thread")?.join().expect("a panic ends the process"))
-        })
+        let at_once = some.len();
+        pool::map(Vec::from_iter(some), at_once, &|| true, &|open, _| work(open, width, turns))?.into_iter().collect()
     })
 }
 
@@ -120,9 +118,8 @@ impl Open<'_> {
         if tried.examine(&cell.launch, self.ground.scratch()?.path(), &time).is_err() || tried.found.is_none() {
             return Ok(false);
         }
-        self.line.unshrunk = self.line.unshrunk.replacen(UNTRIED, &often(&tried), 1);
-        if tried.percent() == 0 {
-            self.line.unshrunk = self.line.unshrunk.replacen(UNSHRUNK, "so it was not shrunk", 1);
+        if tried.percent() == 0 && is_shrunk_later(self.ground, cell) {
+            self.shrinking = "so it was not shrunk".to_owned();
         }
         self.regression = tried;
         Ok(true)
@@ -135,23 +132,12 @@ impl Open<'_> {
         }
         progress(&format!("run {}: shrinking its plan", self.run.k));
         let (cell, past, scratch) = (cell_of(self.ground.definition, self.run.k), self.past()?, self.ground.scratch()?);
-        let spec = RunSpec {
-            system: &cell.system,
-            launch: &cell.launch,
-            program: &info::program(&cell.launch.program)?,
-            foreign: cell.foreign.as_ref(),
-            plan: &past.plan,
-            executor: Executor::Processes,
-            init_timeout_us: cell.init_timeout_us,
-            results: scratch.path(),
-            options: &self.regression.judged_by.clone(),
-        };
-        let (failure, main_phase_ns) = ((&*past.folder, Some(self.cause.clone())), past.main_phase_ns.unwrap_or(0));
-        let mut search = RealSearch::new(spec, failure, main_phase_ns, budget, |_| {})?.beside_others(width);
-        let plan = shrink_costly(past.plan.clone(), &mut search);
-        let is_done = !search.lacked_time && search.error.is_none() && !self.ground.is_interrupted();
-        let again = search.evidence.is_some().then(|| search.confirm(&plan));
-        let Some((again, evidence)) = again.zip(search.evidence.take()) else {
+        let runner = cell.settings().on(Executor::Processes).runner()?;
+        let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, |_| {})?;
+        let mut search = search.beside_others(width);
+        let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, past.plan.clone());
+        let is_done = !lacked_time && search.error.is_none() && !self.ground.is_interrupted();
+        let Some((evidence, again)) = evidence else {
             return search.error.take().map_or(Ok(if is_done { SMALLEST } else { UNSHRUNK }.to_owned()), Err);
         };
         Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
@@ -180,8 +166,8 @@ impl Open<'_> {
         self.line.folder = Some(below);
         let history = History::open(&path)?;
         let verdict = history.judge(&self.regression.judged_by)?;
-        if let Some(own) = violations(&verdict).into_iter().find(|of| self.cause.has_come_back(*of, &path)) {
-            self.line.sentence = Cause::of(own, &path).sentence;
+        if let Some((own, _)) = self.cause.find_in(&violations(&verdict), &path) {
+            self.line.sentence = own.sentence;
         }
         page::write(&history, &verdict, &path, &path.join(REPORT))
     }

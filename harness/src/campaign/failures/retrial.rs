@@ -20,14 +20,13 @@ use crate::campaign::records::record::{RegressionLine, Today};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::usage;
-use crate::host::info;
 use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless};
-use crate::runner::batch::{self, Batch, Finished};
 use crate::runner::engine::cause::Cause;
-use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec};
+use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::settings::{Finished, RunSettings, Runner};
+use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::hunt::violates;
-use crate::runner::pace::Pace;
 
 use crate::runner::trial::Trials;
 use crate::store::ranking::{Violation, violations};
@@ -261,11 +260,19 @@ impl Regression {
         until: Until,
     ) -> Result<RetrialResult> {
         let (trials, cause) = (self.trials(subject, scratch)?, self.identity().symptom.cause());
-        // The error of a crash is in the files of a run.
-        let has_files = self.is_real() || cause.crash().is_some();
-        let interrupts =
-            if has_files { Interrupts::listen().context("failed to listen for signals")? } else { Interrupts::none() };
+        let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+        let settings = RunSettings {
+            system: subject.system.clone(),
+            launch: subject.launch.clone(),
+            foreign: None,
+            executor: trials.executor(),
+            init_timeout_us: INIT_TIMEOUT_US,
+            options: self.judged_by.clone(),
+        };
+        let runner = &settings.runner()?;
         let mut tries = Retrial {
+            runner,
+            scratch,
             regression: self,
             cause,
             plan,
@@ -276,32 +283,16 @@ impl Regression {
             interrupts,
             result: Ok(RetrialResult::default()),
         };
-        if has_files {
-            let Subject { system, launch } = subject;
-            let spec = RunSpec {
-                system,
-                launch,
-                program: &info::program(&launch.program)?,
-                foreign: None,
-                plan,
-                executor: trials.executor(),
-                init_timeout_us: INIT_TIMEOUT_US.max(system.ready_us()),
-                results: scratch,
-                options: &self.judged_by,
-            };
-            batch::run(&spec, &Pace::new(1 + time.beside), &mut tries)?;
-            anyhow::ensure!(tries.interrupts.count() == 0, "interrupted by {}", tries.interrupts.name());
-        } else {
-            while tries.next().is_some() {
-                tries.judge(&trials.run(plan)?.verdict, None);
-            }
-        }
+        pool::run(&mut tries)?;
+        anyhow::ensure!(tries.interrupts.count() == 0, "interrupted by {}", tries.interrupts.name());
         tries.result
     }
 }
 
 /// The tries of one plan.
 struct Retrial<'a> {
+    runner: &'a Runner,
+    scratch: &'a Path,
     regression: &'a Regression,
     cause: Cause,
     plan: &'a Plan,
@@ -325,7 +316,7 @@ impl Retrial<'_> {
         let first = |is_it: &dyn Fn(Violation<'_>, &Path) -> bool| {
             run.and_then(|run| Some(Cause::of(*all.iter().find(|violation| is_it(**violation, run))?, run)))
         };
-        let back = first(&|violation, run| cause.has_come_back(violation, run));
+        let back = first(&|violation, run| cause.find_in(&[violation], run).is_some());
         let fails = back.is_some() || cause.crash().is_none() && violates(verdict, &cause.property);
         let other = first(&|(of, _), _| !fails && of.property == cause.property);
         let calm = if self.plan.faults == regression.plan.faults { "" } else { " without faults" };
@@ -353,20 +344,23 @@ impl Retrial<'_> {
     }
 }
 
-impl Batch for Retrial<'_> {
-    fn next(&mut self) -> Option<(usize, Plan)> {
-        (self.begun < self.times && self.wants(0) && self.time.is_enough()).then(|| {
+impl<'a> Source<'a> for Retrial<'a> {
+    type Output = Finished;
+
+    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+        let Self { runner, scratch, plan, .. } = *self;
+        (running <= self.time.beside && self.begun < self.times && self.wants(0) && self.time.is_enough()).then(|| {
             self.begun += 1;
-            (self.begun as usize, self.plan.clone())
+            Job::new(self.begun.into(), move |stop| runner.run(plan, scratch, stop))
         })
     }
 
-    fn wants(&self, _: usize) -> bool {
+    fn wants(&self, _: u64) -> bool {
         let is_open = self.result.as_ref().is_ok_and(|result| self.until == Until::Over || result.tries.failed == 0);
         is_open && !self.time.is_over() && self.interrupts.count() == 0
     }
 
-    fn take(&mut self, _: usize, Finished { execution, took, is_stopped, .. }: Finished) {
+    fn finished(&mut self, _: u64, Finished { execution, took, is_stopped, .. }: Finished) {
         self.time.longest.set(self.time.longest.get().max(took));
         match execution {
             _ if is_stopped => {}

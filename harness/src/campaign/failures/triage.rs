@@ -4,16 +4,13 @@
 //! temblor's own nodes run in `sim`, the fastest executor; those of other programs in `lockstep`. The budget is a number of
 //! plans, not a time, so the result is the same on every machine.
 
-use std::cell::Cell as Counter;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
-use temblor_checkers::verdict::Verdict;
+use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::shrink;
 
 use super::follow_up::follow_up;
 use super::regressions::{self, Regression};
@@ -31,9 +28,9 @@ use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::is_clockless;
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
+use crate::runner::engine::shrink::{Limit, in_virtual_time, reproduce};
 use crate::runner::replay::PastRun;
-use crate::runner::trial::{Failure, SameFailure, Trials};
-use crate::store::history::History;
+use crate::runner::trial::Failure;
 use crate::store::ranking::violations;
 use crate::systems::Subject;
 
@@ -82,17 +79,19 @@ pub(crate) fn of_cause(
         ..TriageLine::default()
     };
     let has_time = || bound.is_none_or(|bound| Instant::now() < bound);
-    let goes_on = || has_time() && !ground.is_interrupted();
-    let mut regression = match small_while(&past, cell, &failure, ground.definition.shrink, &goes_on, scratch.path())? {
+    let limit = Limit { plans: Some(ground.definition.shrink), until: bound, interrupts: ground.interrupts.clone() };
+    let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
         Small::Plan(executor, plan) => {
             let below = shrunk_folder(ground, k, failed);
+            ground.folder.remove(&below)?;
             let path = ground.folder.below(&below);
-            let (plan, verdict) = run_again(cell, [*plan, past.plan.clone()], executor, failed, &path)?;
-            let mut regression = new(executor, plan);
+            let runner = cell.settings().on(executor).runner()?;
+            let verdict = runner.run_at(&plan, &path, &Interrupts::none()).execution?.verdict;
+            let mut regression = new(executor, *plan);
             regression.needs_faults = !regression.plan.faults.is_empty();
             regression.symptoms = violations(&verdict).into_iter().map(Symptom::of).collect();
-            if let Some(own) = violations(&verdict).into_iter().find(|of| failed.has_come_back(*of, &path)) {
-                (regression.sentence, line.folder) = (Cause::of(own, &path).sentence, Some(below));
+            if let Some((own, _)) = failed.find_in(&violations(&verdict), &path) {
+                (regression.sentence, line.folder) = (own.sentence, Some(below));
             }
             line.reproduced = Some(executor.name().to_owned());
             line.shape.clone_from(&regression.shape);
@@ -241,17 +240,12 @@ pub fn small(
     interrupts: &Interrupts,
     scratch: &Path,
 ) -> Result<Small> {
-    small_while(past, cell, failure, tries, &|| interrupts.count() == 0, scratch)
+    let limit = Limit { plans: Some(tries), until: None, interrupts: interrupts.clone() };
+    smallest(past, cell, &Cause::of_failure(failure), &limit, scratch)
 }
 
-fn small_while(
-    past: &PastRun,
-    cell: &Cell,
-    failure: &Failure,
-    tries: u64,
-    is_wanted: &dyn Fn() -> bool,
-    scratch: &Path,
-) -> Result<Small> {
+/// The smallest plan with this cause, in the fastest virtual executor that reproduces it.
+pub(crate) fn smallest(past: &PastRun, cell: &Cell, cause: &Cause, limit: &Limit, scratch: &Path) -> Result<Small> {
     let system = &cell.system;
     let at_hand: &[Executor] = match (cell.executor, &cell.foreign) {
         // Daemons know nothing of a virtual clock.
@@ -261,61 +255,21 @@ fn small_while(
         (_, None) => &[Executor::Sim, Executor::Lockstep],
         (_, Some(_)) => &[Executor::Lockstep],
     };
-    let mut plans = vec![past.plan.clone()];
-    if past.executor == Executor::Processes {
-        // If the trace is incomplete, there are still other ways to reproduce the failure.
-        plans.extend(past.concretised(system).ok());
-    }
-    let options = History::open(&past.folder)?.options()?;
     for executor in at_hand {
-        let trials = Trials::new(Subject { system, launch: &cell.launch }, *executor, scratch)?
-            .judged_by(options.clone())
-            .with_init_timeout(cell.init_timeout_us);
-        for plan in &plans {
-            let fails = match trials.run(plan) {
-                Ok(trial) => trial.failure().as_ref() == Some(failure),
-                Err(error) if is_clockless(&error) => {
-                    let program = cell.program.clone().unwrap_or_else(|| system.name());
-                    return Ok(Small::None(format!("{program} {CLOCKLESS}")));
-                }
-                Err(_) => false,
-            };
-            if fails {
-                let left = Counter::new(tries);
-                let goes_on = || {
-                    let some = left.get() > 0 && is_wanted();
-                    left.set(left.get().saturating_sub(1));
-                    some
-                };
-                let mut oracle = SameFailure::new(&trials, failure.clone(), goes_on, |_| {});
-                return Ok(Small::Plan(*executor, Box::new(shrink(plan.clone(), &mut oracle))));
+        let settings = past.settings(Subject { system, launch: &cell.launch })?.on(*executor);
+        let trials = settings.trials(scratch)?;
+        match reproduce(&trials, past, cause) {
+            Ok(Some(plan)) => {
+                let smallest = in_virtual_time(&trials, plan, cause, limit, &mut |_| {});
+                return Ok(Small::Plan(*executor, Box::new(smallest.plan)));
             }
+            Err(error) if is_clockless(&error) => {
+                let program = cell.program.clone().unwrap_or_else(|| system.name());
+                return Ok(Small::None(format!("{program} {CLOCKLESS}")));
+            }
+            // If the trace is incomplete, there are still other ways to reproduce the failure.
+            Ok(None) | Err(_) => {}
         }
     }
     Ok(Small::None(ONLY_REAL.to_owned()))
-}
-
-/// Runs the smallest plan in virtual time, with all files. If they show that it has another crash, the original plan takes its place.
-fn run_again(
-    cell: &Cell,
-    [smallest, original]: [Plan; 2],
-    executor: Executor,
-    cause: &Cause,
-    path: &Path,
-) -> Result<(Plan, Verdict)> {
-    let run = |plan: Plan| {
-        if path.exists() {
-            std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
-        }
-        let execution = cell.execute(
-            (&plan, executor),
-            &crate::campaign::settings::search_settings::options(cell),
-            path,
-            &Interrupts::default(),
-        )?;
-        anyhow::Ok((plan, execution.verdict))
-    };
-    let (plan, verdict) = run(smallest)?;
-    let is_same = cause.crash().is_none() || violations(&verdict).into_iter().any(|of| cause.has_come_back(of, path));
-    if is_same { Ok((plan, verdict)) } else { run(original) }
 }

@@ -1,8 +1,7 @@
-//! The crew: threads that make the runs of a campaign, until the budget ends or a person interrupts.
-//!
-//! Each thread has its own runtime, so that judging one run never delays the controller of another.
+//! The crew: chooses the runs of a campaign and records them, until the budget ends or a person interrupts.
 
 mod attempts;
+mod dispatch;
 mod exploring;
 mod failures;
 mod searching;
@@ -11,7 +10,6 @@ mod slots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
@@ -28,9 +26,8 @@ use crate::campaign::search::status::Status;
 use crate::campaign::settings::definition::Budget;
 use crate::campaign::settings::schedule;
 use crate::config::options::Executor;
-use crate::executor::processes::{Interrupts, Stopper, provide_descriptors};
+use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::info::available_memory;
-use crate::host::load::Load;
 use crate::host::terminal::{is_followed, progress};
 use crate::runner::explore::{Explored, Explorer};
 use crate::runner::pace::{IDLE, Pace};
@@ -72,8 +69,6 @@ pub struct Crew<'a> {
     explorers: BTreeMap<usize, Explorer<'a>>,
     /// A thread has failed, so no new runs begin.
     over: AtomicBool,
-    /// What ends the runs of a search that is over.
-    stop: (Interrupts, Stopper),
     board: Mutex<Board>,
 }
 
@@ -161,7 +156,6 @@ impl<'a> Crew<'a> {
             to_retry: 0,
         };
         let (over, board) = (AtomicBool::new(false), Mutex::new(board));
-        let stop = Interrupts::stoppable();
         Self {
             ground,
             pace: Pace::new(width),
@@ -171,7 +165,6 @@ impl<'a> Crew<'a> {
             searcher: None,
             explorers: BTreeMap::new(),
             over,
-            stop,
             board,
         }
     }
@@ -193,42 +186,10 @@ impl<'a> Crew<'a> {
     /// # Errors
     /// The journal can't be written, or one run after the other can't be made.
     pub fn work(self, width: usize) -> Result<CrewResult> {
-        let crew = &self;
-        let results: Vec<Result<()>> = thread::scope(|scope| {
-            // If the system allows fewer threads, there are fewer simultaneous runs.
-            let begin = || thread::Builder::new().spawn_scoped(scope, move || crew.take_turns());
-            let workers: Vec<_> = (0..width + crew.spares(width)).map_while(|_| begin().ok()).collect();
-            if workers.is_empty() {
-                return vec![Err(anyhow!("failed to start a thread: the system allows no more threads"))];
-            }
-            if crew.searcher.is_some() || !crew.explorers.is_empty() {
-                crew.watch(&workers);
-            }
-            workers.into_iter().map(|worker| worker.join().expect("a panic ends the process")).collect()
-        });
-        results.into_iter().collect::<Result<()>>()?;
+        dispatch::run(&self, width + self.spares(width))?;
         let at_once = self.pace.range();
         let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
         Ok(CrewResult { at_once, journal })
-    }
-
-    /// Shows the status of a search, and fits its pace to the machine, until these threads have ended.
-    fn watch(&self, workers: &[ScopedJoinHandle<'_, Result<()>>]) {
-        let (mut load, mut looked) = (Load::begin(), Instant::now());
-        self.show_status();
-        while !workers.iter().all(ScopedJoinHandle::is_finished) {
-            thread::sleep(PATIENCE);
-            if self.is_over() {
-                self.stop.1.stop();
-            }
-            self.cut_late_runs();
-            if looked.elapsed() >= LOOK {
-                looked = Instant::now();
-                self.adapt(load.look());
-                self.show_status();
-            }
-        }
-        Status::hide();
     }
 
     /// The threads that take the places of runs which hang.
@@ -290,28 +251,22 @@ impl<'a> Crew<'a> {
         self.over.load(Ordering::Relaxed) || self.ground.is_interrupted()
     }
 
-    fn take_turns(&self) -> Result<()> {
-        while !self.is_over() {
-            let mut board = self.board();
-            let Some(k) = self.upcoming(&board) else { break };
-            let at = schedule::cell(k, board.tallies.len());
-            if board.slots.busy() >= board.slots.limit(self.pace.now())
-                || self.searcher.is_some_and(|of| of.awaits_recording(at))
-            {
-                drop(board);
-                thread::sleep(5 * PATIENCE);
-                continue;
-            }
-            let is_first = board.is_first(at);
-            board.slots.take(k, is_first);
-            (board.next, board.tallies[at].begun) = (k + 1, board.tallies[at].begun + 1);
-            drop(board);
-            let done = self.make(k);
-            self.end_if(done.is_err());
-            self.board().slots.runs.remove(&k);
-            done?;
+    /// Gives the next run a place, if it may begin now.
+    fn begin_run(&self) -> Option<u64> {
+        let mut board = self.board();
+        if self.is_over() || board.slots.busy() >= board.slots.limit(self.pace.now()) {
+            return None;
         }
-        Ok(())
+        let k = self.upcoming(&board)?;
+        let at = schedule::cell(k, board.tallies.len());
+        if self.searcher.is_some_and(|searcher| searcher.awaits_recording(at)) {
+            return None;
+        }
+        let is_first = board.is_first(at);
+        board.slots.take(k, is_first);
+        board.next = k + 1;
+        board.tallies[at].begun += 1;
+        Some(k)
     }
 
     /// The next run for this machine, unless the time is over.
@@ -350,13 +305,14 @@ impl<'a> Crew<'a> {
     }
 
     /// Makes a run, records the result, and examines its failure.
-    fn make(&self, k: u64) -> Result<()> {
+    fn make(&self, k: u64, stop: &Interrupts) -> Result<()> {
+        self.board().slots.of(k).interrupts = stop.clone();
         let cells = &self.ground.definition.cells;
         let cell = &cells[schedule::cell(k, cells.len())];
         let explorer = self.explorers.get(&schedule::cell(k, cells.len()));
         let searcher = self.searcher.filter(|_| cell.system.search.is_some());
         let mut line = match (explorer, searcher) {
-            (Some(explorer), _) => self.explore(explorer, k, cell)?,
+            (Some(explorer), _) => self.explore(explorer, k, cell, stop)?,
             (_, Some(searcher)) => self.search(searcher, k, cell)?,
             _ => None,
         };

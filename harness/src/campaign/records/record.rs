@@ -15,6 +15,7 @@ use crate::campaign::records::status::{RunMark, of_run};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::{Cause, causes_in};
+use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::execution::Execution;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
@@ -328,6 +329,18 @@ impl RunLine {
     pub(crate) fn is_expected(&self) -> bool {
         let has_expected = self.reached.iter().flat_map(|reached| reached.expected.values()).any(|count| *count > 0);
         self.mark == RunMark::Violation && self.failure.is_none() && has_expected
+    }
+
+    /// What it proved. Whether a planted bug was found is counted separately.
+    pub(crate) fn outcome(&self) -> RunOutcome {
+        match self.mark {
+            RunMark::Violation if self.is_expected() => RunOutcome::Expected,
+            RunMark::Violation => RunOutcome::Failed,
+            RunMark::Held | RunMark::Found | RunMark::Missed => RunOutcome::Held,
+            RunMark::Idle => RunOutcome::Untested(Gap::Everything),
+            RunMark::Undecided => RunOutcome::Undecided(Doubt::Unchecked),
+            RunMark::Failed => RunOutcome::Undecided(Doubt::Harness),
+        }
     }
 
     /// Whether a search only ran it to record steps or calls, and it held.

@@ -1,9 +1,10 @@
 //! Marks: one word for the result of a run, in a matrix.
 
 use serde::{Deserialize, Serialize};
-use temblor_checkers::verdict::{Outcome, PropertyVerdict, Standing, Verdict};
+use temblor_checkers::verdict::{PropertyVerdict, Standing, Verdict};
 
 use crate::host::text::counted;
+use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
 use crate::store::ranking::names;
 
 /// One word for a run.
@@ -65,17 +66,16 @@ pub fn of_run(classes: &[&str], verdict: &Verdict) -> (RunMark, String) {
         |property: &&PropertyVerdict| is_promised(property) && !["survives", "recovers"].contains(&&*property.property);
     let chances: u64 = verdict.properties.iter().filter(says_more).map(|p| p.exercised).sum();
     let idle = classes.iter().find(|class| !bit(class));
-    match (&verdict.outcome, idle) {
-        (Outcome::Violation, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
-        (Outcome::Nothing(reason), _) if verdict.never_started() => (RunMark::Undecided, reason.clone()),
+    match (RunOutcome::of(verdict), idle) {
+        (RunOutcome::Failed | RunOutcome::Expected, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
+        (RunOutcome::Undecided(Doubt::NeverStarted), _) => (RunMark::Undecided, reason(verdict)),
         (_, Some(class)) => (RunMark::Idle, format!("{class} had no effect")),
-        (Outcome::Nothing(reason), _) => (RunMark::Idle, reason.clone()),
-        (Outcome::Inconclusive(reasons), _) if verdict.is_hardly_tested() => (RunMark::Idle, reasons.join("; ")),
-        (Outcome::Inconclusive(reasons), _) => (RunMark::Undecided, reasons.join("; ")),
-        (Outcome::Clean, _) if chances == 0 => {
+        (RunOutcome::Untested(_), _) => (RunMark::Idle, reason(verdict)),
+        (RunOutcome::Undecided(_), _) => (RunMark::Undecided, reason(verdict)),
+        (RunOutcome::Held, _) if chances == 0 => {
             (RunMark::Idle, "nothing happened that could violate a property".to_owned())
         }
-        (Outcome::Clean, _) => (RunMark::Held, counted(chances, "check", "checks")),
+        (RunOutcome::Held, _) => (RunMark::Held, counted(chances, "check", "checks")),
     }
 }
 

@@ -24,6 +24,7 @@ use crate::campaign::settings::shard::Shard;
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 use crate::host::text::counted;
+use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The format version of `campaign.json`.
 pub const FORMAT: u32 = 1;
@@ -195,14 +196,14 @@ impl Summary {
                 cell.reached.get_or_insert_default().failed_items.push(items);
             }
         }
-        let exit = summary.decide();
+        let exit = summary.decide(&runs);
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
     }
 
     /// The exit code, and the reasons for it.
-    fn decide(&mut self) -> Exit {
+    fn decide(&mut self, runs: &[&RunLine]) -> Exit {
         let (mut exit, mut reasons) = (Exit::Clean, Vec::new());
         let mut say = |worse: Exit, reason: String| {
             exit = exit.worst(worse);
@@ -230,16 +231,22 @@ impl Summary {
             let those = counted(untried, "earlier failure was", "earlier failures were");
             say(Exit::Inconclusive, format!("{those} not tried again"));
         }
-        if of(RunMark::Failed) > 0 {
-            say(Exit::Failed, several(of(RunMark::Failed), "could not be executed"));
-        }
         let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());
         if let Some(signal) = interrupted {
             say(Exit::Inconclusive, format!("interrupted by {signal}"));
-        } else if self.finished == 0 {
-            say(Exit::Nothing, "no run finished".to_owned());
-        } else if of(RunMark::Idle) + self.runs.get(RECORDED).unwrap_or(&0) == self.finished {
-            say(Exit::Nothing, "no run tested enough for a verdict".to_owned());
+        }
+        let mut tally = Tally::new(Tolerance::SEARCH);
+        runs.iter().for_each(|run| tally.add(&run.outcome()));
+        for objection in tally.objections() {
+            let example = match objection {
+                Objection::Violations(_) => continue,
+                Objection::NoRun if !self.failures.is_empty() => continue,
+                Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
+                Objection::NotExecuted(_) => first_reason(runs, RunMark::Failed),
+                Objection::Undecided(_) => first_reason(runs, RunMark::Undecided),
+                _ => String::new(),
+            };
+            say(objection.exit(), format!("{objection}{example}"));
         }
         for canary in self.canaries.iter().filter(|canary| !canary.found) {
             let text = format!("temblor missed the planted bug {} in {}", canary.bug, canary.executor);
@@ -250,9 +257,6 @@ impl Summary {
         }
         if let Some(cell) = self.matrix.iter().find(|cell| cell.why.starts_with(NEVER_STARTED)) {
             say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
-        }
-        if of(RunMark::Undecided) > 0 {
-            say(Exit::Inconclusive, several(of(RunMark::Undecided), "could not be checked"));
         }
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
         self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
@@ -306,6 +310,12 @@ impl Summary {
                 .map(|(name, _)| format!("`{name}` never had an effect on {}", cell.system))
         })
     }
+}
+
+/// The first run with this mark and its reason, in parentheses. A system that never started has a sentence of its own.
+fn first_reason(runs: &[&RunLine], mark: RunMark) -> String {
+    let first = runs.iter().find(|run| run.mark == mark && !run.why.starts_with(NEVER_STARTED));
+    first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
 }
 
 /// The first of some combinations, and the number of the others.

@@ -1,10 +1,8 @@
 //! Cells: the combinations of a campaign, and the plans of their runs.
 
 use std::ops::RangeInclusive;
-use std::path::Path;
 
 use anyhow::{Context, Result};
-use temblor_checkers::options::Options;
 use temblor_node::bugs::BugEntry;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::Wishes;
@@ -12,14 +10,14 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::topology::Topology;
 use temblor_workloads::{demonstrations, faults};
 
+use super::search_settings::options;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, SystemArgs};
-use crate::executor::processes::Interrupts;
 use crate::host::text::counted;
-use crate::runner::execution::{Execution, INIT_TIMEOUT_US, RunSpec, block_on, execute, open_as};
+use crate::runner::engine::settings::RunSettings;
+use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::generator::draw_for;
 use crate::runner::replay::PastRun;
-use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
 use crate::systems::trust::Consent;
@@ -64,27 +62,16 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Makes a run of a plan, with all its files in the folder at this path.
-    pub(crate) fn execute(
-        &self,
-        (plan, executor): (&Plan, Executor),
-        options: &Options,
-        path: &Path,
-        interrupts: &Interrupts,
-    ) -> Result<Execution> {
-        let order = RunSpec {
-            system: &self.system,
-            launch: &self.launch,
-            program: &crate::host::info::program(&self.launch.program)?,
-            foreign: self.foreign.as_ref(),
-            plan,
-            executor,
+    /// How its plans are run.
+    pub(crate) fn settings(&self) -> RunSettings {
+        RunSettings {
+            system: self.system.clone(),
+            launch: self.launch.clone(),
+            foreign: self.foreign.clone(),
+            executor: self.executor,
             init_timeout_us: self.init_timeout_us,
-            results: path,
-            options,
-        };
-        let folder = open_as(&order, || RunFolder::at(path.to_owned()))?;
-        block_on(execute(&order, folder, interrupts))
+            options: options(self),
+        }
     }
 
     /// The cell of a past run.
@@ -107,7 +94,7 @@ impl Cell {
             wishes: Wishes::default(),
             topology: past.plan.topology,
             clients_max: past.plan.clients_max,
-            init_timeout_us: INIT_TIMEOUT_US,
+            init_timeout_us: past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US),
             planted: None,
         })
     }

@@ -14,9 +14,9 @@ use crate::config::options::{Executor, SystemArgs};
 use crate::executor::processes::{Interrupts, rehearse};
 use crate::host::containment::probe;
 use crate::host::exit::Exit;
-use crate::host::info;
 use crate::host::text::{counted, wrap};
-use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, block_on, die_of_panics, execute, open};
+use crate::runner::engine::settings::RunSettings;
+use crate::runner::execution::{INIT_TIMEOUT_US, block_on, die_of_panics, execute, open};
 use crate::systems::System;
 use crate::testbed::machines::examine_contained;
 
@@ -70,17 +70,16 @@ async fn trial(system: &System, folder: &Path) -> Result<Diagnosis> {
     let wishes = Wishes { nemesis: vec!["none".to_owned()], length_us: LENGTH_US, ..Wishes::default() };
     let plan = draw(&system.setting(nodes), &wishes, 1)?;
     let launch = system.launch(None)?;
-    let order = RunSpec {
-        system,
-        launch: &launch,
-        program: &info::program(&launch.program)?,
+    let settings = RunSettings {
+        system: system.clone(),
+        launch,
         foreign: None,
-        plan: &plan,
         executor: Executor::Processes,
         init_timeout_us: INIT_TIMEOUT_US,
-        results: folder,
-        options: &Options::default(),
+        options: Options::default(),
     };
+    let runner = settings.runner()?;
+    let order = runner.spec(&plan, folder);
     let execution = execute(&order, open(&order)?, &Interrupts::default()).await?;
     let counts = &execution.verdict.counts;
     let did = format!("{NODES} nodes, {}", counted(counts.deliveries, "delivery", "deliveries"));

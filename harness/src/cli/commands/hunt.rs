@@ -1,8 +1,6 @@
 //! `temblor hunt`: measures how long it takes to find each planted bug, and looks for false alarms.
 
 use std::path::Path;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -15,8 +13,8 @@ use crate::cli::HuntArgs;
 use crate::config::options::{Executor, SystemArgs};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::replace;
-use crate::host::sort::SortCold;
 use crate::host::text::{counted, seconds, suggested, wrap};
+use crate::runner::engine::pool;
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::{Hunt, HuntResult, Quiet, listen, plan, reduce, reduce_in_lockstep, search as hunt_bug};
 use crate::runner::trial::Trials;
@@ -45,14 +43,14 @@ pub fn hunt(args: &HuntArgs) -> Result<Exit> {
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let starts: Vec<(usize, u64)> =
         (0..entries.len()).flat_map(|at| (1..=args.starts).map(move |k| (at, k * STRIDE))).collect();
-    let searches: Vec<Result<Hunt>> = side_by_side(workers(args), &starts, |(at, start)| {
-        let entry = entries[*at];
-        let hunted = hunt_one(args, entry, *start, folder.path());
+    let searches: Vec<Result<Hunt>> = pool::map(starts, workers(args), &|| true, &|(at, start), _| {
+        let entry = entries[at];
+        let hunted = hunt_one(args, entry, start, folder.path());
         if let Ok(search) = &hunted {
-            note(&search_line(search, *start));
+            note(&search_line(search, start));
         }
         hunted
-    });
+    })?;
     let searches: Result<Vec<Hunt>> = searches.into_iter().collect();
     let searches = searches?;
     let quiet = quiet(args, folder.path())?;
@@ -138,7 +136,7 @@ fn share(args: &HuntArgs) -> u64 {
 /// Runs the correct algorithms, each with its share of the runs.
 fn quiet(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quiet)>> {
     let share = share(args);
-    let all: Vec<Result<(&'static Algorithm, Quiet)>> = side_by_side(workers(args), ALGORITHMS, |algorithm| {
+    let all = pool::map(Vec::from_iter(ALGORITHMS), workers(args), &|| true, &|algorithm, _| {
         let system = system(algorithm.name, algorithm.over, None)?;
         let launch = system.launch(None)?;
         let subject = Subject { system: &system, launch: &launch };
@@ -155,7 +153,7 @@ fn quiet(args: &HuntArgs, folder: &Path) -> Result<Vec<(&'static Algorithm, Quie
             }
         }
         Ok((algorithm, quiet))
-    });
+    })?;
     all.into_iter().collect()
 }
 
@@ -164,27 +162,6 @@ pub fn system(algorithm: &str, over: Option<&str>, bug: Option<&str>) -> Result<
         &SystemArgs { algorithm: algorithm.to_owned(), over: over.map(str::to_owned), fanout: None, http: false },
         bug,
     )
-}
-
-/// Applies a function to each item, some in parallel; the results are in the order of the items.
-fn side_by_side<'a, T: Sync, R: Send>(workers: usize, items: &'a [T], work: impl Fn(&'a T) -> R + Sync) -> Vec<R> {
-    let next = AtomicUsize::new(0);
-    let results: Mutex<Vec<(usize, R)>> = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..workers.min(items.len()) {
-            scope.spawn(|| {
-                while let Some((at, item)) =
-                    Some(next.fetch_add(1, Ordering::Relaxed)).and_then(|at| items.get(at).map(|item| (at, item)))
-                {
-                    let result = work(item);
-                    results.lock().expect("no worker panics while it holds the lock").push((at, result));
-                }
-            });
-        }
-    });
-    let mut results = results.into_inner().expect("no worker panics while it holds the lock");
-    results.sort_cold_by_key(|(at, _)| *at);
-    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// One search, in one line.

@@ -22,13 +22,15 @@ use crate::host::files::replace;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
-use crate::runner::engine::cause::has_returned;
+use crate::runner::engine::cause::{Cause, Likeness, main_cause};
+use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
+use crate::runner::expected::sort;
 use crate::runner::replay::PastRun;
-use crate::runner::trial::{Failure, Trials, first_failure};
+use crate::runner::trial::{Failure, first_failure};
 use crate::store::diff::Difference;
 use crate::store::history::{History, as_then, options};
-use crate::store::ranking::{names, violations};
+use crate::store::ranking::names;
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
@@ -104,9 +106,8 @@ fn in_virtual_time(
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let mut recorded = Vec::new();
     let history = History::open(&past.folder)?;
-    let trials = Trials::new(subject, executor, folder.path())?
-        .with_init_timeout(past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US))
-        .judged_by(history.options()?);
+    let settings = past.settings(subject)?.on(executor);
+    let trials = settings.trials(folder.path())?;
     history.bytes()?.read_to_end(&mut recorded).with_context(|| history.failed())?;
     let verdict = history.judge(&options(&args.judge)?)?;
     let first = trials.run(&past.plan)?.facts.history;
@@ -161,9 +162,14 @@ fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &
 }
 
 /// Counts how often the run's violation returns. Returns the exit code of the new runs, and that violation.
-fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Result<(Exit, Option<Failure>)> {
+fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Result<(Exit, Option<Cause>)> {
     let verdict = History::open(&past.folder)?.judge(&options(&args.judge)?)?;
-    let (failure, original) = (first_failure(&verdict), violations(&verdict).first().copied());
+    let system = past.system()?;
+    let failure = main_cause(&verdict, &system, &past.folder);
+    let mut expected = system.expected_failures();
+    if sort(&expected, &verdict, &past.folder).are_all_expected() {
+        expected.clear();
+    }
     let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
     let (mut first_back, mut first_alike, mut first_other) = (None, None, None);
     let mut made = Vec::new();
@@ -179,10 +185,10 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
                 None => summary::closing(&run.verdict),
             }
         ));
+        let unexpected = sort(&expected, &run.verdict, run.folder.path()).others;
+        let closest = failure.as_ref().and_then(|then| then.find_in(&unexpected, run.folder.path()));
         match (first_failure(&run.verdict), &failure) {
-            _ if original
-                .is_some_and(|then| violations(&run.verdict).into_iter().any(|now| has_returned(then, now))) =>
-            {
+            _ if matches!(closest, Some((_, Likeness::Same))) => {
                 back += 1;
                 first_back.get_or_insert_with(|| run.folder.path().to_owned());
             }
@@ -305,10 +311,8 @@ fn frame_by_frame(
     let path = past.folder.join(CONCRETE);
     replace(&path, plan.to_json().as_bytes()).with_context(|| format!("failed to write {}", path.display()))?;
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let trials = Trials::new(subject, executor, folder.path())?
-        .with_init_timeout(past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US))
-        .judged_by(options(&args.judge)?);
-    let trial = trials.run(&plan)?;
+    let settings = RunSettings { options: options(&args.judge)?, ..past.settings(subject)?.on(executor) };
+    let trial = settings.trials(folder.path())?.run(&plan)?;
     output.verdict(&trial.verdict);
     output.fact("reproduced", first_failure(&verdict) == first_failure(&trial.verdict));
     let text = compared(executor, first_failure(&verdict).as_ref(), &trial.verdict);

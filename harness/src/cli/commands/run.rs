@@ -3,16 +3,13 @@
 mod cost;
 pub(super) mod explore;
 mod search;
-mod series;
 mod several;
 pub(super) mod up;
 
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use serde_json::Value;
 use temblor_checkers::isolation::is_level;
-use temblor_checkers::options::Options;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::class_of;
@@ -24,25 +21,23 @@ use super::next::next;
 use super::{answer, answer_json, complain, note, scene};
 use crate::campaign::reached::Reached;
 use crate::cli::{RunArgs, SearchArgs};
-use crate::config::node_command::NodeCommand;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::{Interrupts, RunEnd};
 use crate::host::exit::{Exit, usage};
-use crate::host::info;
 use crate::host::terminal::follow_runs;
 use crate::host::text::{counted, quoted_path, seconds, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{outages, roster, summary, violations};
-use crate::runner::execution::{Execution, RunSpec, block_on, die_of_panics, execute, open};
+use crate::runner::engine::settings::{RunSettings, Runner};
+use crate::runner::execution::{Execution, block_on, die_of_panics, open};
 use crate::runner::generator;
-use crate::runner::trial::Trials;
 use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::{History, options};
 use crate::store::ranking::broken;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS};
 use crate::systems::launch::Launch;
-use crate::systems::{Subject, System, upgrade};
+use crate::systems::{System, upgrade};
 use cost::{Cost, available};
 
 /// Runs one plan, or one plan per seed, and judges each run.
@@ -79,7 +74,7 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.runs == 1 {
         follow_runs();
     }
-    several::run_all(args, Subject { system: &system, launch: &launch }, &plans, many.jobs.unwrap_or(1) as usize)
+    several::run_all(args, &runner(args, system, launch)?, &plans, many.jobs.unwrap_or(1) as usize)
 }
 
 /// Names the flags that can't apply to this command. Releases have accepted them, so they are not refused.
@@ -211,29 +206,30 @@ pub fn repeat(
     let system = system(args)?;
     let launch = Launch { in_machines: args.machines, ..system.launch(args.foreign().as_ref())? };
     let plans = Plans::new(args, &system)?;
-    let program = info::program(&launch.program)?;
-    let subject = Subject { system: &system, launch: &launch };
+    let plan = plans.plan(&system, 0)?;
+    let wishes = WishArgs { nodes: Some(system.main_size(&plan.nodes)), seed: Some(plan.seed), ..args.wishes.clone() };
+    let of_script = RunArgs { wishes, ..args.clone() };
+    let runner = runner(args, system, launch)?;
     die_of_panics();
-    block_on(async {
-        let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-        let mut exit = Exit::Clean;
-        for nth in 1..=times {
-            let plan = plans.plan(&system, 0)?;
-            let wishes =
-                WishArgs { nodes: Some(system.main_size(&plan.nodes)), seed: Some(plan.seed), ..args.wishes.clone() };
-            let run = match script {
-                Some(script) => up::run_script(&RunArgs { wishes, ..args.clone() }, script, &interrupts).await?,
-                None => run_one(args, subject, &program, &plan, &interrupts, true).await?,
-            };
-            run.notes.iter().for_each(|text| note(text));
-            exit = exit.worst(run.exit);
-            each(nth, &run);
-            if interrupts.count() > 0 || run.exit == Exit::Failed {
-                break;
+    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+    let mut exit = Exit::Clean;
+    for nth in 1..=times {
+        let run = match script {
+            Some(script) => block_on(up::run_script(&of_script, script, &interrupts))?,
+            None => {
+                let folder = open(&runner.spec(&plan, &args.out))?;
+                announce(args, &runner.settings.system, &plan);
+                finish(args, &runner.settings, &plan, runner.run_in(&plan, Ok(folder), &interrupts).execution?)?
             }
+        };
+        run.notes.iter().for_each(|text| note(text));
+        exit = exit.worst(run.exit);
+        each(nth, &run);
+        if interrupts.count() > 0 || run.exit == Exit::Failed {
+            break;
         }
-        Ok(exit)
-    })
+    }
+    Ok(exit)
 }
 
 /// A finished run.
@@ -255,37 +251,22 @@ pub struct FinishedRun {
     breaks: Vec<String>,
 }
 
-async fn run_one(
-    args: &RunArgs,
-    subject: Subject<'_>,
-    program: &Value,
-    plan: &Plan,
-    interrupts: &Interrupts,
-    is_announced: bool,
-) -> Result<FinishedRun> {
-    let (foreign, options) = (args.foreign(), options(&args.judge)?);
-    let order = order(args, subject, program, plan, (foreign.as_ref(), &options));
-    let folder = open(&order)?;
-    if is_announced {
-        announce(args, subject.system, plan);
-    }
-    finish(args, subject, plan, execute(&order, folder, interrupts).await?)
-}
-
-fn order<'a>(
-    args: &'a RunArgs,
-    Subject { system, launch }: Subject<'a>,
-    program: &'a Value,
-    plan: &'a Plan,
-    (foreign, options): (Option<&'a NodeCommand>, &'a Options),
-) -> RunSpec<'a> {
-    let (executor, init_timeout_us) = (args.executor, args.init_timeout.max(system.ready_us()));
-    RunSpec { system, launch, program, foreign, plan, executor, init_timeout_us, results: &args.out, options }
+/// Runs plans as the command line says.
+fn runner(args: &RunArgs, system: System, launch: Launch) -> Result<Runner> {
+    let settings = RunSettings {
+        system,
+        launch,
+        foreign: args.foreign(),
+        executor: args.executor,
+        init_timeout_us: args.init_timeout,
+        options: options(&args.judge)?,
+    };
+    settings.runner()
 }
 
 /// All that is reported of a run that has ended.
-fn finish(args: &RunArgs, subject: Subject<'_>, plan: &Plan, execution: Execution) -> Result<FinishedRun> {
-    let system = subject.system;
+fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execution) -> Result<FinishedRun> {
+    let system = &settings.system;
     let (mut exit, cost) = (execution.exit(), Cost::of(args, plan, &execution));
     let Execution { folder, ended, verdict, failures } = execution;
     let mut notes: Vec<String> = ended.notes.iter().map(|text| wrapped(text)).collect();
@@ -294,7 +275,7 @@ fn finish(args: &RunArgs, subject: Subject<'_>, plan: &Plan, execution: Executio
     }
     failures.iter().for_each(complain);
     if args.verify
-        && let Some(unlike) = second(args, subject, plan, &folder)?
+        && let Some(unlike) = second(settings, plan, &folder)?
     {
         complain(&unlike);
         exit = exit.worst(Exit::Failed);
@@ -318,10 +299,9 @@ fn wrapped(note: &str) -> String {
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
-fn second(args: &RunArgs, subject: Subject<'_>, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
+fn second(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -> Result<Option<anyhow::Error>> {
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let trials = Trials::new(subject, args.executor, scratch.path())?.with_init_timeout(args.init_timeout);
-    let trial = trials.judged_by(options(&args.judge)?).run(plan)?;
+    let trial = settings.trials(scratch.path())?.run(plan)?;
     let path = folder.file("history.jsonl");
     let first = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
     let difference = Difference::first(&first, &trial.facts.history);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nix::sys::resource::UsageWho;
-use temblor_checkers::verdict::Outcome;
 
 use super::hunt::{save, system, trials};
 use super::{answer, note};
@@ -15,6 +14,8 @@ use crate::cli::HuntArgs;
 use crate::config::options::Executor;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
+use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::clock::SearchClock;
 use crate::runner::hunt::explore;
@@ -22,8 +23,6 @@ use crate::systems::Subject;
 
 /// The most seeds of undecided runs to list.
 const NAMED: usize = 5;
-/// One plan in so many may test almost nothing; the others make up for it.
-const IDLE_ONE_IN: u64 = 10;
 
 /// Searches for bugs in one algorithm.
 pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
@@ -37,37 +36,37 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     let (clock, budget) =
         (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
     let (mut runs, mut undecided, mut idle) = (0, Vec::new(), Vec::new());
-    let mut is_found = false;
+    let mut tally = Tally::new(Tolerance::HUNT);
     explore(&trials, args.seed, true, |plan, is_of_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
         runs += 1;
-        match &trial.verdict.outcome {
-            Outcome::Violation => {
+        let outcome = RunOutcome::of(&trial.verdict);
+        tally.add(&outcome);
+        match outcome {
+            RunOutcome::Failed => {
                 let property = trial.failure().map_or_else(String::new, |failure| format!("{}, ", failure.property));
                 let of = format!("{} in {clock}", counted(runs, "plan", "plans"));
                 answer(&format!("VIOLATION: {}: {property}seed {seed}, {of}\n", system.name()))?;
                 // A description is named by its path.
                 let name = system.name().rsplit('/').next().unwrap_or_default().replace(' ', "-");
                 save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
-                is_found = true;
             }
-            Outcome::Clean => {}
-            Outcome::Inconclusive(reasons) if trial.verdict.is_hardly_tested() => idle.push((seed, reasons.join("; "))),
-            Outcome::Nothing(reason) if !trial.verdict.never_started() => idle.push((seed, reason.clone())),
-            Outcome::Inconclusive(reasons) => undecided.push((seed, reasons.join("; "))),
-            Outcome::Nothing(reason) => undecided.push((seed, reason.clone())),
+            RunOutcome::Held | RunOutcome::Expected => {}
+            RunOutcome::Untested(_) => idle.push((seed, reason(&trial.verdict))),
+            RunOutcome::Undecided(_) => undecided.push((seed, reason(&trial.verdict))),
         }
-        Ok(!is_found && clock.spent() < budget)
+        Ok(tally.failed == 0 && clock.spent() < budget)
     })?;
-    if is_found {
+    if tally.failed > 0 {
         return Ok(Exit::Violation);
     }
-    if idle.len() as u64 * IDLE_ONE_IN > runs {
+    if tally.objections().iter().any(|objection| !matches!(objection, Objection::Undecided(_))) {
         undecided.append(&mut idle);
     } else if !idle.is_empty() {
         note(&format!("{} tested almost nothing", counted(idle.len(), "plan", "plans")));
     }
-    let (word, exit) = if undecided.is_empty() { ("OK", Exit::Clean) } else { ("INCONCLUSIVE", Exit::Inconclusive) };
+    let (word, exit) =
+        if tally.exit() == Exit::Clean { ("OK", Exit::Clean) } else { ("INCONCLUSIVE", Exit::Inconclusive) };
     let of = format!("no violation in {}, {clock}", counted(runs, "plan", "plans"));
     answer(&format!("{word}: {}: {of}{}\n", system.name(), undecided_text(&undecided)))?;
     Ok(exit)

@@ -2,13 +2,11 @@
 
 mod real;
 
-use std::cell::Cell;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::{Kind, Plan};
-use temblor_workloads::shrink::shrink as reduce;
 use temblor_workloads::validity::check_against;
 
 use super::replay::again;
@@ -23,9 +21,11 @@ use crate::host::files::{PLAN_MAX, read_text, replace};
 use crate::host::text::{counted, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{html, summary};
+use crate::runner::engine::cause::{Cause, main_cause};
 use crate::runner::engine::costly::Budget;
+use crate::runner::engine::shrink::{Limit, in_virtual_time, reproduce};
 use crate::runner::replay::PastRun;
-use crate::runner::trial::{Failure, SameFailure, Trials, first_failure};
+use crate::runner::trial::Trials;
 use crate::store::history::{History, as_then, options};
 use crate::store::shrunk::{SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
@@ -47,7 +47,7 @@ enum End {
 /// The result of a search.
 struct Outcome<'a> {
     plan: &'a Plan,
-    failure: &'a Failure,
+    failure: &'a Cause,
     end: End,
 }
 
@@ -66,7 +66,7 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let (system, judge) = (past.system()?, as_then(&JudgeArgs::default(), &past.folder)?);
     let launch = past.launch(&system, Consent::of(args.trust))?;
     let verdict = History::open(&past.folder)?.judge(&options(&judge)?)?;
-    let Some(failure) = first_failure(&verdict) else {
+    let Some(failure) = main_cause(&verdict, &system, &past.folder) else {
         note(&wrap(&format!("{}: the run has no violation to shrink", past.folder.display()), 0));
         if !past.plan.requests.is_empty() {
             // Its checker may have changed.
@@ -84,13 +84,13 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     if past.foreign.is_some() && executor == Executor::Sim {
         return Err(usage("sim only runs temblor's own nodes; use --executor lockstep".to_owned()));
     }
-    let subject = Subject { system: &system, launch: &launch };
+    let settings = past.settings(Subject { system: &system, launch: &launch })?.on(executor);
     let budget = |default| Budget::new(begun, args.budget.map_or(default, Duration::from_micros));
     if executor == Executor::Processes {
-        return real::shrink(args, &past, subject, &failure, budget(BUDGET_REAL));
+        return real::shrink(args, &past, &settings.runner()?, &failure, budget(BUDGET_REAL));
     }
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let trials = Trials::new(subject, executor, folder.path())?.judged_by(options(&judge)?);
+    let trials = settings.trials(folder.path())?;
     let Some(plan) = failing(&past, &trials, &failure)? else {
         answer(&format!("{}\n", wrap(&not_here(&failure, executor), 0)))?;
         return Ok(Exit::Violation);
@@ -120,25 +120,17 @@ fn earlier(past: &PastRun, system: &System) -> Option<Plan> {
 }
 
 /// A plan that fails in the same way in virtual time: that of an earlier call, the run's own, or its frame-by-frame version.
-fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Failure) -> Result<Option<Plan>> {
-    let fails = |plan: &Plan| -> Result<bool> { Ok(trials.run(plan)?.failure().as_ref() == Some(failure)) };
+fn failing(past: &PastRun, trials: &Trials<'_>, failure: &Cause) -> Result<Option<Plan>> {
     if let Some(plan) = earlier(past, trials.system)
-        && fails(&plan)?
+        && trials.shows(&plan, failure)?
     {
         note(GOING_ON);
         return Ok(Some(plan));
     }
-    if fails(&past.plan)? {
-        return Ok(Some(past.plan.clone()));
-    }
-    if past.executor != Executor::Processes {
-        return Ok(None);
-    }
-    let plan = past.concretised(trials.system)?;
-    Ok(if fails(&plan)? { Some(plan) } else { None })
+    reproduce(trials, past, failure)
 }
 
-fn not_here(failure: &Failure, executor: Executor) -> String {
+fn not_here(failure: &Cause, executor: Executor) -> String {
     format!(
         "the violation of {} does not reproduce in {}, either with the run's plan or message by message. Try \
          --executor processes to shrink it in real time\n",
@@ -154,34 +146,26 @@ fn smallest(
     plan: Plan,
     trials: &Trials<'_>,
     interrupts: &Interrupts,
-    failure: &Failure,
+    failure: &Cause,
 ) -> Result<(Plan, End)> {
     let path = past.folder.join(SHRUNK);
-    let (last_progress, failed) = (Cell::new(Duration::ZERO), Cell::new(None));
-    let mut oracle = SameFailure::new(
-        trials,
-        failure.clone(),
-        move || !budget.left().is_zero() && interrupts.count() == 0,
-        |best: &Plan| {
-            if let Err(error) = keep(&path, best) {
-                failed.set(Some(error));
-            }
-            if budget.used() - last_progress.get() > Duration::from_secs(2) {
-                last_progress.set(budget.used());
-                note(&format!("so far: {}", size(best)));
-            }
-        },
-    );
     note(&format!("{} ({}): {}", failure.property, failure.shape, size(&plan)));
-    keep(&past.folder.join(SHRUNK), &plan)?;
-    let original = plan.clone();
-    let smallest = reduce(plan, &mut oracle);
-    let took = format!("{} and {:.1} s", counted(oracle.tried, "plan", "plans"), budget.used().as_secs_f64());
-    drop(oracle);
-    failed.take().map_or(Ok(()), Err)?;
-    let end = if budget.left().is_zero() { End::OutOfTime } else { End::Done };
-    conclude(&original, &smallest, &took, end, interrupts)?;
-    Ok((smallest, end))
+    keep(&path, &plan)?;
+    let mut last_progress = Duration::ZERO;
+    let mut written = Ok(());
+    let limit = Limit { plans: None, until: Instant::now().checked_add(budget.left()), interrupts: interrupts.clone() };
+    let smallest = in_virtual_time(trials, plan.clone(), failure, &limit, &mut |best| {
+        written = keep(&path, best);
+        if budget.used() - last_progress > Duration::from_secs(2) {
+            last_progress = budget.used();
+            note(&format!("so far: {}", size(best)));
+        }
+    });
+    written?;
+    let took = format!("{} and {:.1} s", counted(smallest.tried, "plan", "plans"), budget.used().as_secs_f64());
+    let end = if smallest.lacked_time { End::OutOfTime } else { End::Done };
+    conclude(&plan, &smallest.plan, &took, end, interrupts)?;
+    Ok((smallest.plan, end))
 }
 
 /// Prints the result of a search.

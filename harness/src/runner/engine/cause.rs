@@ -1,19 +1,25 @@
 //! The causes of violations. Crashes and tests differ by their own message, and all others by property and shape.
 
+use std::cmp::Reverse;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use temblor_checkers::verdict::Verdict;
 
 use crate::host::pattern::template;
 use crate::runner::execution::Execution;
 use crate::runner::expected::{OF_SERVICE, sort};
+use crate::runner::trial::Failure;
 use crate::store::crashes::{Crash, Crashes, is_crash};
-use crate::store::ranking::Violation;
+use crate::store::ranking::{Violation, violations};
 use crate::systems::System;
+use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// The properties whose shapes say little, and whose sentences quote the program.
 const QUOTING: [&str; 2] = [TESTS_PASS, "survives"];
+/// The properties whose shapes name a test or an assertion, so that another shape is another failure.
+const NAMING: [&str; 2] = [TESTS_PASS, ASSERTIONS_HOLD];
 /// How much a sentence quotes, in characters.
 const QUOTED: usize = 200;
 /// So many words of a test's message count. Its witness cuts it at a place that depends on the length of its numbers.
@@ -33,7 +39,21 @@ pub(crate) struct Cause {
     pub error: Option<String>,
 }
 
+/// How a violation compares with a known failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Likeness {
+    Different,
+    /// It breaks the same property in another way, and no error tells the two apart. In real time that is a matter of chance.
+    Similar,
+    Same,
+}
+
 impl Cause {
+    /// A failure of which only the property and the shape are known.
+    pub(crate) fn of_failure(failure: &Failure) -> Self {
+        Self { property: failure.property.clone(), shape: failure.shape.clone(), ..Self::default() }
+    }
+
     /// That of a violation of the run in this folder.
     pub(crate) fn of(violation: Violation<'_>, run: &Path) -> Self {
         Self::new(violation, Crashes::of(run).behind(violation).as_ref())
@@ -63,18 +83,48 @@ impl Cause {
         self.error.as_deref().filter(|_| is_crash(&self.property, &self.shape))
     }
 
-    /// Whether a violation of another run in real time is its return: the same crash, or else the same property.
-    pub(crate) fn has_come_back(&self, violation: Violation<'_>, run: &Path) -> bool {
-        match self.crash() {
-            Some(_) => self.is(&Self::of(violation, run)),
-            None => self.property == violation.0.property,
+    /// Compares a violation of another run with this failure. Every command decides by this whether a failure has returned.
+    pub(crate) fn compare(&self, now: &Self) -> Likeness {
+        if let (Some(error), Some(its)) = (self.crash(), now.crash()) {
+            return if error == its { Likeness::Same } else { Likeness::Different };
         }
+        // Earlier releases saved no errors, and runs in memory have no logs to read one from.
+        let has_other_error = self.error.is_some() && now.error.is_some() && self.error != now.error;
+        let has_shape =
+            self.shape == now.shape || without_suite(&now.property, &now.shape).as_ref() == Some(&self.shape);
+        if self.property != now.property
+            || has_other_error
+            || is_crash(&self.property, &self.shape) != is_crash(&now.property, &now.shape)
+            || NAMING.contains(&&*self.property) && !has_shape
+        {
+            return Likeness::Different;
+        }
+        if has_shape && self.quotes_the_same(now) { Likeness::Same } else { Likeness::Similar }
     }
 
-    /// Whether both are the same failure.
+    fn quotes_the_same(&self, now: &Self) -> bool {
+        if !QUOTING.contains(&&*self.property) || self.sentence.is_empty() || now.sentence.is_empty() {
+            return true;
+        }
+        let then = gist(&self.sentence);
+        let now = gist(&now.sentence);
+        // A test's error has been compared already, without the end that its witness may have cut.
+        if self.error.is_some() { then.0 == now.0 } else { then == now }
+    }
+
+    /// The violation among these, of the run in this folder, that is most like this failure; `None` if all are different.
+    pub(crate) fn find_in(&self, violations: &[Violation<'_>], run: &Path) -> Option<(Self, Likeness)> {
+        let crashes = Crashes::of(run);
+        let causes = violations.iter().map(|violation| Self::new(*violation, crashes.behind(*violation).as_ref()));
+        let best = causes.min_by_key(|now| Reverse(self.compare(now)))?;
+        let likeness = self.compare(&best);
+        (likeness > Likeness::Different).then_some((best, likeness))
+    }
+
+    /// Whether both are listed as one failure, whatever their sentences say.
     pub(crate) fn is(&self, other: &Self) -> bool {
-        let are_crashes = self.crash().and(other.crash()).is_some();
-        self.error == other.error && (are_crashes || (&self.property, &self.shape) == (&other.property, &other.shape))
+        let unworded = Self { sentence: String::new(), ..self.clone() };
+        self.error == other.error && unworded.compare(other) == Likeness::Same
     }
 }
 
@@ -111,21 +161,24 @@ pub(crate) fn causes_in(Execution { verdict, folder, .. }: &Execution, system: &
     causes(&sort(&system.expected_failures(), verdict, folder.path()).others, folder.path())
 }
 
-/// Whether a violation is the return of an earlier one: property, shape and message are the same, apart from numbers, ids and data.
-pub(crate) fn has_returned(then: Violation<'_>, now: Violation<'_>) -> bool {
-    let says_the_same = || sentences(now).iter().any(|sentence| gist(sentence) == gist(&then.1.sentence));
-    then.0.property == now.0.property
-        && shapes(now).contains(&then.1.shape)
-        && (!QUOTING.contains(&&*then.0.property) || says_the_same())
+/// The failure that commands take from the run in this folder: the first one that the user does not expect, or else the first.
+pub(crate) fn main_cause(verdict: &Verdict, system: &System, run: &Path) -> Option<Cause> {
+    let unexpected = sort(&system.expected_failures(), verdict, run).others;
+    Some(Cause::of(unexpected.into_iter().chain(violations(verdict)).next()?, run))
 }
 
 /// Its shape, and the same without the name of a suite.
 pub(crate) fn shapes((of, witness): Violation<'_>) -> Vec<String> {
-    let plain = || {
-        let (test, rest) = witness.shape.split_once(": [").filter(|_| of.property == TESTS_PASS)?;
-        Some(format!("{test}: {}", rest.split_once("] ")?.1))
-    };
-    [witness.shape.clone()].into_iter().chain(plain()).collect()
+    [witness.shape.clone()].into_iter().chain(without_suite(&of.property, &witness.shape)).collect()
+}
+
+/// The shape of a failed test case as earlier releases wrote it.
+fn without_suite(property: &str, shape: &str) -> Option<String> {
+    if property != TESTS_PASS {
+        return None;
+    }
+    let (test, rest) = shape.split_once(": [")?;
+    Some(format!("{test}: {}", rest.split_once("] ")?.1))
 }
 
 /// Its sentence, and the one that quotes the message of the case or the last line of the test, as stored entries may.

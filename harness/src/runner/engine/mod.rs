@@ -1,4 +1,18 @@
-//! What every command that makes many runs has in common.
+//! What every command that makes many runs has in common. Commands differ only in where their plans come from.
+//!
+//! | module | decides |
+//! | --- | --- |
+//! | `settings` | how a plan is run, and so how a run is repeated |
+//! | `pool` | when runs start and stop, and on which threads |
+//! | `outcome` | what one run proved |
+//! | `tally` | what many runs proved |
+//! | `cause` | whether two failures are the same |
+//! | `shrink`, `costly` | the smallest plan with the same failure |
 
 pub(crate) mod cause;
 pub(crate) mod costly;
+pub(crate) mod outcome;
+pub(crate) mod pool;
+pub(crate) mod settings;
+pub(crate) mod shrink;
+pub(crate) mod tally;

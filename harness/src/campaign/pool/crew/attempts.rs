@@ -32,6 +32,8 @@ const RETRIES: u32 = 2;
 pub(super) struct Attempt {
     pub line: RunLine,
     is_late: bool,
+    /// Whether it has no verdict only because it tested too little.
+    pub lacks_coverage: bool,
     /// What it has shown to a search, if the system has started.
     pub observed: Option<Observed>,
     /// What it waited for, if it was cut short.
@@ -46,11 +48,12 @@ impl Crew<'_> {
             let begun = Instant::now();
             self.ground.folder.remove(&CampaignFolder::run(k))?;
             let made = self.attempt(k, cell, plan);
-            let Attempt { mut line, is_late: late, observed, awaited } = match made {
+            let Attempt { mut line, is_late: late, lacks_coverage, observed, awaited } = match made {
                 Ok(made) => made,
                 Err(error) => Attempt {
                     line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
                     is_late: false,
+                    lacks_coverage: false,
                     observed: None,
                     awaited: None,
                 },
@@ -76,7 +79,7 @@ impl Crew<'_> {
             line.again = again;
             line.took_ms = begun.elapsed().as_millis() as u64;
             line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(Attempt { line, is_late: late, observed, awaited }));
+            return Ok(Some(Attempt { line, is_late: late, lacks_coverage, observed, awaited }));
         }
     }
 
@@ -97,6 +100,7 @@ impl Crew<'_> {
                 return Ok(Attempt {
                     line,
                     is_late: false,
+                    lacks_coverage: false,
                     observed: sequences.map(|sequences| sequences.observed(0)),
                     awaited: None,
                 });
@@ -124,7 +128,13 @@ impl Crew<'_> {
             let said = serde_json::from_value(execution.ended.facts[OBSERVED]["awaited"].clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok(Attempt { line, awaited, is_late: was_late(&execution.ended, cell.system.bound_ms(plan)), observed })
+        Ok(Attempt {
+            line,
+            awaited,
+            lacks_coverage: execution.verdict.only_lacks_coverage(),
+            is_late: was_late(&execution.ended, cell.system.bound_ms(plan)),
+            observed,
+        })
     }
 
     /// Whether a run has only expected failures, of which an example is kept already.
@@ -137,11 +147,7 @@ impl Crew<'_> {
     /// Makes a run with all its files.
     fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
         let path = self.ground.folder.below(&CampaignFolder::run(k));
-        let interrupts = if self.searcher.is_some() {
-            self.board().slots.of(k).interrupts.clone()
-        } else {
-            self.ground.interrupts.clone()
-        };
-        cell.execute((plan, cell.executor), &options(cell), &path, &interrupts)
+        let interrupts = self.board().slots.of(k).interrupts.clone();
+        cell.settings().runner()?.run_at(plan, &path, &interrupts).execution
     }
 }

@@ -14,6 +14,7 @@ use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::{FailureLine, RunLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
+use crate::executor::processes::Interrupts;
 use crate::runner::engine::cause::Cause;
 use crate::runner::explore::{Explorer, Kept, Part};
 
@@ -45,7 +46,13 @@ impl<'a> Crew<'a> {
     }
 
     /// Makes run `k`; `None` if it got to do nothing.
-    pub(super) fn explore(&self, explorer: &Explorer<'_>, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
+    pub(super) fn explore(
+        &self,
+        explorer: &Explorer<'_>,
+        k: u64,
+        cell: &Cell,
+        stop: &Interrupts,
+    ) -> Result<Option<RunLine>> {
         let (begun, folder) = (Instant::now(), CampaignFolder::run(k));
         self.ground.folder.remove(&folder)?;
         let is_enough = |part: &Part| {
@@ -53,7 +60,7 @@ impl<'a> Crew<'a> {
                 part.counts.reopened >= PART_STATES || part.counts.reopened > 0 && begun.elapsed() >= PART_TIME;
             is_whole || self.is_over() || self.left_to_search(&self.board()).is_zero()
         };
-        let part = match explorer.work(&self.ground.folder.below(&folder), &self.stop.0, is_enough) {
+        let part = match explorer.work(&self.ground.folder.below(&folder), stop, is_enough) {
             Ok(part) if part.counts == Default::default() && part.kept.is_none() => return Ok(None),
             part => part,
         };

@@ -54,23 +54,22 @@ impl Board {
 }
 
 impl Crew<'_> {
-    /// Cuts the runs short whose time is up. Until a system has a verdict, its first run gets the time that a healthy system needs.
-    pub(super) fn cut_late_runs(&self) {
-        let (board, cells) = (self.board(), &self.ground.definition.cells);
-        let is_up = self.left_to_search(&board) <= CLOSING;
-        for (k, slot) in board.slots.runs.iter().filter(|_| is_up || self.is_over()) {
-            let at = schedule::cell(*k, cells.len());
-            let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
-            let shortest = group().filter_map(|tally| tally.shortest).min();
-            let is_needed = slot.is_first && !group().any(|tally| tally.has_verdict);
-            let is_spared = slot.expected.is_none_or(|expected| {
-                is_needed
-                    && slot.begun.elapsed() < allowance(&cells[at], expected, shortest.or_else(|| self.start_of(*k)))
-            });
-            if self.is_over() || !is_spared {
-                slot.stopper.stop();
-            }
+    /// Whether a run has to be cut short. Until a system has a verdict, its first run gets the time that a healthy system needs.
+    pub(super) fn is_out_of_time(&self, k: u64) -> bool {
+        let board = self.board();
+        let slot = &board.slots.runs[&k];
+        let Some(expected) = slot.expected else { return false };
+        if self.left_to_search(&board) > CLOSING {
+            return false;
         }
+        let cells = &self.ground.definition.cells;
+        let at = schedule::cell(k, cells.len());
+        let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
+        if !slot.is_first || group().any(|tally| tally.has_verdict) {
+            return true;
+        }
+        let shortest = group().filter_map(|tally| tally.shortest).min().or_else(|| self.start_of(k));
+        slot.begun.elapsed() >= allowance(&cells[at], expected, shortest)
     }
 
     /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
@@ -126,7 +125,7 @@ impl Crew<'_> {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
             };
-            let Attempt { line, observed, awaited, .. } = &mut attempt;
+            let Attempt { line, observed, awaited, lacks_coverage, .. } = &mut attempt;
             line.again += u32::from(undecided.is_some());
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
                 searcher.give_up(turn, chosen, Some(&awaited.what));
@@ -140,12 +139,8 @@ impl Crew<'_> {
             }
             // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
             // ending, more requests than the system can serve, and too few to have each kind.
-            let lacks_requests = line
-                .why
-                .split("; ")
-                .all(|why| why.contains(" is unknown: the history has no `") && why.ends_with(" requests"));
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
-            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates || lacks_requests) {
+            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates || *lacks_coverage) {
                 (line.mark, line.folder) = (RunMark::Idle, None);
                 self.ground.folder.remove(&CampaignFolder::run(k))?;
             }

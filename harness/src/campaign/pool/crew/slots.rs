@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::executor::processes::{Interrupts, Stopper};
+use crate::executor::processes::Interrupts;
 
 /// A run hangs if it takes twice as long as expected, and this much more.
 const SLACK: Duration = Duration::from_secs(2);
@@ -23,16 +23,12 @@ pub(super) struct Slot {
     pub is_first: bool,
     pub is_repeated: bool,
     pub interrupts: Interrupts,
-    pub stopper: Stopper,
 }
 
 impl Slots {
     pub fn take(&mut self, k: u64, is_first: bool) {
-        let (interrupts, stopper) = Interrupts::stoppable();
-        self.runs.insert(
-            k,
-            Slot { begun: Instant::now(), expected: None, is_first, is_repeated: false, interrupts, stopper },
-        );
+        let interrupts = Interrupts::none();
+        self.runs.insert(k, Slot { begun: Instant::now(), expected: None, is_first, is_repeated: false, interrupts });
     }
 
     pub fn of(&mut self, k: u64) -> &mut Slot {

@@ -5,83 +5,94 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
-use super::series::Series;
-use super::{FinishedRun, Plans, advise, announce, brief, finish, note_reached, order, report, run_one};
+use super::{FinishedRun, Plans, advise, announce, brief, finish, note_reached, report};
 use crate::campaign::reached::{self, Reached};
 use crate::cli::RunArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::Exit;
-use crate::host::info;
 use crate::host::sort::SortCold;
-use crate::host::terminal::{answer, note};
-use crate::host::text::wrap;
-use crate::runner::batch::{self, Batch, Finished};
-use crate::runner::execution::block_on;
+use crate::host::terminal::{answer, complain, note};
+use crate::host::text::{counted, wrap};
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
+use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::settings::{Finished, Runner};
+use crate::runner::engine::tally::{Objection, Tally, Tolerance};
+use crate::runner::execution::open;
 use crate::runner::expected::sort;
 use crate::runner::pace::Pace;
-use crate::store::history::options;
-use crate::systems::Subject;
 
 /// The runs so far.
 struct Runs<'a> {
     args: &'a RunArgs,
-    subject: Subject<'a>,
+    runner: &'a Runner,
+    /// How many runs the user allows at once, and how many the host can handle.
+    jobs: usize,
+    pace: Pace,
     plans: &'a Plans<'a>,
     interrupts: Interrupts,
-    series: Series,
+    tally: Tally,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
     reached: Option<Reached>,
     /// Whether no more are wanted.
     is_over: bool,
-    /// Side by side: how many have begun, the plans and the ends of those that are not reported yet, and what went wrong.
+    /// How many have begun, the plans and the ends of those that are not reported yet, and what went wrong.
     begun: u64,
     open: BTreeMap<u64, (Plan, Option<Finished>)>,
     error: Option<anyhow::Error>,
 }
 
 /// Makes all runs, so many at a time, and reports them.
-pub(super) fn run_all(args: &RunArgs, subject: Subject<'_>, plans: &Plans<'_>, jobs: usize) -> Result<Exit> {
-    let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let (program, series, open) = (info::program(&subject.launch.program)?, Series::default(), BTreeMap::new());
+pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, jobs: usize) -> Result<Exit> {
+    let jobs = if args.runs > 1 { jobs } else { 1 };
     let mut runs = Runs {
         args,
-        subject,
+        runner,
+        jobs,
+        pace: Pace::new(jobs),
         plans,
-        interrupts,
-        series,
+        interrupts: Interrupts::listen().context("failed to listen for signals")?,
+        tally: Tally::new(Tolerance::RUNS),
         shown: None,
         reached: None,
         is_over: false,
         begun: 0,
-        open,
+        open: BTreeMap::new(),
         error: None,
     };
-    if jobs > 1 && args.runs > 1 {
-        let first = plans.plan(subject.system, 0)?;
-        if args.executor == Executor::Processes {
-            provide_descriptors(first.nodes.len(), jobs)?;
-        }
-        announce(args, subject.system, &first);
-        let (foreign, options) = (args.foreign(), options(&args.judge)?);
-        batch::run(&order(args, subject, &program, &first, (foreign.as_ref(), &options)), &Pace::new(jobs), &mut runs)?;
-        runs.error.take().map_or(Ok(()), Err)?;
-    } else {
-        block_on(async {
-            while runs.series.finished < args.runs && (runs.series.finished == 0 || runs.wants_more()) {
-                let (at, is_announced) = (runs.series.finished, runs.series.finished == 0 || !runs.is_brief());
-                let plan = plans.plan(subject.system, at)?;
-                let run = run_one(args, subject, &program, &plan, &runs.interrupts, is_announced).await?;
-                runs.add(&plan, run)?;
-            }
-            Ok(())
-        })?;
+    pool::run(&mut runs)?;
+    match runs.error.take() {
+        // Later trouble never hides a violation.
+        Some(error) if runs.tally.failed > 0 => complain(&error),
+        Some(error) => return Err(error),
+        None => {}
     }
     runs.conclude()
 }
 
-impl Runs<'_> {
+impl<'a> Runs<'a> {
+    /// Draws the next plan, and creates its folder.
+    fn begin(&mut self) -> Result<Job<'a, Finished>> {
+        let Self { args, runner, begun: at, .. } = *self;
+        let plan = self.plans.plan(&runner.settings.system, at)?;
+        if self.jobs > 1 && args.executor == Executor::Processes {
+            provide_descriptors(plan.nodes.len(), self.jobs)?;
+        }
+        let folder = open(&runner.spec(&plan, &args.out))?;
+        if at == 0 || self.jobs == 1 && !self.is_brief() {
+            announce(args, &runner.settings.system, &plan);
+        }
+        self.begun += 1;
+        self.open.insert(at, (plan.clone(), None));
+        // A run on its own hears Ctrl-C itself, and still heals and drains.
+        let signals = (self.jobs == 1).then(|| self.interrupts.clone());
+        Ok(Job::new(at, move |stop| {
+            let finished = runner.run_in(&plan, Ok(folder), signals.as_ref().unwrap_or(stop));
+            Finished { is_stopped: finished.is_stopped && signals.is_none(), ..finished }
+        }))
+    }
+
     fn is_brief(&self) -> bool {
         self.args.runs > 1 && !self.args.judge.json
     }
@@ -93,7 +104,7 @@ impl Runs<'_> {
     /// Reports a run, and counts it.
     fn add(&mut self, plan: &Plan, mut run: FinishedRun) -> Result<()> {
         let args = self.args;
-        let expected = if args.runs > 1 { self.subject.system.expected_failures() } else { Vec::new() };
+        let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
         let sorted = sort(&expected, &run.verdict, run.folder.path());
         let undecided = sorted
             .undecided
@@ -112,42 +123,40 @@ impl Runs<'_> {
         if self.is_brief() {
             answer(&brief(plan, &run))?;
             // The first violation is shown in full, with its notes, at the end.
-            if !is_violation || self.series.violations > 0 {
+            if !is_violation || self.tally.failed > 0 {
                 run.notes.iter().for_each(|text| note(text));
             }
         } else {
             report(args, &run)?;
         }
         // `latest` stays at the first violation.
-        if self.series.violations == 0 {
-            run.folder.make_latest()?;
-        }
-        match undecided {
-            Some(_) => self.series.add(Exit::Inconclusive, &run.verdict),
-            None if is_expected => self.series.add_expected(),
-            None => self.series.add(run.exit, &run.verdict),
-        }
+        let linked = if self.tally.failed == 0 { run.folder.make_latest() } else { Ok(()) };
+        self.tally.add(&match undecided {
+            Some(_) => RunOutcome::Undecided(Doubt::Unchecked),
+            None if is_expected => RunOutcome::Expected,
+            None => RunOutcome::with_exit(&run.verdict, run.exit),
+        });
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
-        self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.series.never_starts();
+        self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.never_starts();
         if !is_expected && self.shown.as_ref().is_none_or(|shown| shown.exit != Exit::Violation) {
             // The sum has them.
             run.reached.iter_mut().for_each(|reached| reached.load_failures = Default::default());
             self.shown = Some(run);
         }
-        Ok(())
+        linked
     }
 
     /// Reports all of them together.
     fn conclude(self) -> Result<Exit> {
-        let (args, series, is_brief) = (self.args, &self.series, self.is_brief());
-        let mut exit = series.exit();
-        if self.interrupts.count() > 0 && series.finished < args.runs {
+        let (args, tally, is_brief) = (self.args, &self.tally, self.is_brief());
+        let mut exit = tally.exit();
+        if self.interrupts.count() > 0 && tally.runs < args.runs {
             // Some requested runs are missing.
             note(&format!("interrupted by {} before all runs had finished", self.interrupts.name()));
             exit = exit.worst(Exit::Inconclusive);
         }
         if args.runs > 1 {
-            let text = wrap(&series.in_words(args.runs), 2);
+            let text = wrap(&in_words(tally, args.runs), 2);
             if is_brief {
                 answer(&format!("\n{text}\n"))?
             } else {
@@ -160,7 +169,7 @@ impl Runs<'_> {
             }
             // Only a search has faults during the first start.
             let mut met = self.reached.clone().unwrap_or_default();
-            for entry in self.subject.system.expected_failures() {
+            for entry in self.runner.settings.system.expected_failures() {
                 if entry.shape.as_deref() == Some("first-start") && met.expected.get(&entry.label()) == Some(&0) {
                     met.expected.remove(&entry.label());
                 }
@@ -169,7 +178,7 @@ impl Runs<'_> {
         }
         // The first violation, or what to do next.
         match self.shown.filter(|_| is_brief) {
-            Some(run) if series.violations > 0 => {
+            Some(run) if tally.failed > 0 => {
                 answer("\n")?;
                 report(args, &run)?;
             }
@@ -190,7 +199,7 @@ impl Runs<'_> {
                 }
                 Err(_) if self.is_over || is_stopped => {}
                 execution => {
-                    let run = finish(self.args, self.subject, &plan, execution?)?;
+                    let run = finish(self.args, &self.runner.settings, &plan, execution?)?;
                     self.add(&plan, run)?;
                 }
             }
@@ -204,22 +213,44 @@ impl Runs<'_> {
     }
 }
 
-impl Batch for Runs<'_> {
-    fn next(&mut self) -> Option<(usize, Plan)> {
-        let at = Some(self.begun).filter(|at| *at < self.args.runs && self.wants_more())?;
-        let plan = self.plans.plan(self.subject.system, at).map_err(|error| self.keep_error(Some(error))).ok()?;
-        self.begun += 1;
-        self.open.insert(at, (plan.clone(), None));
-        Some((at as usize, plan))
+impl<'a> Source<'a> for Runs<'a> {
+    type Output = Finished;
+
+    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+        let is_first = self.begun == 0 && !self.is_over;
+        if running >= self.pace.now() || self.begun == self.args.runs || !is_first && !self.wants_more() {
+            return None;
+        }
+        self.begin().map_err(|error| self.keep_error(Some(error))).ok()
     }
 
-    fn wants(&self, _: usize) -> bool {
+    fn wants(&self, _: u64) -> bool {
         self.wants_more()
     }
 
-    fn take(&mut self, number: usize, finished: Finished) {
-        self.open.entry(number as u64).and_modify(|(_, end)| *end = Some(finished));
+    fn finished(&mut self, at: u64, finished: Finished) {
+        if !finished.is_stopped {
+            self.pace.heed(finished.is_late);
+        }
+        self.open.entry(at).and_modify(|(_, end)| *end = Some(finished));
         let error = self.take_turns().err();
         self.keep_error(error);
     }
+}
+
+/// The last line, if so many runs were asked for.
+fn in_words(tally: &Tally, runs: u64) -> String {
+    let mut text = format!("{} of {}, {} with a violation", tally.runs, counted(runs, "run", "runs"), tally.failed);
+    let others = [
+        (tally.expected, "with an expected failure"),
+        (tally.untested, "that tested little or nothing"),
+        (tally.partial, "in which a requested fault had no effect"),
+        (tally.undecided, "that could not be checked"),
+    ];
+    text.extend(others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
+    let unnamed = tally.objections().into_iter().find(|objection| !matches!(objection, Objection::Undecided(_)));
+    if let (Some(objection), Exit::Inconclusive) = (unnamed, tally.exit()) {
+        text += &format!("; inconclusive, because {objection}");
+    }
+    text
 }

@@ -7,23 +7,22 @@ use temblor_checkers::verdict::Outcome;
 use temblor_workloads::plan::{Fault, Plan, TIME_MAX_US};
 use temblor_workloads::workloads::TESTS;
 
-use super::{FinishedRun, finish, order, report};
+use super::{FinishedRun, finish, report, runner};
 use crate::cli::RunArgs;
 use crate::cli::of_clusters::UpArgs;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::executor::processes::{Interrupts, SCRIPTED_FAULTS, control_folder};
 use crate::host::exit::{Exit, usage};
-use crate::host::info;
 use crate::host::relay::Relay;
 use crate::host::terminal::{follow_runs, is_interactive, note};
 use crate::report::html::{self, run::REPORT};
 use crate::runner::execution::{block_on, die_of_panics, execute, open};
 use crate::runner::generator;
-use crate::store::history::{History, options};
+use crate::store::history::History;
+use crate::systems::System;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test, When};
 use crate::systems::needs::can_serve_disks;
 use crate::systems::trust::remember;
-use crate::systems::{Subject, System};
 use crate::testbed::machines::control::CONTROL_INSIDE;
 
 /// The name of the script in the history and in logs, and that of the folder of its pipes.
@@ -83,14 +82,13 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     let mut test = Test::new(NAME, relay.command(command, &format!("{CONTROL_INSIDE}/{NAME}")), When::Script);
     test.folder = Some(std::env::current_dir()?.to_string_lossy().into_owned());
     let system = described.with_script(script.clone(), test.judging(!is_shell(script)))?;
-    let (foreign, options) = (args.foreign(), options(&args.judge)?);
-    let launch = system.launch(foreign.as_ref())?;
+    let launch = system.launch(args.foreign().as_ref())?;
     if system.real().is_some_and(|real| !real.can_find(&command[0])) {
         return Err(usage(format!("the program {} does not exist, or is not in PATH", command[0])));
     }
-    let (plan, program) = (live_plan(&system, &args.wishes, script)?, info::program(&launch.program)?);
-    let subject = Subject { system: &system, launch: &launch };
-    let order = order(args, subject, &program, &plan, (foreign.as_ref(), &options));
+    let plan = live_plan(&system, &args.wishes, script)?;
+    let runner = runner(args, system.clone(), launch)?;
+    let order = runner.spec(&plan, &args.out);
     let folder = open(&order)?;
     script.launch().iter().for_each(remember);
     folder.write("plan.json", kept_plan(&described, &plan, Vec::new(), 1)?.to_json().as_bytes())?;
@@ -109,7 +107,7 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
         // The page tells the plan.
         html::run::write(&History::open(folder)?, &execution.verdict, folder, &Path::join(folder, REPORT))?;
     }
-    finish(args, subject, &plan, execution)
+    finish(args, &runner.settings, &plan, execution)
 }
 
 /// The plan without faults that lasts as long as the script does.

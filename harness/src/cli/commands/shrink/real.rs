@@ -5,30 +5,29 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
-use temblor_workloads::shrink::{Candidate, Oracle as _, shrink_costly};
+use temblor_workloads::shrink::{Candidate, Oracle as _};
 
 use super::super::{answer, complain, note};
 use super::{End, GOING_ON, Outcome, SHRUNK, conclude, earlier, interrupted, keep, show, size};
 use crate::cli::ShrinkArgs;
-use crate::config::options::{Executor, JudgeArgs};
+use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
-use crate::host::info;
 use crate::host::text::{counted, wrap};
+use crate::runner::engine::cause::Cause;
 use crate::runner::engine::costly::{Budget, Confirmed, RealSearch};
-use crate::runner::execution::{INIT_TIMEOUT_US, RunSpec, die_of_panics};
+use crate::runner::engine::settings::Runner;
+use crate::runner::engine::shrink::{Smallest, on_processes};
+use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
-use crate::runner::trial::Failure;
 use crate::store::folder::create_group;
-use crate::store::history::{as_then, options};
-use crate::systems::Subject;
 
 /// Shrinks the plan of a run.
 pub(super) fn shrink(
     args: &ShrinkArgs,
     past: &PastRun,
-    Subject { system, launch }: Subject<'_>,
-    failure: &Failure,
+    runner: &Runner,
+    failure: &Cause,
     budget: Budget,
 ) -> Result<Exit> {
     die_of_panics();
@@ -36,23 +35,12 @@ pub(super) fn shrink(
     // One of the runs stays, so they are on its file system.
     let scratch = std::fs::create_dir_all(&args.out).and_then(|()| tempfile::tempdir_in(&args.out));
     let scratch = scratch.with_context(|| format!("failed to create a directory in {}", args.out.display()))?;
-    let spec = RunSpec {
-        system,
-        launch,
-        program: &info::program(&launch.program)?,
-        foreign: past.foreign.as_ref(),
-        plan: &past.plan,
-        executor: Executor::Processes,
-        init_timeout_us: past.init_timeout_us.unwrap_or(INIT_TIMEOUT_US).max(system.ready_us()),
-        results: scratch.path(),
-        options: &options(&as_then(&JudgeArgs::default(), &past.folder)?)?,
-    };
+    let system = &runner.settings.system;
     let (path, unwritten) = (past.folder.join(SHRUNK), Cell::new(None));
-    let mut search =
-        RealSearch::new(spec, (&past.folder, None), past.main_phase_ns.unwrap_or(0), budget, |best: &Plan| {
-            unwritten.set(keep(&path, best).err());
-            note(&format!("so far: {}", size(best)));
-        })?;
+    let mut search = RealSearch::new(runner, scratch.path(), past, failure.clone(), budget, |best: &Plan| {
+        unwritten.set(keep(&path, best).err());
+        note(&format!("so far: {}", size(best)));
+    })?;
     let at_once = counted(search.width(), "run", "runs");
     note(&wrap(&format!("{}: {}; up to {at_once} in parallel", failure.property, size(&past.plan)), 0));
     let first = match earlier(past, system) {
@@ -65,12 +53,13 @@ pub(super) fn shrink(
         Some(_) => past.plan.clone(),
         None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
     };
-    let smallest = shrink_costly(first, &mut search);
-    unwritten.take().or(search.error.take()).map_or(Ok(()), Err)?;
-    let took = format!("{} and {:.1} s", counted(search.tried, "run", "runs"), budget.used().as_secs_f64());
-    let end = if search.lacked_time { End::OutOfTime } else { End::Done };
+    let Smallest { plan: smallest, tried, lacked_time, evidence } = on_processes(&mut search, first);
+    // Once a smaller plan has failed, an error no longer hides it.
+    unwritten.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
+    let took = format!("{} and {:.1} s", counted(tried, "run", "runs"), budget.used().as_secs_f64());
+    let end = if lacked_time || search.error.is_some() { End::OutOfTime } else { End::Done };
     conclude(&past.plan, &smallest, &took, end, &interrupts)?;
-    if search.lacked_time {
+    if lacked_time {
         let (run, all) = search.needs(&smallest);
         let (run, minutes) = (run.as_secs().max(1), all.as_secs().div_ceil(60));
         note(&wrap(
@@ -78,8 +67,10 @@ pub(super) fn shrink(
             0,
         ));
     }
-    if search.evidence.is_some() && interrupts.count() == 0 {
-        answer(&match search.confirm(&smallest) {
+    if let Some((_, confirmed)) = &evidence
+        && interrupts.count() == 0
+    {
+        answer(&match confirmed {
             Confirmed { judged: 0, .. } => "it failed once; no other run reached a verdict in time\n\n".to_owned(),
             Confirmed { failed, judged } => {
                 format!("it failed again in {failed} of {}\n\n", counted(judged, "run", "runs"))
@@ -89,7 +80,7 @@ pub(super) fn shrink(
     if interrupts.count() > 0 {
         return Ok(interrupted(past, Executor::Processes));
     }
-    if let Some(evidence) = &search.evidence {
+    if let Some((evidence, _)) = &evidence {
         let folder = create_group(&args.out, &system.name(), smallest.seed)?;
         move_run(evidence, &folder)?;
         show(past, &folder, &Outcome { plan: &smallest, failure, end })?;

@@ -17,12 +17,14 @@ pub(crate) use self::budget::Budget;
 use self::budget::Estimate;
 use self::round::{Purpose, Round};
 use super::cause::Cause;
+use super::pool;
+use super::settings::Runner;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::report::violations::blamed;
-use crate::runner::batch;
-use crate::runner::execution::RunSpec;
+use crate::runner::expected::sort;
 use crate::runner::pace::{self, Pace};
 use crate::runner::plan_clock::PlanClock;
+use crate::runner::replay::PastRun;
 use crate::runner::trial::mentioned;
 use crate::store::history::History;
 use crate::store::ranking::violations;
@@ -32,10 +34,13 @@ const CONFIRMATIONS: usize = 4;
 
 /// Decides on real processes whether plans break the same promise as a past run.
 pub(crate) struct RealSearch<'a> {
-    /// The past run, with a scratch folder for new ones.
-    spec: RunSpec<'a>,
+    runner: &'a Runner,
+    /// The folder for its runs.
+    scratch: &'a Path,
     /// The failure. In real time, the shape of a violation is a matter of chance.
     cause: Cause,
+    /// Whether the user expects it. If not, an expected violation is never its return.
+    is_expected: bool,
     /// Whether it reports no single runs.
     is_quiet: bool,
     budget: Budget,
@@ -69,25 +74,27 @@ pub(crate) struct Confirmed {
 }
 
 impl<'a> RealSearch<'a> {
-    /// A search from the run in `folder`, which `spec` describes, for one of its causes or else the first. `keep` gets each smaller plan.
+    /// A search for one failure of a past run. `keep` gets each smaller plan.
     pub(crate) fn new(
-        spec: RunSpec<'a>,
-        (folder, cause): (&Path, Option<Cause>),
-        main_phase_ns: u64,
+        runner: &'a Runner,
+        scratch: &'a Path,
+        past: &PastRun,
+        cause: Cause,
         budget: Budget,
         keep: impl FnMut(&Plan) + 'a,
     ) -> Result<Self> {
-        let verdict = History::open(folder)?.judge(spec.options)?;
-        let first = || violations(&verdict).first().map(|first| Cause::of(*first, folder));
-        let cause = cause.or_else(first).context("the run has no violation")?;
-        let clues = Clues::read(spec.plan, folder, (&verdict, &cause), main_phase_ns, None)?;
-        let fits = |width: &usize| provide_descriptors(spec.plan.nodes.len(), *width).is_ok();
+        let verdict = History::open(&past.folder)?.judge(&runner.settings.options)?;
+        let unexpected = sort(&runner.settings.system.expected_failures(), &verdict, &past.folder).others;
+        let clues = Clues::read(&past.plan, &past.folder, (&verdict, &cause), past.main_phase_ns.unwrap_or(0), None)?;
+        let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
         let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));
         Ok(Self {
-            smallest: clues.estimate.of(spec.plan),
+            smallest: clues.estimate.of(&past.plan),
             interrupts: Interrupts::listen().context("failed to listen for signals")?,
             keep: Box::new(keep),
-            spec,
+            runner,
+            scratch,
+            is_expected: unexpected.is_empty(),
             cause,
             is_quiet: false,
             budget,
@@ -126,7 +133,7 @@ impl<'a> RealSearch<'a> {
     /// Returns the position of the preferred candidate that failed, and the counts.
     fn run(&mut self, candidates: &[Candidate], purpose: Purpose) -> (Option<usize>, Confirmed) {
         let mut round = Round::new(self, candidates, purpose);
-        let trouble = batch::run(&self.spec, &self.pace, &mut round).err();
+        let trouble = pool::run(&mut round).err();
         let round::Outcome { chosen, counts, lacked_time, error } = round.outcome;
         self.tried += counts.judged;
         self.lacked_time |= lacked_time;
@@ -190,7 +197,7 @@ impl Clues {
         let history = History::open(folder)?;
         let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
         let all = violations(verdict);
-        let at = all.iter().position(|violation| cause.has_come_back(*violation, folder)).unwrap_or(0);
+        let at = all.iter().position(|violation| cause.find_in(&[*violation], folder).is_some()).unwrap_or(0);
         let mut mentioned = mentioned(verdict, BufReader::new(history.bytes()?), 0).filter(|_| at == 0);
         mentioned.iter_mut().for_each(|mentioned| mentioned.end_us = clock.plan_us(mentioned.end_us));
         let mut suspects = Suspects::default();

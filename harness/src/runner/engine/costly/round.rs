@@ -4,20 +4,21 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
-use temblor_checkers::verdict::Judgement;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Candidate, Oracle as _};
 use temblor_workloads::validity::check_against;
 
 use super::{Confirmed, RealSearch};
+use crate::host::exit::Exit;
 use crate::host::terminal::progress;
 use crate::host::text::{counted, harmless};
-use crate::runner::batch::{Batch, Finished};
-use crate::runner::engine::cause::causes_in;
+use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::pool::{Job, Source};
+use crate::runner::engine::settings::Finished;
 use crate::runner::execution::Execution;
+use crate::runner::expected::sort;
 use crate::runner::trial::first_failure;
 use crate::store::crashes::FIRST_START;
-use crate::store::ranking::violations;
 
 /// Why the candidates run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,8 @@ pub(super) struct Outcome {
 
 impl<'a> Round<'a> {
     pub(super) fn new(search: &'a RealSearch<'a>, candidates: &'a [Candidate], purpose: Purpose) -> Self {
-        let is_allowed = |plan: &Plan| check_against(plan, &search.spec.system.setting(plan.nodes.clone())).is_ok();
+        let is_allowed =
+            |plan: &Plan| check_against(plan, &search.runner.settings.system.setting(plan.nodes.clone())).is_ok();
         let waiting = (0..candidates.len()).filter(|at| is_allowed(&candidates[*at].plan)).collect();
         let outcome =
             Outcome { chosen: None, counts: Confirmed { failed: 0, judged: 0 }, lacked_time: false, error: None };
@@ -81,25 +83,15 @@ impl<'a> Round<'a> {
     fn judge(&mut self, at: usize, execution: Execution, took: Duration, is_late: bool) -> String {
         let (property, verdict) = (&self.search.cause.property, &execution.verdict);
         let broken = first_failure(verdict).map(|failure| failure.property);
-        let (cause, folder) = (&self.search.cause, execution.folder.path());
-        let fails = match cause.crash() {
-            // Many correct systems don't survive a fault in their first start, so that would prove less.
-            Some(_) => violations(verdict)
-                .into_iter()
-                .filter(|(_, witness)| witness.shape != FIRST_START || cause.shape == FIRST_START)
-                .any(|violation| cause.has_come_back(violation, folder)),
-            None => {
-                let unexpected = causes_in(&execution, self.search.spec.system);
-                broken.as_ref() == Some(property) || unexpected.first().is_some_and(|first| first.property == *property)
-            }
-        };
-        let is_valid =
-            verdict.properties.iter().any(|of| of.property == *property && of.judgement != Judgement::Unknown);
+        let fails = self.fails(&execution);
+        let outcome = RunOutcome::with_exit(verdict, execution.exit());
+        // A small plan may lack the requests that other properties need.
+        let is_decided = !matches!(outcome, RunOutcome::Undecided(_)) || verdict.only_lacks_coverage();
         let (result, is_judged) = match broken {
             Some(_) if fails => ("fails".to_owned(), true),
             Some(other) if other == *property => ("fails with another error".to_owned(), true),
             Some(other) => (format!("violates {other} first"), true),
-            None if is_valid && !execution.ended.aborted => ("holds".to_owned(), true),
+            None if is_decided && !execution.ended.aborted => ("holds".to_owned(), true),
             // Fewer runs go on at once from now on, so this ends.
             None if is_late && self.search.width() > 1 => {
                 self.waiting.push_front(at);
@@ -117,6 +109,22 @@ impl<'a> Round<'a> {
         result
     }
 
+    /// Whether a run has the failure that is being shrunk.
+    fn fails(&self, execution: &Execution) -> bool {
+        let RealSearch { cause, runner, is_expected, .. } = self.search;
+        let folder = execution.folder.path();
+        let expected = if *is_expected { Vec::new() } else { runner.settings.system.expected_failures() };
+        let mut violations = sort(&expected, &execution.verdict, folder).others;
+        if cause.error.is_some() {
+            // Many correct systems don't survive a fault in their first start, so that would prove less.
+            violations.retain(|(_, witness)| witness.shape != FIRST_START || cause.shape == FIRST_START);
+            return cause.find_in(&violations, folder).is_some();
+        }
+        // Without an error to tell them apart, a later violation may only follow from the first.
+        violations.truncate(1);
+        cause.find_in(&violations, folder).is_some()
+    }
+
     fn report(&self, at: usize, result: &str) {
         if self.search.is_quiet {
             return;
@@ -127,25 +135,29 @@ impl<'a> Round<'a> {
     }
 }
 
-impl Batch for Round<'_> {
-    fn next(&mut self) -> Option<(usize, Plan)> {
-        while self.goes_on() && !self.has_found() {
+impl<'a> Source<'a> for Round<'a> {
+    type Output = Finished;
+
+    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
+        let RealSearch { runner, scratch, .. } = *self.search;
+        while running < self.search.width() && self.goes_on() && !self.has_found() {
             let at = self.waiting.pop_front()?;
             let plan = &self.candidates[at].plan;
             if self.search.clues.estimate.of(plan) < self.left() {
                 self.report(at, "begins");
-                return Some((at, plan.clone()));
+                return Some(Job::new(at as u64, move |stop| runner.run(plan, scratch, stop)));
             }
             self.outcome.lacked_time = true;
         }
         None
     }
 
-    fn wants(&self, at: usize) -> bool {
-        self.goes_on() && !self.left().is_zero() && (!self.has_found() || self.is_preferred(at))
+    fn wants(&self, id: u64) -> bool {
+        self.goes_on() && !self.left().is_zero() && (!self.has_found() || self.is_preferred(id as usize))
     }
 
-    fn take(&mut self, at: usize, Finished { execution, took, is_stopped, is_late }: Finished) {
+    fn finished(&mut self, id: u64, Finished { execution, took, is_stopped, is_late }: Finished) {
+        let at = id as usize;
         match execution {
             _ if is_stopped => {
                 execution.iter().for_each(|execution| discard(execution.folder.path()));
@@ -156,7 +168,9 @@ impl Batch for Round<'_> {
                     self.report(at, "stopped");
                 }
             }
+            Ok(mut execution) if execution.exit() == Exit::Failed => self.outcome.error = execution.failures.pop(),
             Ok(execution) => {
+                self.search.pace.heed(is_late);
                 let result = self.judge(at, execution, took, is_late);
                 self.report(at, &result);
             }

@@ -1,0 +1,117 @@
+//! How a plan is run. A run is repeated with the settings that it had, so none of them has a default.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use serde_json::Value;
+use temblor_checkers::options::Options;
+use temblor_workloads::plan::Plan;
+
+use crate::config::node_command::NodeCommand;
+use crate::config::options::Executor;
+use crate::executor::processes::Interrupts;
+use crate::host::exit::Exit;
+use crate::host::info;
+use crate::runner::execution::{Execution, RunSpec, block_on, execute, open, open_as};
+use crate::runner::pace::was_late;
+use crate::runner::trial::Trials;
+use crate::store::folder::RunFolder;
+use crate::systems::launch::Launch;
+use crate::systems::{Subject, System};
+
+/// Everything beside the plan on which a run's verdict depends.
+#[derive(Clone, Debug)]
+pub(crate) struct RunSettings {
+    pub system: System,
+    /// The command that starts a node, and whether it gets a machine.
+    pub launch: Launch,
+    /// The user's own program, as the user named it.
+    pub foreign: Option<NodeCommand>,
+    pub executor: Executor,
+    pub init_timeout_us: u64,
+    pub options: Options,
+}
+
+/// Runs plans with the same settings.
+#[derive(Debug)]
+pub(crate) struct Runner {
+    pub settings: RunSettings,
+    /// The hash of the program, which takes too long to compute for each run.
+    program: Value,
+}
+
+/// The end of a run that may have been stopped.
+pub(crate) struct Finished {
+    pub execution: Result<Execution>,
+    /// How long it took, with the judgement.
+    pub took: Duration,
+    pub is_stopped: bool,
+    /// Whether the host was too busy for a verdict.
+    pub is_late: bool,
+}
+
+impl RunSettings {
+    /// These settings for another executor. Virtual time has no machines.
+    pub fn on(&self, executor: Executor) -> Self {
+        let mut settings = Self { executor, ..self.clone() };
+        settings.launch.in_machines &= executor == Executor::Processes;
+        settings
+    }
+
+    /// For runs that keep their files.
+    pub fn runner(self) -> Result<Runner> {
+        Ok(Runner { program: info::program(&self.launch.program)?, settings: self })
+    }
+
+    /// For runs in virtual time that keep none. The nodes' files go to `scratch`.
+    pub fn trials<'a>(&'a self, scratch: &'a Path) -> Result<Trials<'a>> {
+        let Self { system, launch, foreign: _, executor, init_timeout_us, options } = self;
+        let trials = Trials::new(Subject { system, launch }, *executor, scratch)?;
+        Ok(trials.with_init_timeout(*init_timeout_us).judged_by(options.clone()))
+    }
+}
+
+impl Runner {
+    /// The order for a run whose folder is created in `results`.
+    pub fn spec<'a>(&'a self, plan: &'a Plan, results: &'a Path) -> RunSpec<'a> {
+        let RunSettings { system, launch, foreign, executor, init_timeout_us, options } = &self.settings;
+        RunSpec {
+            system,
+            launch,
+            program: &self.program,
+            foreign: foreign.as_ref(),
+            plan,
+            executor: *executor,
+            init_timeout_us: system.ready_us().max(*init_timeout_us),
+            results,
+            options,
+        }
+    }
+
+    /// Runs a plan in a new folder in `results`.
+    pub fn run(&self, plan: &Plan, results: &Path, interrupts: &Interrupts) -> Finished {
+        self.run_in(plan, open(&self.spec(plan, results)), interrupts)
+    }
+
+    /// Runs a plan in the folder at this path.
+    pub fn run_at(&self, plan: &Plan, path: &Path, interrupts: &Interrupts) -> Finished {
+        self.run_in(plan, open_as(&self.spec(plan, path), || RunFolder::at(path.to_owned())), interrupts)
+    }
+
+    /// Runs a plan in the folder that was opened for it.
+    pub fn run_in(&self, plan: &Plan, folder: Result<RunFolder>, interrupts: &Interrupts) -> Finished {
+        let begun = Instant::now();
+        let execution = folder.and_then(|folder| {
+            let path = folder.path().to_owned();
+            block_on(execute(&self.spec(plan, &path), folder, interrupts))
+        });
+        // A run that was only being judged when it was stopped is whole.
+        let is_whole = execution.as_ref().is_ok_and(|run| !run.ended.aborted);
+        let is_late = execution.as_ref().is_ok_and(|Execution { ended, verdict, .. }| {
+            let is_judged = matches!(Exit::from(verdict), Exit::Clean | Exit::Violation);
+            !is_judged && (ended.aborted || was_late(ended, self.settings.system.bound_ms(plan)))
+        });
+        Finished { execution, took: begun.elapsed(), is_stopped: interrupts.count() > 0 && !is_whole, is_late }
+    }
+}
