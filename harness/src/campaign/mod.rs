@@ -24,8 +24,9 @@ mod tests;
 
 pub use crate::runner::pace;
 pub use failures::{causes, earlier, regressions, relapse, retrial, triage};
-pub(crate) use failures::{follow_up, remembered};
+pub(crate) use failures::{follow_up, inquiry, progress, remembered, retries, saved_settings, situations};
 pub use pool::{canary, crew, quota};
+pub(crate) use records::notes;
 pub use records::{folder, identity, journal, outline, reached, record, shape, status};
 pub use reports::{junit, matrix, page, report, services, summary};
 pub use settings::{cells, definition, file, presets, schedule, shard};

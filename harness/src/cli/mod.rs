@@ -142,6 +142,8 @@ pub enum Verb {
 struct Flags {
     search: SearchArgs,
     system: of_nodes::SystemFlags,
+    /// `regressions verify --close --force`
+    closes_unverified: bool,
     /// `prune --images`
     prunes_images: bool,
     /// `export --format markdown`
@@ -185,6 +187,7 @@ fn extended() -> clap::Command {
             let names = added_values::released::<SchemaWhat>().chain(Output::names());
             added_values::accept(verb, "what", names, SchemaWhat::History)
         }
+        "regressions" => verb.mut_subcommand("verify", of_campaigns::with_force),
         "prune" => of_campaigns::with_images(verb),
         _ => verb,
     })
@@ -283,7 +286,17 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
         let exports_markdown = matches.subcommand_matches("export").is_some_and(of_reports::is_markdown);
         let creates_election = matches.subcommand_matches("new").is_some_and(of_nodes::is_election);
         let schema = matches.subcommand_matches("schema").and_then(|of| Output::find(added_values::typed(of, "what")?));
-        let flags = Flags { system, prunes_images, exports_markdown, creates_election, schema, ..Flags::default() };
+        let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
+        let closes_unverified = verify.is_some_and(|flags| of_nodes::is_set(flags, "force"));
+        let flags = Flags {
+            system,
+            closes_unverified,
+            prunes_images,
+            exports_markdown,
+            creates_election,
+            schema,
+            ..Flags::default()
+        };
         return Ok(Asked::Verb(Box::new(cli), flags));
     };
     let known = command.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);

@@ -151,3 +151,10 @@ pub(super) fn with_images(prune: clap::Command) -> clap::Command {
         .arg(images.conflicts_with_all(["results", "keep", "violations"]))
         .mut_args(|arg| if arg.get_id() == "keep" { arg.required_unless_present("images") } else { arg })
 }
+
+/// `regressions verify` with the flag that [`RegressionsVerb`] lacks.
+pub(super) fn with_force(verify: clap::Command) -> clap::Command {
+    let help = "With --close, delete the named regressions without running them, for example because they are obsolete";
+    let force = clap::Arg::new("force").long("force").action(clap::ArgAction::SetTrue).help(help);
+    verify.arg(force.requires("close").requires("names").conflicts_with("new_plans"))
+}

@@ -88,6 +88,10 @@ impl Conductor<'_> {
         if !self.leaders.is_empty() {
             facts["reached"]["elections"] = json!(elections);
         }
+        let off_target = Vec::from_iter(self.triggers.untriggered.iter().chain(&self.sightings.incomplete));
+        if !off_target.is_empty() {
+            facts["off_target_faults"] = json!(off_target);
+        }
         facts["unsent_requests"] = json!(self.waiting.shed);
         facts["skipped_faults"] = json!(self.skipped.values().sum::<u64>());
     }

@@ -14,6 +14,8 @@ pub(super) struct Triggers<'a> {
     open: BTreeMap<ScheduleEntry, Wait<'a>>,
     /// When all that ended waits have begun is over, in ns.
     busy_until_ns: u64,
+    /// The ids of the faults whose event never came.
+    pub untriggered: Vec<u32>,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,13 @@ impl<'a> Conductor<'a> {
     /// Ends the waits that have reached their bounds.
     pub(super) fn end_overdue_waits(&mut self) {
         let now_ns = self.now_ns;
+        for (entry, wait) in &self.triggers.open {
+            if let ScheduleEntry::Fault(at) = entry
+                && wait.until_ns <= now_ns
+            {
+                self.triggers.untriggered.push(self.task.plan.faults[*at].id);
+            }
+        }
         self.end_waits(|wait| wait.until_ns <= now_ns);
     }
 
@@ -101,7 +110,7 @@ impl<'a> Conductor<'a> {
     }
 
     fn end_waits(&mut self, is_over: impl Fn(&Wait<'a>) -> bool) {
-        let Self { triggers: Triggers { open, busy_until_ns }, schedule, task, now_ns, .. } = self;
+        let Self { triggers: Triggers { open, busy_until_ns, .. }, schedule, task, now_ns, .. } = self;
         open.retain(|entry, wait| {
             if !is_over(wait) {
                 return true;

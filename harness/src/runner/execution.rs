@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
-use temblor_workloads::plan::Plan;
+use temblor_workloads::plan::{Plan, TIME_MAX_US};
 use tokio::task::LocalSet;
 
 use super::bin_watch::BinWatch;
@@ -123,6 +123,13 @@ pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interr
         launch.in_machines = true;
         plan.to_mut().surroundings.disk = system.disk(&plan, executor);
     }
+    launch.in_machines |= plan.surroundings.machines && executor == Executor::Processes;
+    let init_timeout_us = match plan.surroundings.init_timeout_us {
+        Some(us) if order.init_timeout_us == INIT_TIMEOUT_US.max(system.ready_us()) => {
+            us.min(TIME_MAX_US).max(system.ready_us())
+        }
+        _ => order.init_timeout_us,
+    };
     let lease_ms = system.real().and_then(|real| real.description.features().lease_ms);
     if lease_ms.is_some() && plan.surroundings.lease_ms.is_none() {
         plan.to_mut().surroundings.lease_ms = lease_ms;
@@ -134,8 +141,8 @@ pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interr
     } else {
         order.foreign.and_then(NodeCommand::old_version)
     };
-    execute_as_is(&RunSpec { launch: &launch, plan: &plan, foreign: foreign.as_ref(), ..*order }, folder, interrupts)
-        .await
+    let order = RunSpec { launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*order };
+    execute_as_is(&order, folder, interrupts).await
 }
 
 /// Executes an order that records crash points, or goes on from one. Its folder gets only the history and the logs.

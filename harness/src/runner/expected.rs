@@ -6,7 +6,7 @@ use std::path::Path;
 
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
 
-use super::engine::cause::{sentences, shapes};
+use super::engine::cause::{Cause, sentences, shapes, without_suite};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{open_regular, read_within};
 use crate::host::pattern::contains;
@@ -16,7 +16,7 @@ use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// A node that has crashed or never came back breaks these too.
-pub(super) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
+pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
 /// The longest piece of a log's line that is searched at once, in bytes.
 const LINE_MAX: u64 = 1 << 16;
 
@@ -76,6 +76,14 @@ pub(crate) fn sort<'v>(expected: &[&ExpectedFailure], verdict: &'v Verdict, run:
         |(property, witness): &Violation<'_>| OF_SERVICE.contains(&&*property.property) && end_ns(witness) >= down_ns;
     sorted.others.retain(|violation| !follows(violation));
     sorted
+}
+
+/// Whether an entry matches a saved failure, apart from its `log`, which only a run can show.
+pub(crate) fn describes(entry: &ExpectedFailure, saved: &Cause) -> bool {
+    let plain_shape = without_suite(&saved.property, &saved.shape);
+    entry.property.as_ref().is_none_or(|name| *name == saved.property)
+        && entry.shape.as_ref().is_none_or(|shape| *shape == saved.shape || Some(shape) == plain_shape.as_ref())
+        && entry.witness.as_ref().is_none_or(|text| contains(&saved.sentence, text))
 }
 
 fn end_ns(witness: &Witness) -> u64 {

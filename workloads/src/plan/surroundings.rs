@@ -40,6 +40,12 @@ pub struct Surroundings {
     /// Whether all TCP connections between machines pass through the proxy for `call`, even without such a fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy_calls: bool,
+    /// Whether each node gets a machine of its own in real time, as with `--machines`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub machines: bool,
+    /// How long a node may take to answer `init`, us, unless `--init-timeout` sets another time than the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub init_timeout_us: Option<u64>,
 }
 
 /// What tells an adapter to close its store.

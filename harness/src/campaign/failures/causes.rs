@@ -11,7 +11,7 @@ use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
 use crate::host::sort::SortCold;
-use crate::runner::engine::cause::Cause;
+use crate::runner::engine::cause::{Cause, Likeness};
 use crate::store::crashes::FIRST_START;
 
 /// So many runs of a failure are named.
@@ -247,7 +247,7 @@ impl Group<'_> {
                 .and_then(|triage| triage.folder.clone())
                 .or_else(|| run.folder.clone())
                 .filter(|_| !is_dropped),
-            regression: own.filter(|_| back.is_some()).or(known.map(|line| &line.name)).or(own).cloned(),
+            regression: known.map(|line| &line.name).or(own).cloned(),
         }
     }
 
@@ -257,7 +257,7 @@ impl Group<'_> {
         let of_regressions = self.regressions.iter().map(|line| line.identity.clone());
         let seen: Vec<Identity> = self.cases.iter().map(Case::identity).chain(of_regressions).collect();
         let is_open = |line: &&RegressionLine| {
-            let is_open = matches!(line.today, Today::NotSeen | Today::NotRun | Today::Untried);
+            let is_open = matches!(line.today, Today::NotSeen | Today::NotRun | Today::Untried | Today::Unclear);
             let resembles = || seen.iter().any(|identity| line.identity.resembles(identity));
             match (line.identity.error(), self.cases.iter().any(Case::has_cause)) {
                 (Some(_), _) => line.today != Today::Fixed && line.identity.is_cause_of(&self.identity),
@@ -270,10 +270,18 @@ impl Group<'_> {
 }
 
 impl RegressionLine {
-    /// The failure that its plan shows today. If that is another crash, it is the only one in `shows`.
+    /// The different failure that its plan shows today, which is then the only one in `shows`.
+    pub(super) fn other_symptom(&self) -> Option<&Symptom> {
+        let Identity { symptom, shows, .. } = &self.identity;
+        if self.today != Today::FailsOtherwise || shows.len() != 1 {
+            return None;
+        }
+        shows.first().filter(|other| symptom.cause().compare(&other.cause()) == Likeness::Different)
+    }
+
+    /// The failure that its plan shows today.
     fn shown(&self) -> Identity {
-        let is_other = self.today == Today::FailsOtherwise && self.identity.error().is_some();
-        let symptom = self.identity.shows.first().filter(|_| is_other).unwrap_or(&self.identity.symptom).clone();
+        let symptom = self.other_symptom().unwrap_or(&self.identity.symptom).clone();
         Identity { symptom, ..self.identity.clone() }
     }
 }

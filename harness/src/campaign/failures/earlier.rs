@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::failure_summary::FailureSummary;
-use super::remembered::NO_TIME;
 use crate::campaign::records::identity::Identity;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::host::text::counted;
 
 /// How many campaigns in a row had no time for a failure; `campaigns` are the results of earlier ones, latest first.
 pub fn waited(name: &str, campaigns: &[(String, Value)]) -> usize {
-    let is_it = |line: &Value| line["name"] == name && (line["today"] == "untried" || line["why"] == NO_TIME);
+    let is_it = |line: &Value| line["name"] == name && line["today"] == "untried";
     let had_no_time =
         |(_, read): &&(String, Value)| read["regressions"].as_array().is_some_and(|all| all.iter().any(is_it));
     campaigns.iter().take_while(had_no_time).count()
@@ -76,6 +75,9 @@ pub fn words(regression: &RegressionLine) -> (&'static str, &str) {
         Today::Fails => ("still there", why),
         Today::FailsOtherwise if regression.identity.error().is_some() => {
             ("unclear", "its plan now fails with another error, which may hide it")
+        }
+        Today::FailsOtherwise if regression.other_symptom().is_some() => {
+            ("unclear", "its plan now fails in another way, which may hide it")
         }
         Today::FailsOtherwise => ("unclear", "its plan now fails without faults too, so another failure may hide it"),
         Today::Fixed => ("fixed", why),

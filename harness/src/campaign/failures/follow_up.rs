@@ -26,6 +26,7 @@ use crate::report::html::run::{self as page, REPORT};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::costly::{Budget, RealSearch};
 use crate::runner::engine::pool;
+use crate::runner::engine::settings::RunSettings;
 use crate::runner::engine::shrink::{Smallest, on_processes};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
@@ -111,11 +112,15 @@ impl Open<'_> {
         let mut tried = self.regression.clone();
         // The first run with this failure may not be the best example.
         if let Some(past) = self.past().ok().filter(|_| tried.identity().symptom.cause().is(&self.cause)) {
-            (tried.plan, tried.judged_by) = (past.plan, options(cell));
-            tried.plan.algorithm.clone_from(&self.regression.plan.algorithm);
+            tried.plan = tried.adopted(past.plan);
+            tried.judged_by = options(cell);
         }
         // If real processes can't say anything about it, it is still a failure.
-        if tried.examine(&cell.launch, self.ground.scratch()?.path(), &time).is_err() || tried.found.is_none() {
+        let scratch = self.ground.scratch()?;
+        let runner = tried.settings_in(cell, &self.ground.definition.base).and_then(RunSettings::runner);
+        if runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)).is_err()
+            || tried.found.is_none()
+        {
             return Ok(false);
         }
         if tried.percent() == 0 && is_shrunk_later(self.ground, cell) {
@@ -152,8 +157,8 @@ impl Open<'_> {
         );
         // A plan that seldom fails would make the failure look fixed.
         if 2 * tries.failed > tries.of {
-            let algorithm = std::mem::replace(&mut self.regression.plan, plan).algorithm;
-            (self.regression.plan.algorithm, self.regression.found) = (algorithm, Some(tries));
+            self.regression.plan = self.regression.adopted(plan);
+            self.regression.found = Some(tries);
         }
         Ok(if is_done { said } else { format!("{said}; {UNFINISHED}") })
     }

@@ -2,11 +2,16 @@
 
 pub mod causes;
 pub mod earlier;
+mod evidence;
 pub(crate) mod failure_summary;
 pub(crate) mod follow_up;
+pub(crate) mod inquiry;
+pub(crate) mod progress;
 pub mod regressions;
 pub mod relapse;
 pub(crate) mod remembered;
 pub mod retrial;
+pub(crate) mod retries;
+pub(crate) mod saved_settings;
 pub(crate) mod situations;
 pub mod triage;

@@ -24,6 +24,7 @@ use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 use crate::host::info;
 use crate::host::paths::system_seen_from;
+use crate::runner::engine::cause::Cause;
 use crate::runner::trial::Failure;
 use crate::systems::System;
 use crate::systems::launch::Launch;
@@ -91,16 +92,16 @@ impl Regression {
         sentence: &str,
         plan: Plan,
     ) -> Self {
-        Self {
+        let mut regression = Self {
             format: FORMAT,
             property: failure.property.clone(),
             violation: failure.shape.clone(),
             shape: shape.to_owned(),
             sentence: sentence.to_owned(),
-            executor: executor.name().to_owned(),
-            judged_by: crate::campaign::settings::search_settings::options(cell),
-            bug: cell.system.bug().map(str::to_owned),
-            node: cell.foreign.as_ref().map(|node| node.seen_from(base)),
+            executor: String::new(),
+            judged_by: Options::default(),
+            bug: None,
+            node: None,
             program: hash_of(&cell.launch).filter(|_| cell.foreign.is_some() || cell.system.real().is_some()),
             found: None,
             symptoms: BTreeSet::new(),
@@ -108,7 +109,14 @@ impl Regression {
             under: BTreeSet::new(),
             before: 0,
             plan,
-        }
+        };
+        regression.set_settings(&cell.settings().on(executor), base);
+        regression
+    }
+
+    /// The failure that it stands for.
+    pub(crate) fn cause(&self) -> Cause {
+        Cause { sentence: self.sentence.clone(), ..self.identity().symptom.cause() }
     }
 
     /// Its name, which is the same for the same failure of the same system.

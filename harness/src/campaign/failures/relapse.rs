@@ -3,25 +3,26 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use temblor_checkers::options::FifoGaps;
 use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::Ask;
-use temblor_workloads::plan::Fault;
+use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
+use super::evidence::{Evidence, NeededFaults, Probe};
 use super::regressions::Regression;
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
 use crate::host::paths::seen_from;
-use crate::host::terminal::progress;
 use crate::host::text::{quoted, seconds};
+use crate::runner::engine::settings::RunSettings;
+use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::generator::drawn;
-use crate::runner::hunt::violates;
 use crate::store::ranking::violations;
+use crate::systems::System;
 use crate::systems::launch::Launch;
-use crate::systems::{Subject, System};
 
 /// The number of new plans on real processes, and in virtual time.
 const PLANS_REAL: u64 = 6;
@@ -29,6 +30,9 @@ const PLANS_VIRTUAL: u64 = 40;
 /// The least requests per second and the least nodes. A shrunk plan has too few of both.
 const RATE_MIN: u32 = 50;
 const NODES_MIN: u16 = 3;
+/// The shortest new plan with faults on real processes, in us, and in times the patience of a real system.
+const LENGTH_MIN_US: u64 = 1_000_000;
+const PATIENCES: u64 = 7;
 
 /// A new plan that breaks the promise of an old failure.
 #[derive(Debug)]
@@ -64,32 +68,37 @@ impl Regression {
     /// # Errors
     /// They can't be run, or the user interrupts.
     pub fn relapse(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
-        let system = self.system()?.played_by(self.node.as_ref());
-        let trials = self.trials(Subject { system: &system, launch }, scratch)?;
+        let runner = self.settings(launch.clone(), None)?.runner()?;
+        let settings = &runner.settings;
         let mut others = BTreeSet::new();
-        for (seed, faults) in (1..=plans).zip(self.faults().iter().cycle()) {
-            let wishes = self.wishes(faults, &system);
-            if self.is_real() {
-                progress(&format!("  new plan {seed} of {plans}, under {faults}"));
-            }
+        for seed in 1..=plans {
             anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
-            let all = WishArgs { nemesis: system.with_upgrade(&wishes.nemesis, self.node.as_ref())?, ..wishes.clone() };
-            let verdict = trials.run(&drawn(&system, &all, trials.executor(), seed)?)?.verdict;
-            if violates(&verdict, &self.property) {
-                let judged = verdict.properties.iter().filter(|judged| judged.property == self.property);
-                let sentence = judged.flat_map(|judged| judged.witnesses.first()).map(|first| first.sentence.as_str());
-                return Ok(NewPlans::Relapse(Relapse {
-                    sentence: sentence.collect(),
-                    command: self.command(Subject { system: &system, launch }, &wishes, seed),
-                }));
-            }
-            others.extend(violations(&verdict).into_iter().map(|(broken, _)| broken.property.clone()));
+            let plan = self.new_plan(settings, seed)?;
+            let folder = tempfile::tempdir_in(scratch).context("failed to create a directory for the run")?;
+            let run = runner.run(&plan, folder.path(), interrupts).execution?;
+            let probe = Probe { saved: &self.cause(), settings, plan: &plan, needed: &NeededFaults::Any };
+            let sentence = match probe.evidence(&run) {
+                Evidence::Returned(now) => now.cause.sentence,
+                Evidence::Hidden(other) if other.property == self.property => other.sentence,
+                _ => {
+                    others.extend(violations(&run.verdict).into_iter().map(|(broken, _)| broken.property.clone()));
+                    continue;
+                }
+            };
+            return Ok(NewPlans::Relapse(Relapse { sentence, command: self.command(settings, seed) }));
         }
         Ok(NewPlans::Kept(others))
     }
 
+    /// The new plan with this seed, from 1.
+    pub(super) fn new_plan(&self, settings: &RunSettings, seed: u64) -> Result<Plan> {
+        let mut wishes = self.wishes(&settings.system, seed);
+        wishes.nemesis = settings.system.with_upgrade(&wishes.nemesis, self.node.as_ref())?;
+        drawn(&settings.system, &wishes, settings.executor, seed)
+    }
+
     /// The faults of new plans, by turns: those under which it was seen, or else the classes in its plan, with their aims.
-    fn faults(&self) -> Vec<String> {
+    pub(super) fn faults(&self) -> Vec<String> {
         let name = |fault: &Fault| match &fault.on {
             _ if fault.fault.changes_version() => name_of(&fault.fault).to_owned(),
             // An action runs where its description says.
@@ -102,9 +111,17 @@ impl Regression {
     }
 
     /// The options of `run` that draw plans like its own.
-    fn wishes(&self, faults: &str, system: &System) -> WishArgs {
+    fn wishes(&self, system: &System, seed: u64) -> WishArgs {
         let plan = &self.plan;
-        let length_us = if self.is_real() { plan.length_us.max(1) } else { system.length_us() };
+        let faults = self.faults();
+        let faults = &faults[(seed - 1) as usize % faults.len()];
+        // A shrunk or aimed plan is too short for random faults to have an effect.
+        let shortest_us = match system.real() {
+            _ if faults == "none" => LENGTH_MIN_US / 4,
+            Some(real) => real.description.model.patience.saturating_mul(PATIENCES).max(LENGTH_MIN_US),
+            None => LENGTH_MIN_US,
+        };
+        let length_us = if self.is_real() { plan.length_us.max(shortest_us) } else { system.length_us() };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
         let usual = temblor_workloads::draw::Wishes::default();
         let wishes = WishArgs {
@@ -119,6 +136,7 @@ impl Regression {
             chain_depth: usual.chain_depth,
             burst_size: usual.burst_size,
             topology: plan.topology,
+            disk: plan.surroundings.disk.filter(|disk| system.described_disk(*disk) != *disk).map(|disk| disk.profile),
             settle: plan.settle_us.filter(|_| plan.maelstrom || plan.settle_us != system.settle_us()),
             ..WishArgs::default()
         };
@@ -144,7 +162,13 @@ impl Regression {
         }
     }
 
-    fn command(&self, Subject { system, launch }: Subject<'_>, wishes: &WishArgs, seed: u64) -> String {
+    /// The command that runs the new plan with this seed.
+    pub(super) fn command(
+        &self,
+        RunSettings { system, launch, init_timeout_us, .. }: &RunSettings,
+        seed: u64,
+    ) -> String {
+        let wishes = self.wishes(system, seed);
         let plan = &self.plan;
         let program = |version: &Launch, named: PathBuf| match version.real {
             Some(_) => named.display().to_string(),
@@ -177,12 +201,15 @@ impl Regression {
             ("--topology", (plan.maelstrom || !plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
             ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
             ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),
+            ("--disk", wishes.disk.map(|profile| profile.name().to_owned())),
+            ("--init-timeout", (*init_timeout_us != INIT_TIMEOUT_US).then(|| seconds(*init_timeout_us))),
             ("--seed", Some(seed.to_string())),
         ];
         let verb: &[&str] = if plan.maelstrom { &["temblor", "test"] } else { &["temblor", "run", &plan.algorithm] };
         let mut words = Vec::from_iter(verb.iter().map(|word| (*word).to_owned()));
         words.extend(options.into_iter().filter_map(|(flag, value)| Some([flag.to_owned(), value?])).flatten());
-        let flags = [("--http", plan.http), ("--beyond-model", plan.beyond_model)];
+        let machines = launch.in_machines && system.real().is_none() && !plan.maelstrom;
+        let flags = [("--http", plan.http), ("--machines", machines), ("--beyond-model", plan.beyond_model)];
         words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
         if let Some(node) = &self.node {
             words.extend(node.env.iter().flat_map(|(name, value)| ["--env".to_owned(), format!("{name}={value}")]));

@@ -1,9 +1,11 @@
 //! The failures that `run --for` remembers: a folder of regressions beside the file with its behaviours.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Result;
+use temblor_checkers::options::Options;
+use temblor_workloads::faults::FAULTS;
+use temblor_workloads::plan::Aim;
 
 use super::failure_summary::FailureSummary;
 use super::regressions::{self, Regression};
@@ -12,10 +14,7 @@ use crate::campaign::records::ground::Ground;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
-
-/// Why a search did not run the plan of a known failure.
-pub(crate) const NO_TIME: &str = "this search is too short for it; `temblor regressions verify` runs it";
-const OTHER_OPTIONS: &str = "this search's options exclude it; `temblor regressions verify` runs it";
+use crate::runner::expected::describes;
 
 /// That folder for the search with this folder and name.
 pub(crate) fn folder(search: &Path, name: &str) -> PathBuf {
@@ -29,28 +28,59 @@ pub(crate) fn is_used(Ground { definition, folder: own, .. }: &Ground<'_>) -> bo
         && definition.regressions.file_name() == folder(own.path(), &definition.name).file_name()
 }
 
-/// Why the plan of a failure is not run in the time that is left for that. A search must not fail by what it was not asked to try.
-pub(crate) fn excuse(regression: &Regression, cell: &Cell, left: Option<Duration>) -> Option<&'static str> {
-    let is_asked = regression.under.contains(&cell.under())
-        && regression.judged_by == options(cell)
-        && cell.workloads.contains(&&*regression.plan.workload)
-        && cell
-            .system
-            .expected_failures()
-            .iter()
-            .all(|of| of.property.as_ref().is_some_and(|name| *name != regression.property))
-        && !cell.system.fails_fast();
-    let least = Duration::from_micros(if regression.is_real() { regression.plan.length_us } else { 0 });
-    if is_asked { left.filter(|left| *left <= least).map(|_| NO_TIME) } else { Some(OTHER_OPTIONS) }
+/// Whether a combination has to try a saved failure of its system. A search must not fail by what it was not asked to try.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    Within,
+    /// It was found under other faults. A run under these may still have the same failure.
+    OtherFaults,
+    /// It was found with another workload or `--require`.
+    OtherOptions,
+    Expected,
 }
 
-/// Forgets what is fixed, and gives the folder of a search a copy of its own failures.
-pub(crate) fn close(ground: &Ground<'_>, earlier: &[RegressionLine], failures: &[FailureSummary]) -> Result<()> {
-    let folder = &ground.definition.regressions;
-    let mut fixed = earlier.iter().filter(|line| line.today == Today::Fixed);
-    fixed.try_for_each(|line| regressions::forget(folder, &line.name))?;
-    let has_occurred = |name: &str| failures.iter().any(|failure| failure.regression.as_deref() == Some(name));
-    copy(folder, &ground.folder.below("regressions"), has_occurred)
+/// Where a saved failure stands for a combination; `None` if it is of another system or program.
+pub(crate) fn scope(ground: &Ground<'_>, regression: &Regression, cell: &Cell) -> Option<Scope> {
+    if !regression.is_of(cell, &ground.definition.base) {
+        return None;
+    }
+    let cause = regression.cause();
+    if cell.system.expected_failures().iter().any(|entry| entry.log.is_none() && describes(entry, &cause)) {
+        return Some(Scope::Expected);
+    }
+    if !is_used(ground) {
+        return Some(Scope::Within);
+    }
+    let sorted = |mut options: Options| {
+        options.require.iter_mut().for_each(|names| names.sort_unstable());
+        options
+    };
+    if sorted(regression.judged_by.clone()) != sorted(options(cell))
+        || !cell.workloads.contains(&&*regression.plan.workload)
+    {
+        return Some(Scope::OtherOptions);
+    }
+    let is_asked = regression.faults().iter().any(|under| under.split(',').all(|name| asks_for(cell, name)));
+    let is_allowed =
+        cell.wishes.beyond_model || !regression.plan.beyond_model || regression.under.contains(&cell.under());
+    Some(if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults })
+}
+
+/// Whether the faults of a combination include this entry of `--nemesis`.
+fn asks_for(cell: &Cell, entry: &str) -> bool {
+    let has = |name: &str| cell.faults.iter().any(|own| own == name);
+    let (name, _) = Aim::split(entry);
+    let is_in_all = FAULTS.iter().any(|fault| !fault.is_opt_in() && (fault.name == name || fault.class == name));
+    name == "none" || has(entry) || has(name) || is_in_all && has("all")
+}
+
+/// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
+pub(crate) fn export(ground: &Ground<'_>, earlier: &[RegressionLine], failures: &[FailureSummary]) -> Result<()> {
+    let is_wanted = |name: &str| {
+        failures.iter().any(|failure| failure.regression.as_deref() == Some(name))
+            || earlier.iter().any(|line| line.name == name && line.today != Today::NotRun)
+    };
+    copy(&ground.definition.regressions, &ground.folder.below("regressions"), is_wanted)
 }
 
 /// Adds the wanted regressions of one folder to another, with the plans of their situations.

@@ -1,36 +1,23 @@
-//! The failure of an earlier campaign is tried again: is it still there?
-//!
-//! A plan that fails again does not prove that the old bug is back. If it once needed its faults and now fails without them, another bug
-//! breaks the same promise.
+//! How often a failure's plan fails, and so how often it has to pass to count as fixed.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use clap::ValueEnum;
-use temblor_checkers::verdict::{Judgement, PropertyVerdict, Verdict};
 use temblor_workloads::plan::Plan;
 
+use super::evidence::{Evidence, NeededFaults, Probe};
+use super::inquiry::{Effort, Inquiry};
+use super::progress::Progress;
 use super::regressions::Regression;
-use super::situations;
+use super::retries::{Deadlines, Retries};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
-use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
-use crate::host::exit::usage;
-use crate::host::terminal::progress;
-use crate::host::text::{counted, harmless};
-use crate::runner::engine::cause::Cause;
-use crate::runner::engine::pool::{self, Job, Source};
-use crate::runner::engine::settings::{Finished, RunSettings, Runner};
-use crate::runner::execution::INIT_TIMEOUT_US;
-use crate::runner::hunt::violates;
+use crate::runner::engine::pool::{self};
+use crate::runner::engine::settings::{Finished, Runner};
 
-use crate::runner::trial::Trials;
-use crate::store::ranking::{Violation, violations};
-use crate::systems::Subject;
 use crate::systems::launch::Launch;
 
 /// The number of attempts for a violation that only occurs on real processes.
@@ -46,7 +33,7 @@ pub struct TimeLeft {
     /// When it is over; `None` if there is no limit.
     until: Option<Instant>,
     /// How long a try takes, as far as that is known.
-    longest: Cell<Duration>,
+    longest: Duration,
     /// When runs that have begun are stopped.
     bound: Option<Instant>,
     /// How many more tries may run beside the first.
@@ -56,7 +43,7 @@ pub struct TimeLeft {
 impl TimeLeft {
     /// The time until then, where a run took so long before.
     pub fn new(until: Option<Instant>, took: Duration) -> Self {
-        Self { until, longest: Cell::new(took), ..Self::default() }
+        Self { until, longest: took, ..Self::default() }
     }
 
     /// The same with a time at which runs are stopped, and with so many at once.
@@ -71,12 +58,13 @@ impl TimeLeft {
 
     /// Whether there is enough for one more try.
     pub fn is_enough(&self) -> bool {
-        self.until.is_none_or(|until| Instant::now() + self.longest.get() < until)
+        self.until.is_none_or(|until| Instant::now() + self.longest < until)
     }
 }
 
 /// What some runs of a plan showed.
 #[derive(Clone, Debug, Default)]
+#[non_exhaustive]
 pub struct RetrialResult {
     /// How often it broke the property.
     pub tries: Tries,
@@ -84,110 +72,40 @@ pub struct RetrialResult {
     pub sentence: String,
     /// All that broke in each run that broke the property.
     pub symptoms: BTreeSet<Symptom>,
-    /// Why a run could not be judged.
-    unjudged: String,
-    /// The cause in the first run that failed.
-    cause: Option<Cause>,
-    /// A crash that came in place of the one that is meant.
-    other: Option<Cause>,
 }
 
 impl Regression {
     /// Runs it again until it fails, or so often, or until the time is over; `scratch` is for the nodes' files.
     pub fn retry(&self, launch: Result<Launch>, scratch: &Path, times: u32, time: &TimeLeft) -> RegressionLine {
-        let (mut identity, name) = (self.identity(), self.name());
-        let is_changed = launch.as_ref().is_ok_and(|launch| self.is_changed(launch));
-        let tried = launch.and_then(|launch| self.run(&launch, scratch, times, time));
-        let (today, evidence) =
-            tried.unwrap_or_else(|error| (Today::Unclear, RetrialResult::saying(format!("{error:#}"))));
-        if identity.is_small && today == Today::Fails {
-            identity.shows = evidence.symptoms;
-        }
-        if today == Today::FailsOtherwise {
-            identity.needs.clear();
-        }
-        match (today, evidence.cause, evidence.other) {
-            // An earlier release kept it without its error.
-            (Today::Fails, Some(cause), _) if cause.error.is_some() && identity.error().is_none() => {
-                identity.symptom = Symptom::of_cause(&cause)
+        let launch = launch.map_err(|error| format!("{error:#}"));
+        let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
+        let effort = Effort { passes: times, ..self.effort() };
+        let mut inquiries = [Inquiry::new(self.clone(), None, &settings, Progress::default(), effort)];
+        let made = self.interrupts().and_then(|interrupts| {
+            let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
+            Retries { deadlines, ..Retries::unlimited(&Runner::run, scratch, &interrupts) }.make(&mut inquiries)
+        });
+        match (inquiries[0].line(), made) {
+            (line, Err(error)) if line.today != Today::Fails => {
+                RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line }
             }
-            (Today::FailsOtherwise, _, Some(other)) => identity.shows = [Symptom::of_cause(&other)].into(),
-            _ => {}
+            (line, _) if line.today == Today::Untried => RegressionLine { today: Today::Unclear, ..line },
+            (line, _) => line,
         }
-        RegressionLine { name, identity, today, is_changed, why: evidence.sentence }
     }
 
-    /// The same for a regression in this folder. It is only fixed if the plans of its other causes and situations pass too.
-    pub(crate) fn retry_all(
-        &self,
-        folder: &Path,
-        launch: Result<Launch>,
-        scratch: &Path,
-        times: u32,
-        time: &TimeLeft,
-    ) -> RegressionLine {
-        let started = launch.as_ref().ok().cloned();
-        let mut line = self.retry(launch, scratch, times, time);
-        let Some(launch) = started.filter(|_| line.today == Today::Fixed) else { return line };
-        let plans = match situations::others(folder, self) {
-            Ok(plans) => plans,
-            Err(error) => return RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line },
-        };
-        let count = plans.len();
-        for (file, plan) in plans {
-            progress(&format!("{}: trying {}", line.name, harmless(&file)));
-            let other = Self { plan, ..self.clone() }.retry(Ok(launch.clone()), scratch, times, time);
-            let (today, why) = match other.today {
-                Today::Fixed => continue,
-                Today::Unclear if !time.is_enough() => (Today::NotSeen, "time ran out"),
-                today => (today, other.why.as_str()),
-            };
-            return RegressionLine { today, why: format!("its first plan passes, but in {file}: {why}"), ..other };
-        }
-        if count > 0 {
-            line.why += &format!("; {} passed too", counted(count, "other saved plan", "other saved plans"));
-        }
-        line
+    /// What it takes to call it fixed.
+    pub(crate) fn effort(&self) -> Effort {
+        let substitutes = self.new_plans() as u32 / 2;
+        Effort { passes: self.enough(), new_plans: 0, substitutes, checks_faults: true }
     }
 
-    fn run(&self, launch: &Launch, scratch: &Path, times: u32, time: &TimeLeft) -> Result<(Today, RetrialResult)> {
-        let system = self.system()?;
-        let place = (Subject { system: &system, launch }, scratch);
-        let again = self.observe(place, &self.plan, times, time, Until::Fails)?;
-        if again.tries.of == 0 {
-            let why = format!("it could not be checked: {}", again.unjudged);
-            return Ok((Today::Unclear, RetrialResult::saying(why)));
-        }
-        if let Some(other) = again.other.as_ref().filter(|_| again.tries.failed == 0) {
-            return Ok((Today::FailsOtherwise, RetrialResult { sentence: other.sentence.clone(), ..again }));
-        }
-        if again.tries.failed == 0 {
-            let (today, why) = self.holds(again.tries);
-            return Ok((today, RetrialResult::saying(why)));
-        }
-        // The same error is the same failure, whatever it needs today.
-        if self.needs_faults && self.identity().error().is_none() {
-            let calm = self.observe(place, &calm(&self.plan), self.attempts(), time, Until::Fails)?;
-            if calm.tries.failed > 0 {
-                return Ok((Today::FailsOtherwise, calm));
-            }
-        }
-        Ok((Today::Fails, again))
-    }
-
-    /// What to say if no try has failed.
-    fn holds(&self, now: Tries) -> (Today, String) {
-        if !self.is_real() {
-            return (Today::Fixed, format!("its plan now passes in {}", self.executor));
-        }
-        let runs = format!("0 of {} failed", counted(now.of, "run", "runs"));
-        let before = match self.found {
-            Some(then) => format!("{} of {} before", then.failed, then.of),
-            None => "its earlier rate is unknown".to_owned(),
-        };
-        match self.enough() {
-            enough if now.of >= enough => (Today::Fixed, format!("{runs}, {before}")),
-            enough => (Today::NotSeen, format!("{runs}, {before}; {enough} runs would show whether it is fixed")),
+    /// Runs in virtual time are over in a moment, so they leave the caller's signals alone.
+    fn interrupts(&self) -> Result<Interrupts> {
+        if self.is_real() {
+            Interrupts::listen().context("failed to listen for signals")
+        } else {
+            Ok(Interrupts::none())
         }
     }
 
@@ -210,17 +128,20 @@ impl Regression {
     /// # Errors
     /// It can't be run.
     pub fn examine(&mut self, launch: &Launch, scratch: &Path, time: &TimeLeft) -> Result<()> {
-        let system = self.system()?;
-        let place = (Subject { system: &system, launch }, scratch);
+        self.examine_with(&self.settings(launch.clone(), None)?.runner()?, scratch, time)
+    }
+
+    /// Like [`Regression::examine`], with a runner that also knows which failures a campaign expects.
+    pub(crate) fn examine_with(&mut self, runner: &Runner, scratch: &Path, time: &TimeLeft) -> Result<()> {
         if self.is_real() {
-            let evidence = self.observe(place, &self.plan, FIRST_ATTEMPTS, time, Until::Over)?;
+            let evidence = self.observe(runner, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
             (self.found, self.symptoms) = (Some(evidence.tries).filter(|tries| tries.of > 0), evidence.symptoms);
         }
         // A search shrinks the plan next, and needs no faults to know a crash again.
         let is_known = time.bound.is_some() && self.identity().error().is_some();
         if !self.plan.faults.is_empty() && !is_known {
             let calm = calm(&self.plan);
-            let evidence = self.observe(place, &calm, self.attempts(), time, Until::Over)?;
+            let evidence = self.observe(runner, scratch, &calm, self.attempts(), time)?;
             // A rare failure may miss the runs without faults by chance.
             let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
             let is_sure = is_sure && evidence.tries.of == self.attempts();
@@ -240,170 +161,58 @@ impl Regression {
         if self.is_real() { ATTEMPTS } else { 1 }
     }
 
-    pub(crate) fn trials<'a>(&self, subject: Subject<'a>, scratch: &'a Path) -> Result<Trials<'a>> {
-        let executor = Executor::from_str(&self.executor, false)
-            .map_err(|_| usage(format!("{} specifies an unknown executor, {}", self.name(), self.executor)))?;
-        let trials = match executor {
-            Executor::Processes => Trials::on_processes(subject, scratch),
-            executor => Trials::new(subject, executor, scratch)?,
-        };
-        Ok(trials.judged_by(self.judged_by.clone()))
-    }
-
-    /// Runs a plan several times.
+    /// Runs a plan so often, as far as there is time.
     fn observe(
         &self,
-        (subject, scratch): (Subject<'_>, &Path),
+        runner: &Runner,
+        scratch: &Path,
         plan: &Plan,
         times: u32,
         time: &TimeLeft,
-        until: Until,
     ) -> Result<RetrialResult> {
-        let (trials, cause) = (self.trials(subject, scratch)?, self.identity().symptom.cause());
-        let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-        let settings = RunSettings {
-            system: subject.system.clone(),
-            launch: subject.launch.clone(),
-            foreign: None,
-            executor: trials.executor(),
-            init_timeout_us: INIT_TIMEOUT_US,
-            options: self.judged_by.clone(),
-        };
-        let runner = &settings.runner()?;
-        let mut tries = Retrial {
-            runner,
-            scratch,
-            regression: self,
-            cause,
-            plan,
-            times,
-            begun: 0,
-            time,
-            until,
-            interrupts,
-            result: Ok(RetrialResult::default()),
-        };
-        pool::run(&mut tries)?;
-        anyhow::ensure!(tries.interrupts.count() == 0, "interrupted by {}", tries.interrupts.name());
-        tries.result
-    }
-}
-
-/// The tries of one plan.
-struct Retrial<'a> {
-    runner: &'a Runner,
-    scratch: &'a Path,
-    regression: &'a Regression,
-    cause: Cause,
-    plan: &'a Plan,
-    times: u32,
-    begun: u32,
-    time: &'a TimeLeft,
-    until: Until,
-    interrupts: Interrupts,
-    result: Result<RetrialResult>,
-}
-
-impl Retrial<'_> {
-    /// Takes the verdict of a try, with its folder if it has one.
-    fn judge(&mut self, verdict: &Verdict, run: Option<&Path>) {
-        let (Self { regression, cause, times, .. }, all) = (&*self, violations(verdict));
-        let Some(judged) = verdict.properties.iter().find(|judged| judged.property == cause.property) else {
-            self.result =
-                Err(usage(format!("{} specifies an unknown property, {}", regression.name(), cause.property)));
-            return;
-        };
-        let first = |is_it: &dyn Fn(Violation<'_>, &Path) -> bool| {
-            run.and_then(|run| Some(Cause::of(*all.iter().find(|violation| is_it(**violation, run))?, run)))
-        };
-        let back = first(&|violation, run| cause.find_in(&[violation], run).is_some());
-        let fails = back.is_some() || cause.crash().is_none() && violates(verdict, &cause.property);
-        let other = first(&|(of, _), _| !fails && of.property == cause.property);
-        let calm = if self.plan.faults == regression.plan.faults { "" } else { " without faults" };
-        let word = if fails {
-            "failed"
-        } else if other.is_some() {
-            "failed with another error"
-        } else {
-            "held"
-        };
-        let said = format!("of at most {times}{calm} {word}");
-        let Ok(result) = &mut self.result else { return };
-        if judged.judgement == Judgement::Unknown && !fails {
-            result.unjudged = judged.reason.clone().unwrap_or_default();
-            return;
-        }
-        result.tries.of += 1;
-        result.other = result.other.take().or(other);
-        if self.regression.is_real() {
-            progress(&format!("{}: try {} {said}", self.regression.name(), result.tries.of));
-        }
-        if fails {
-            result.add(verdict, judged, back);
-        }
-    }
-}
-
-impl<'a> Source<'a> for Retrial<'a> {
-    type Output = Finished;
-
-    fn next(&mut self, running: usize) -> Option<Job<'a, Finished>> {
-        let Self { runner, scratch, plan, .. } = *self;
-        (running <= self.time.beside && self.begun < self.times && self.wants(0) && self.time.is_enough()).then(|| {
-            self.begun += 1;
-            Job::new(self.begun.into(), move |stop| runner.run(plan, scratch, stop))
-        })
-    }
-
-    fn wants(&self, _: u64) -> bool {
-        let is_open = self.result.as_ref().is_ok_and(|result| self.until == Until::Over || result.tries.failed == 0);
-        is_open && !self.time.is_over() && self.interrupts.count() == 0
-    }
-
-    fn finished(&mut self, _: u64, Finished { execution, took, is_stopped, .. }: Finished) {
-        self.time.longest.set(self.time.longest.get().max(took));
-        match execution {
-            _ if is_stopped => {}
-            Ok(execution) => {
-                self.judge(&execution.verdict, Some(execution.folder.path()));
-                // Whatever stays goes with the scratch folder.
-                let _ = std::fs::remove_dir_all(execution.folder.path());
+        let interrupts = self.interrupts()?;
+        let saved = self.cause();
+        let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &NeededFaults::Any };
+        let latest_start = time.until.map(|until| until.checked_sub(time.longest).unwrap_or(until));
+        let goes_on = || !time.is_over() && interrupts.count() == 0;
+        let all = pool::map(vec![(); times as usize], 1 + time.beside, &goes_on, &|(), stop| {
+            if latest_start.is_some_and(|latest| Instant::now() >= latest) {
+                return None;
             }
-            Err(error) => self.result = Err(error),
+            let Finished { execution, is_stopped, .. } = runner.run(plan, scratch, stop);
+            let evidence = execution.map(|run| {
+                let evidence = probe.evidence(&run);
+                // Whatever stays goes with the scratch folder.
+                let _ = std::fs::remove_dir_all(run.folder.path());
+                evidence
+            });
+            (!is_stopped).then_some(evidence)
+        })?;
+        anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
+        let mut result = RetrialResult::default();
+        for evidence in all.into_iter().flatten() {
+            result.add(evidence?);
         }
+        Ok(result)
     }
-}
-
-/// When to stop running a plan.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Until {
-    /// As soon as it has failed.
-    Fails,
-    /// After all runs.
-    Over,
 }
 
 impl RetrialResult {
-    /// None, for this reason.
-    fn saying(sentence: String) -> Self {
-        Self { sentence, ..Self::default() }
-    }
-
-    fn add(&mut self, verdict: &Verdict, judged: &PropertyVerdict, cause: Option<Cause>) {
-        let symptoms: BTreeSet<Symptom> = violations(verdict).into_iter().map(Symptom::of).collect();
+    fn add(&mut self, evidence: Evidence) {
+        self.tries.of += u32::from(!matches!(evidence, Evidence::Undecided(_)));
+        let Evidence::Returned(now) = evidence else { return };
         if self.tries.failed == 0 {
-            let witnessed = judged.witnesses.first().map(|witness| &witness.sentence);
-            self.sentence = cause.as_ref().map(|cause| &cause.sentence).or(witnessed).cloned().unwrap_or_default();
-            (self.symptoms, self.cause) = (symptoms, cause);
+            self.sentence = now.cause.sentence;
+            self.symptoms = now.symptoms;
         } else {
-            self.symptoms.retain(|symptom| symptoms.contains(symptom));
+            self.symptoms.retain(|symptom| now.symptoms.contains(symptom));
         }
         self.tries.failed += 1;
     }
 }
 
 /// A plan without its faults.
-fn calm(plan: &Plan) -> Plan {
+pub(super) fn calm(plan: &Plan) -> Plan {
     Plan { faults: Vec::new(), ..plan.clone() }
 }
 

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow};
 use temblor_workloads::plan::Plan;
 
+use super::progress::key;
 use super::regressions::{Regression, files};
+use crate::campaign::records::folder::name as name_of;
 use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::occasion;
 use crate::host::files::{PLAN_MAX, read_text, replace};
@@ -14,7 +16,10 @@ use crate::host::files::{PLAN_MAX, read_text, replace};
 /// Ends what a triage says if its failure had no plan for the situation of its run.
 pub(crate) const FIRST: &str = "; the first in its situation";
 
-fn folder(regressions: &Path, name: &str) -> PathBuf {
+/// Starts the file name of the plan in which a failure was seen last.
+const LATEST: &str = "latest-";
+
+pub(super) fn folder(regressions: &Path, name: &str) -> PathBuf {
     regressions.join(format!("{name}.plans"))
 }
 
@@ -39,19 +44,30 @@ fn copy_plan(from: &Path, folder: &Path, file: &Path) -> Result<bool> {
     copied.map(|()| true).with_context(|| format!("failed to copy {} to {}", from.display(), to.display()))
 }
 
-/// The saved plans of a failure that differ from the one in its regression, each with its file name.
-pub(super) fn others(regressions: &Path, regression: &Regression) -> Result<Vec<(String, Plan)>> {
-    let mut plans = Vec::new();
-    for path in files(&folder(regressions, &regression.name()))? {
-        let text = read_text(&path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
-        let mut plan = Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?;
-        // Only the regression's system has been trusted, and only its path follows the folder.
-        (plan.algorithm, plan.over) = (regression.plan.algorithm.clone(), regression.plan.over.clone());
-        if plan != regression.plan {
-            plans.push((path.file_name().unwrap_or_default().to_string_lossy().into_owned(), plan));
-        }
+/// Keeps the plan that shows a failure now, although its other plans did not. It replaces the last such plan.
+pub(crate) fn keep_latest(regressions: &Path, name: &str, plan: &Plan) -> Result<()> {
+    let folder = folder(regressions, name);
+    // The name differs for each plan, so that a stale copy from another shard can't replace it.
+    let path = folder.join(format!("{LATEST}{}.json", key(plan)));
+    let written = fs::create_dir_all(&folder).and_then(|()| replace(&path, plan.to_json().as_bytes()));
+    written.with_context(|| format!("failed to write {}", path.display()))?;
+    for earlier in files(&folder)?.iter().filter(|file| **file != path && name_of(file).starts_with(LATEST)) {
+        // One that stays only costs tries.
+        let _ = fs::remove_file(earlier);
     }
-    Ok(plans)
+    Ok(())
+}
+
+/// The other saved plans of a failure by their file names, or why they can't be read.
+pub(super) fn others(regressions: &Path, regression: &Regression) -> Vec<(String, Result<Plan>)> {
+    let read = |path: &Path| {
+        let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+        Ok(regression.adopted(Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?))
+    };
+    match files(&folder(regressions, &regression.name())) {
+        Ok(paths) => paths.iter().map(|path| (name_of(path), read(path))).collect(),
+        Err(error) => vec![(String::new(), Err(error))],
+    }
 }
 
 /// Deletes the plans of a failure.

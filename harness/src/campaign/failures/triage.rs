@@ -14,6 +14,7 @@ use temblor_workloads::plan::Plan;
 
 use super::follow_up::follow_up;
 use super::regressions::{self, Regression};
+use super::remembered::{Scope, scope};
 use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::ground::Ground;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
@@ -70,7 +71,8 @@ pub(crate) fn of_cause(
     let (scratch, base, error) = (ground.scratch()?, &ground.definition.base, failed.error.as_deref());
     let new = |executor, plan| {
         let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
-        Regression::new(cell, executor, base, &failure, &with_error(&shape, error), &failed.sentence, plan)
+        let new = Regression::new(cell, executor, base, &failure, &with_error(&shape, error), &failed.sentence, plan);
+        Regression { under: [cell.under()].into(), ..new }
     };
     let mut line = TriageLine {
         k,
@@ -111,20 +113,19 @@ pub(crate) fn of_cause(
             regression
         }
     };
-    // A fixed failure keeps its file, so that its plan is tried again. One that was only not seen gets the plan that shows it now.
-    while let Some(today @ (Today::Fixed | Today::FailsOtherwise | Today::NotSeen)) = earlier.get(&regression.name()) {
+    // A fixed or hidden failure keeps its file, so that its plan is tried again.
+    while let Some(today @ (Today::Fixed | Today::FailsOtherwise)) = earlier.get(&regression.name()) {
         if *today != Today::Fixed && regression.identity().error().is_some() {
             break;
-        }
-        if *today == Today::NotSeen {
-            regressions::forget(&ground.definition.regressions, &regression.name())?;
         }
         regression.before += 1;
     }
     let Definition { cells, regressions, .. } = ground.definition;
     let mut kept = regressions::load_for(cells, regressions)?;
     kept.retain(|one| !is_of_system(ground, one, cell));
-    regression.step_aside(cell, base, &kept);
+    while kept.iter().any(|other| other.name() == regression.name()) {
+        regression.before += 1;
+    }
     line.learn(&regression);
     line.was_hidden = was_hidden(ground, cell, &failed.property);
     Ok(Triaged { line, regression })
@@ -182,12 +183,16 @@ pub fn try_again(ground: &Ground<'_>, journal: &mut Journal, until: Option<Insta
     follow_up(ground, journal, until, 1)
 }
 
-/// Whether a regression is of a combination's system, under any of the campaign's workloads.
+/// Whether a regression can stand for a combination's failures: the next campaign would try it, under any of its workloads.
 fn is_of_system(ground: &Ground<'_>, regression: &Regression, cell: &Cell) -> bool {
-    let Definition { cells, base, .. } = ground.definition;
+    let cells = &ground.definition.cells;
     let others =
         cells.iter().filter(|other| other.what() != cell.what() && is_same_system(&other.what(), &cell.what()));
-    [cell].into_iter().chain(others).any(|of| regression.is_of(of, base))
+    [cell]
+        .into_iter()
+        .chain(others)
+        .filter_map(|cell| scope(ground, regression, cell))
+        .any(|scope| scope <= Scope::OtherFaults)
 }
 
 /// The regression of the same failure, if there is one already. Then nobody has to learn how often it occurs.
@@ -200,8 +205,8 @@ fn known(ground: &Ground<'_>, cell: &Cell, new: &Regression, earlier: &Earlier) 
         let is_there = match earlier.get(&name) {
             None | Some(Today::Fails) => true,
             Some(Today::Fixed) => false,
-            Some(Today::FailsOtherwise | Today::NotSeen) => its.error().is_some(),
-            Some(Today::Unclear | Today::NotRun | Today::Untried) => {
+            Some(Today::FailsOtherwise) => its.error().is_some(),
+            Some(Today::NotSeen | Today::Unclear | Today::NotRun | Today::Untried) => {
                 has_causes(cell) && !its.is_small || its.resembles(&identity)
             }
         };

@@ -222,7 +222,7 @@ impl<'a> Crew<'a> {
         self.pace.adapt(if is_limited { busy.max(IDLE) } else { busy }, has_memory);
     }
 
-    fn end_if(&self, is_over: bool) {
+    pub(crate) fn end_if(&self, is_over: bool) {
         self.over.fetch_or(is_over, Ordering::Relaxed);
     }
 

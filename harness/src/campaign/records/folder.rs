@@ -27,11 +27,14 @@ use crate::campaign::settings::shard::Shard;
 use crate::config::options::Keep;
 use crate::host::exit::usage;
 use crate::host::files::{RECORD_MAX, read_text, read_within, replace};
+use crate::host::paths::seen_from;
 use crate::host::sort::SortCold;
 use crate::store::folder;
 
 /// The name of the folder for temporary runs.
 pub const SCRATCH: &str = ".scratch";
+/// Starts the name of the folder in which the plan of a regression failed.
+pub(crate) const SAVED: &str = "saved-";
 
 /// The format version of a campaign's files.
 pub const FORMAT: u32 = 1;
@@ -194,6 +197,11 @@ impl CampaignFolder {
         format!("runs/{k:06}")
     }
 
+    /// The folder of the run in which the plan of a regression failed, relative to this one.
+    pub(crate) fn run_of_saved(name: &str) -> String {
+        format!("runs/{SAVED}{}", name.replace('/', "-"))
+    }
+
     /// A path inside it.
     pub fn below(&self, name: &str) -> PathBuf {
         self.path.join(name)
@@ -263,6 +271,16 @@ pub fn before(folder: &Path, campaign: &str) -> Vec<(String, Value)> {
         (read["name"] == campaign).then(|| (name(&path), read))
     };
     paths.into_iter().filter_map(read).take(EARLIER).collect()
+}
+
+/// The regressions of the campaign in this folder, as seen from the current one; `None` if they are not on this machine.
+pub(crate) fn regressions_of(folder: &Path) -> Option<PathBuf> {
+    let invocation: Value = serde_json::from_str(&read_within(folder, "invocation.json").ok()?).ok()?;
+    let recorded = PathBuf::from(invocation["regressions"].as_str()?);
+    // `merge` collects those of a search beside its own folder.
+    let merged = folder.with_file_name(recorded.file_name()?);
+    let path = if recorded.extension().is_some() && merged.is_dir() { merged } else { recorded };
+    seen_from(Path::new("."), &path).ok().filter(|path| path.is_dir())
 }
 
 /// The name of a folder.

@@ -15,6 +15,8 @@ pub(crate) const SMALLEST: &str = "no smaller plan failed";
 /// Why the default executor of `temblor shrink` can't shrink a failure.
 pub(crate) const CLOCKLESS: &str = "has no virtual clock";
 pub(crate) const ONLY_REAL: &str = "it does not recur in virtual time";
+/// Why a shard did not try a saved failure.
+pub(crate) const OTHER_SHARD: &str = "another shard runs it";
 /// Why a run tested no fault.
 pub(crate) const RECORDING: &str = "a recording without faults";
 pub(crate) const TOO_LATE: &str = "clients sent no requests after the first fault";

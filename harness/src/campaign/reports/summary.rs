@@ -12,7 +12,8 @@ use crate::campaign::failures::causes::with_items;
 use crate::campaign::failures::earlier::others;
 pub use crate::campaign::failures::failure_summary::FailureSummary;
 use crate::campaign::pool::quota::DroppedLine;
-use crate::campaign::records::notes::{RECORDING, TOO_LATE};
+use crate::campaign::records::folder::CampaignFolder;
+use crate::campaign::records::notes::{OTHER_SHARD, RECORDING, TOO_LATE};
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
@@ -164,7 +165,13 @@ impl Summary {
         runs.sort_cold_by_key(|run| run.k);
         runs.dedup_by_key(|run| run.k);
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
-        let regressions = regressions(lines);
+        let mut regressions = regressions(lines);
+        if shards.len() > 1 && shards.len() as u64 == shards[0].of {
+            for line in regressions.iter_mut().filter(|line| line.why == OTHER_SHARD) {
+                line.today = Today::Untried;
+                line.why = "no shard ran it; all shards need the same regressions".to_owned();
+            }
+        }
         let (failures, items) = with_items(&runs, lines, &regressions);
         let mut summary = Self {
             format: FORMAT,
@@ -200,6 +207,14 @@ impl Summary {
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
+    }
+
+    /// Gives each failure that only a saved plan showed the folder of that run, if the campaign has it.
+    pub(crate) fn add_saved_runs(&mut self, folder: &CampaignFolder) {
+        for failure in self.failures.iter_mut().filter(|failure| failure.folder.is_none()) {
+            let run = failure.regression.as_deref().map(CampaignFolder::run_of_saved);
+            failure.folder = run.filter(|run| folder.below(run).is_dir());
+        }
     }
 
     /// The exit code, and the reasons for it.

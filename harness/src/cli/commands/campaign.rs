@@ -8,18 +8,19 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 
-use self::earlier::{tidy, try_regressions};
+use self::earlier::{deadlines, tidy, try_regressions};
 use super::{answer, answer_json, complain, note};
 use crate::campaign::cells::Cell;
 use crate::campaign::crew::{Crew, Ground, SCRATCH, done};
 use crate::campaign::definition::{Budget, Definition};
-use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
+use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation, SAVED};
 use crate::campaign::follow_up::follow_up;
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::regressions::{self, Regression};
+use crate::campaign::retries::Retries;
 use crate::campaign::search::Searcher;
 use crate::campaign::services::{self, Service};
 use crate::campaign::shard::Shard;
@@ -34,6 +35,7 @@ use crate::host::info;
 use crate::host::paths::seen_from;
 use crate::host::terminal::{control, progress};
 use crate::host::text::{counted, harmless, quoted, quoted_path, seconds, wrap};
+use crate::runner::engine::settings::Runner;
 use crate::runner::execution::die_of_panics;
 use crate::runner::{generator, pace};
 use crate::store::folder::{point_latest, stamp};
@@ -111,7 +113,8 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     let unsaved = searcher.and_then(|of| of.save().and_then(|()| of.report(definition, folder, &lines)).err());
     let failed = failed.or(unsaved);
     failed.iter().for_each(complain);
-    let summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
+    let mut summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
+    summary.add_saved_runs(folder);
     let unpublished = publish(&summary, folder, args.json);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
         let kept =
@@ -297,7 +300,11 @@ fn session(
     };
     let until = time.map(|time| begun + time);
     let share = time.map(|time| time * u32::from(ground.definition.regressions_share) / 100);
-    try_regressions(ground, &mut journal, lines, share, until)?;
+    let fails_fast = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
+    let scratch = ground.scratch()?;
+    let retries = Retries::unlimited(&Runner::run, scratch.path(), &ground.interrupts);
+    let retries = Retries { width: usual, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
+    let has_returned = try_regressions(ground, &mut journal, lines, &retries)?;
     let lines = journal::read(&ground.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
@@ -310,10 +317,10 @@ fn session(
             crew.look_into_run(run, cell_of(ground.definition, run.k), &lines)?;
         }
     }
+    crew.end_if(has_returned && fails_fast);
     let mut outcome = crew.work(width)?;
-    let is_hasty = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
     let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
-    follow_up(ground, &mut outcome.journal, if is_hasty { Some(Instant::now()) } else { until }, at_once)?;
+    follow_up(ground, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
     let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,
@@ -353,7 +360,7 @@ fn sweep(ground: &Ground<'_>, done: &BTreeSet<u64>) -> Result<()> {
     for entry in entries {
         let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
         let name = name.to_string_lossy();
-        if !name.parse().is_ok_and(|k| done.contains(&k)) {
+        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(&k)) {
             ground.folder.remove(&format!("runs/{name}"))?;
         }
     }

@@ -69,6 +69,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
     rewrite_pages(&folder.below("runs"));
     let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
     let mut summary = Summary::new(&whole.outline, whole.seed, &lines, &shards);
+    summary.add_saved_runs(&folder);
     let mut exit = Exit::of_code(summary.exit);
     for shard in &shards {
         let part = parts.iter().find(|part| part.invocation.shard == *shard);

@@ -109,7 +109,7 @@ fn execute_with(cli: Cli, flags: &Flags) -> Exit {
         Verb::Hunt(args) => hunt::hunt(&args),
         Verb::Campaign(args) => campaign::campaign(&args),
         Verb::Merge(args) => merge::merge(&args),
-        Verb::Regressions(args) => regressions::regressions(&args),
+        Verb::Regressions(args) => regressions::regressions(&args, flags),
         Verb::Prune(args) if flags.prunes_images => prune::images(&args),
         Verb::Prune(args) => prune::prune(&args),
         Verb::Diff(args) => diff::diff(&args),

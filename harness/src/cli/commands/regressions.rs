@@ -1,46 +1,50 @@
 //! `temblor regressions`: the failures that campaigns kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, absolute};
 
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use super::{answer, answer_json, note};
+use super::{answer, answer_json, complain, note};
 use crate::campaign::cells::Cell;
 use crate::campaign::earlier;
+use crate::campaign::folder::regressions_of;
 use crate::campaign::identity::{split_error, with_error};
+use crate::campaign::inquiry::{Effort, Inquiry};
+use crate::campaign::progress::Progress;
 use crate::campaign::record::{Today, has_causes};
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::relapse::NewPlans;
 use crate::campaign::retrial::TimeLeft;
+use crate::campaign::retries::Retries;
+use crate::campaign::saved_settings::results_near;
 use crate::campaign::shape::shape;
 use crate::campaign::triage::{self, Small};
-use crate::cli::{RegressionsArgs, RegressionsVerb};
+use crate::cli::{Flags, RegressionsArgs, RegressionsVerb};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
 use crate::host::terminal::progress;
-use crate::host::text::{counted, harmless, wrap};
-use crate::runner::engine::cause::Cause;
+use crate::host::text::{counted, harmless, quoted_path, wrap};
+use crate::runner::engine::cause::main_cause;
+use crate::runner::engine::settings::Runner;
+use crate::runner::engine::shrink::Limit;
 use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
-use crate::runner::trial::first_failure;
+use crate::runner::trial::Failure;
 use crate::store::history::History;
-use crate::store::ranking::violations;
 use crate::systems::trust::{Consent, admit, admit_checker};
 
 /// The number of smaller plans to try.
 const TRIES: u64 = 400;
-/// Where they may be if a folder has none.
-const ELSEWHERE: &str =
-    "a campaign saves failures next to its campaign file; to look there, add\n  --regressions DIR/regressions";
 
 /// Lists, adds or runs them.
-pub fn regressions(args: &RegressionsArgs) -> Result<Exit> {
+pub(super) fn regressions(args: &RegressionsArgs, flags: &Flags) -> Result<Exit> {
     match &args.verb {
         RegressionsVerb::Add { run, regressions, trust } => add(run, regressions, Consent::of(*trust)),
         RegressionsVerb::List { regressions, json } => list(regressions, *json),
+        RegressionsVerb::Verify { names, regressions, .. } if flags.closes_unverified => close(names, regressions),
         RegressionsVerb::Verify { names, close, new_plans, regressions, trust } => {
             verify(names, regressions, Consent::of(*trust), *new_plans, *close)
         }
@@ -55,7 +59,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     admit_checker(&history, consent);
     let options = history.options()?;
     let verdict = history.judge(&options)?;
-    let Some(failure) = first_failure(&verdict) else {
+    let Some(mut cause) = main_cause(&verdict, &past.system()?, &past.folder) else {
         return Err(usage(format!("{}: the run has no violation to save", run.display())));
     };
     let mut cell = Cell::of(&past, consent)?;
@@ -64,18 +68,27 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     cell.foreign = cell.foreign.map(|node| node.placed(&here));
     let base = place.parent().unwrap_or(&here);
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let (executor, plan) = match triage::small(&past, &cell, &failure, TRIES, &Interrupts::none(), scratch.path())? {
+    if !has_causes(&cell) {
+        cause.error = None;
+    }
+    let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
+    let limit = Limit { plans: Some(TRIES), ..Limit::default() };
+    let (executor, plan) = match triage::smallest(&past, &cell, &cause, &limit, scratch.path())? {
         Small::Plan(executor, plan) => (executor, *plan),
         Small::None(_) => (past.executor, past.plan.clone()),
     };
     let full_shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
-    let Cause { sentence, error, .. } = Cause::of(violations(&verdict)[0], &past.folder);
-    let full_shape = with_error(&full_shape, error.as_deref().filter(|_| has_causes(&cell)));
-    let mut regression = Regression::new(&cell, executor, base, &failure, &full_shape, &sentence, plan);
+    let full_shape = with_error(&full_shape, cause.error.as_deref());
+    let mut regression = Regression::new(&cell, executor, base, &failure, &full_shape, &cause.sentence, plan);
     regression.judged_by = options;
     progress("rerunning the plan to see how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
     let (name, fresh) = (regression.name(), regression.keep(folder)?);
+    let mut progress = Progress::read(folder, &name).reopened();
+    if regression.is_real() {
+        progress.learn_idle_faults(&regression.plan, &past.folder);
+    }
+    progress.save(folder, &name)?;
     let news = if fresh { "saved" } else { "already saved" };
     answer(&format!("{news}: {}\n", folder.join(format!("{name}.json")).display()))?;
     Ok(Exit::Clean)
@@ -88,7 +101,8 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
             .iter()
             .map(|regression| {
                 json!({ "name": regression.name(), "system": regression.what(), "property": regression.property,
-                        "shape": regression.shape, "executor": regression.executor, "sentence": regression.sentence })
+                        "shape": regression.shape, "executor": regression.executor, "sentence": regression.sentence,
+                        "fixed": Progress::read(folder, &regression.name()).fixed })
             })
             .collect();
         answer_json(&serde_json::to_string_pretty(&data)?)?;
@@ -98,11 +112,57 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
         let Regression { property, shape, sentence, .. } = regression;
         let shape = split_error(shape).0.trim_end_matches(regressions::NEEDS_FAULTS);
         let text = format!("{}: {property} ({shape}): {sentence}", regression.what());
-        answer(&format!("{}\n  {}\n", regression.name(), wrap(&text, 2)))?;
+        let state = match Progress::read(folder, &regression.name()) {
+            progress if progress.fixed => " (fixed)",
+            progress if progress.clean.is_empty() => "",
+            _ => " (not seen again)",
+        };
+        answer(&format!("{}{state}\n  {}\n", regression.name(), wrap(&text, 2)))?;
     }
     note(&format!("{} in {}", counted(all.len(), "failure", "failures"), folder.display()));
-    if all.is_empty() {
-        note(ELSEWHERE);
+    name_other_folders(folder, all.is_empty(), "list");
+    Ok(Exit::Clean)
+}
+
+/// Says where searches and campaigns have saved their failures.
+fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
+    let results = fs::read_dir("results").into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut others =
+        BTreeSet::from_iter(results.filter(|path| path.extension().is_some_and(|end| end == "regressions")));
+    others.extend(regressions_of(Path::new("results/latest")));
+    others.retain(|other| {
+        other.canonicalize().ok() != folder.canonicalize().ok()
+            && regressions::load(other).is_ok_and(|all| !all.is_empty())
+    });
+    if !others.is_empty() {
+        note("searches or campaigns have saved failures elsewhere:");
+    } else if is_empty {
+        note(
+            "a campaign saves failures next to its campaign file; to look there, add\n  --regressions DIR/regressions",
+        );
+    }
+    for other in others {
+        note(&format!("  temblor regressions {verb} --regressions {}", quoted_path(&other)));
+    }
+}
+
+/// The regressions with these names, or all.
+fn named(names: &[String], folder: &Path) -> Result<Vec<Regression>> {
+    let mut all = regressions::load(folder)?;
+    if let Some(stranger) = names.iter().find(|name| !all.iter().any(|regression| regression.name() == **name)) {
+        name_other_folders(folder, false, "list");
+        return Err(usage(format!("{stranger} is not a regression in {}", folder.display())));
+    }
+    all.retain(|regression| names.is_empty() || names.contains(&regression.name()));
+    Ok(all)
+}
+
+/// Deletes regressions that can't be run any more.
+fn close(names: &[String], folder: &Path) -> Result<Exit> {
+    assert!(!names.is_empty(), "the command line requires names");
+    for name in named(names, folder)?.iter().map(Regression::name) {
+        regressions::forget(folder, &name)?;
+        answer(&format!("{name}\n  closed without being verified\n"))?;
     }
     Ok(Exit::Clean)
 }
@@ -110,66 +170,100 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
 /// Runs each as often as it takes to call it fixed. If it `closes` them, those that are fixed go.
 fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u64>, closes: bool) -> Result<Exit> {
     die_of_panics();
-    let all = regressions::load(folder)?;
-    if let Some(stranger) = names.iter().find(|name| !all.iter().any(|regression| regression.name() == **name)) {
-        return Err(usage(format!("{stranger} is not a regression in {}", folder.display())));
-    }
-    let place = absolute(folder)?;
-    let wanted = all.iter().filter(|regression| names.is_empty() || names.contains(&regression.name()));
-    let foreign = wanted.clone().filter_map(|regression| regression.untrusted_launch(&regression.base(&place)));
-    admit(&Vec::from_iter(foreign), folder, consent)?;
-    let wanted: Vec<_> =
-        wanted.map(|regression| (regression, regression.launch_admitted(&regression.base(&place)))).collect();
-    let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
+    let wanted = named(names, folder)?;
     if wanted.is_empty() {
-        note(&format!("{} has no regressions\n{ELSEWHERE}", folder.display()));
+        note(&format!("{} has no regressions", folder.display()));
+        name_other_folders(folder, true, "verify");
         return Ok(Exit::Nothing);
     }
+    let place = absolute(folder)?;
+    let foreign = wanted.iter().filter_map(|regression| regression.untrusted_launch(&regression.base(&place)));
+    admit(&Vec::from_iter(foreign), folder, consent)?;
+    let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
+    let retries = Retries::unlimited(&Runner::run, scratch.path(), &interrupts);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut exit = Exit::Clean;
-    for (regression, launch) in wanted {
-        let (name, enough) = (regression.name(), regression.enough());
-        if enough > 1 {
-            progress(&format!("{name}: up to {enough} runs on real processes"));
-        }
-        let started = launch.as_ref().ok().cloned();
-        let mut line = regression.retry_all(folder, launch, scratch.path(), enough, &TimeLeft::default());
-        let (plans, mut command) = (new_plans.unwrap_or(regression.new_plans()), String::new());
-        if let (Some(launch), Today::Fixed, 1..) = (started, line.today, plans) {
-            let new = counted(plans, "new plan", "new plans");
-            progress(&format!("{name}: the saved plan passes; trying {new}"));
-            (line.today, line.why) = match regression.relapse(&launch, scratch.path(), plans, &interrupts) {
-                Ok(NewPlans::Kept(others)) => {
-                    let but = if others.is_empty() { "" } else { ", but some violated " };
-                    let others = Vec::from_iter(others).join(", ");
-                    (Today::Fixed, format!("{}; it did not appear in {new} either{but}{others}", line.why))
-                }
-                Ok(NewPlans::Relapse(relapse)) => {
-                    command = format!("  {}\n", relapse.command);
-                    let what = "the saved plan passes, but a new one violates the same property";
-                    (Today::Fails, format!("{what}: {}", relapse.sentence))
-                }
-                Err(error) => (Today::Unclear, format!("the saved plan passes, but new plans did not run: {error:#}")),
-            };
-        }
-        let (mut word, why) = earlier::words(&line);
-        exit = exit.worst(match line.today {
-            Today::Fails | Today::FailsOtherwise => Exit::Violation,
-            Today::Fixed => Exit::Clean,
-            _ => Exit::Inconclusive,
-        });
-        if closes && line.today == Today::Fixed {
-            regressions::forget(folder, &name)?;
-            word = "fixed and closed";
-        }
+    for regression in wanted {
+        let verified = Verifier { folder: &place, retries: &retries, new_plans, closes }.verify(regression);
+        let Verified { name, word, why, command, .. } = &verified;
+        let command = command.as_ref().map_or(String::new(), |command| format!("  {command}\n"));
         answer(&format!("{name}\n  {}\n{command}", wrap(&harmless(&format!("{word}: {why}")), 2)))?;
         *counts.entry(word).or_default() += 1;
+        exit = exit.worst(verified.exit);
         if interrupts.count() > 0 {
+            exit = exit.worst(Exit::Inconclusive);
             break;
         }
+    }
+    if exit == Exit::Inconclusive && interrupts.count() == 0 {
+        note("to delete a failure that is obsolete, name it and add --close --force");
     }
     let counts: Vec<String> = counts.into_iter().map(|(word, count)| format!("{count} {word}")).collect();
     answer(&format!("\n{}\n", counts.join(", ")))?;
     Ok(exit)
+}
+
+/// Verifies the regressions in a folder.
+pub(super) struct Verifier<'a> {
+    pub folder: &'a Path,
+    pub retries: &'a Retries<'a>,
+    pub new_plans: Option<u64>,
+    pub closes: bool,
+}
+
+/// What became of one.
+pub(super) struct Verified {
+    name: String,
+    pub exit: Exit,
+    word: &'static str,
+    why: String,
+    /// The command for a new plan that shows it.
+    command: Option<String>,
+}
+
+impl Verifier<'_> {
+    pub fn verify(&self, mut regression: Regression) -> Verified {
+        let name = regression.name();
+        regression.recover_settings(&results_near(self.folder), None);
+        let mut effort = Effort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
+        effort.substitutes = effort.substitutes.min(effort.new_plans.try_into().unwrap_or(u32::MAX));
+        if effort.passes > 1 {
+            progress(&format!("{name}: each plan has to pass {} runs on real processes", effort.passes));
+        }
+        let base = regression.base(self.folder);
+        // The clean tries of earlier searches were made with other builds.
+        let earlier = Progress::read(self.folder, &name).reopened();
+        let mut inquiries =
+            [Inquiry::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
+        let mut done = self.retries.make(&mut inquiries).map(drop);
+        let [inquiry] = inquiries;
+        let line = inquiry.line();
+        let (word, why) = earlier::words(&line);
+        let mut verified =
+            Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: inquiry.command() };
+        match line.today {
+            Today::Fails => done = done.and(inquiry.save(self.folder)),
+            Today::FailsOtherwise => verified.why += &format!(": {}", line.why),
+            Today::Fixed if done.is_ok() => {
+                verified.exit = Exit::Clean;
+                if self.closes {
+                    done = regressions::forget(self.folder, &verified.name);
+                    verified.word = if done.is_ok() { "fixed and closed" } else { word };
+                }
+            }
+            _ => {
+                verified.exit = Exit::Inconclusive;
+                verified.word = "unclear";
+                if self.retries.interrupts.count() > 0 {
+                    verified.why = format!("interrupted by {}", self.retries.interrupts.name());
+                }
+            }
+        }
+        if let Err(error) = done {
+            complain(&error);
+            verified.exit = verified.exit.worst(Exit::Failed);
+        }
+        verified
+    }
 }

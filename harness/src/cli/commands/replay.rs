@@ -3,7 +3,9 @@
 
 mod output;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::path::Path;
 
 use anyhow::{Context, Result};
 use serde_json::json;
@@ -23,6 +25,7 @@ use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
 use crate::runner::engine::cause::{Cause, Likeness, main_cause};
+use crate::runner::engine::effects::{Effects, miss_in_words};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::expected::sort;
@@ -173,6 +176,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
     let (mut first_back, mut first_alike, mut first_other) = (None, None, None);
     let mut made = Vec::new();
+    let mut missed: BTreeMap<String, u64> = BTreeMap::new();
     let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
         ran += 1;
         output.verdict(&run.verdict);
@@ -200,7 +204,12 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
                 other += 1;
                 first_other.get_or_insert_with(|| run.folder.path().to_owned());
             }
-            (None, _) => {}
+            (None, Some(_)) => {
+                for miss in missed_steps(past, run.folder.path()).unwrap_or_default() {
+                    *missed.entry(miss).or_default() += 1;
+                }
+            }
+            (None, None) => {}
         }
     })?;
     output.fact("runs", made);
@@ -217,6 +226,10 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         None => format!("no violation in the original run, and none in {runs} on real processes"),
     } + caveat(exit);
     output.text(&format!("{}\n", wrap(&text, 0)))?;
+    for (miss, count) in &missed {
+        let text = format!("{miss} in {count} of {runs}; `temblor regressions verify` also tries it at other steps");
+        output.text(&format!("{}\n", wrap(&text, 0)))?;
+    }
     if let Some(path) = first_alike {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
@@ -227,7 +240,16 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
     first_back.iter().for_each(|path| note(&format!("why:   temblor explain {}", quoted_path(path))));
-    Ok((exit, failure))
+    // Then no run could have shown the violation.
+    let is_untested = missed.values().any(|count| *count == ran);
+    Ok((if is_untested { exit.worst(Exit::Inconclusive) } else { exit }, failure))
+}
+
+/// A sentence for each aimed fault that hit its step in the past run, but not in the one in this folder.
+fn missed_steps(past: &PastRun, run: &Path) -> Result<BTreeSet<String>> {
+    let then = Effects::read(&past.folder)?;
+    let missed = Effects::read(run)?.missed(&past.plan).into_iter();
+    Ok(missed.filter(|fault| fault.step().is_some() && then.has(fault)).map(miss_in_words).collect())
 }
 
 /// Keeps a count without violations from reading like a pass.

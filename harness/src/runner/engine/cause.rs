@@ -173,7 +173,7 @@ pub(crate) fn shapes((of, witness): Violation<'_>) -> Vec<String> {
 }
 
 /// The shape of a failed test case as earlier releases wrote it.
-fn without_suite(property: &str, shape: &str) -> Option<String> {
+pub(crate) fn without_suite(property: &str, shape: &str) -> Option<String> {
     if property != TESTS_PASS {
         return None;
     }

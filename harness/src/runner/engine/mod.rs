@@ -4,13 +4,14 @@
 //! | --- | --- |
 //! | `settings` | how a plan is run, and so how a run is repeated |
 //! | `pool` | when runs start and stop, and on which threads |
-//! | `outcome` | what one run proved |
+//! | `outcome`, `effects` | what one run proved |
 //! | `tally` | what many runs proved |
 //! | `cause` | whether two failures are the same |
 //! | `shrink`, `costly` | the smallest plan with the same failure |
 
 pub(crate) mod cause;
 pub(crate) mod costly;
+pub(crate) mod effects;
 pub(crate) mod outcome;
 pub(crate) mod pool;
 pub(crate) mod settings;

@@ -60,7 +60,7 @@ pub(crate) struct Test {
     fail_on: Vec<String>,
     /// Whether it passes by still running in the end.
     #[serde(default)]
-    until_end: bool,
+    pub until_end: bool,
     /// Whether it uses the system in a way that sends no packets.
     #[serde(default)]
     pub unseen: bool,

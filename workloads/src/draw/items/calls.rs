@@ -58,7 +58,7 @@ impl RemoteCall {
         format!("{PREFIX}{}", serde_json::json!(self))
     }
 
-    fn of(step: &Step) -> Option<Self> {
+    pub(super) fn of(step: &Step) -> Option<Self> {
         serde_json::from_str(step.event.strip_prefix(PREFIX)?).ok()
     }
 

@@ -7,6 +7,7 @@
 //! A *recording* brings one node, the victim, into a situation and shows its steps there. Each further item repeats that with one
 //! fault at one step. Nothing here knows a system, a file or a bug by name.
 
+mod aims;
 mod calls;
 mod ending;
 mod injection;

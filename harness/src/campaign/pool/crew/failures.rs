@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::Crew;
+use crate::campaign::failures::progress::Progress;
 use crate::campaign::failures::retrial::TRIES_MAX;
 use crate::campaign::failures::situations;
 use crate::campaign::failures::triage::{Triaged, of_cause};
@@ -16,6 +17,7 @@ use crate::campaign::settings::cells::Cell;
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
+use crate::runner::replay::PastRun;
 
 /// Shrinking on real processes takes about as long as so many runs in a row.
 const SHRINKING: u32 = 12;
@@ -56,6 +58,11 @@ impl Crew<'_> {
         }
         let (name, run) = (regression.name(), self.ground.folder.below(&CampaignFolder::run(k)));
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
+        if regression.is_real() && (line.is_new || is_first) {
+            let mut progress = Progress::read(folder, &name).reopened();
+            progress.learn_idle_faults(&PastRun::open(&run)?.plan, &run);
+            progress.save(folder, &name)?;
+        }
         line.unshrunk.extend(is_first.then_some(situations::FIRST));
         board.append(&Line::Triage(line.clone()))?;
         drop(board);

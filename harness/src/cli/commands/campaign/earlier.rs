@@ -4,110 +4,202 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 use crate::campaign::cells::Cell;
 use crate::campaign::crew::Ground;
+use crate::campaign::definition::Definition;
+use crate::campaign::folder::{self, CampaignFolder};
+use crate::campaign::identity::is_same_system;
+use crate::campaign::inquiry::{Effort, Inquiry};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
+use crate::campaign::progress::Progress;
 use crate::campaign::record::{Line, RegressionLine, Today};
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::retrial::TimeLeft;
-use crate::campaign::summary::Summary;
-use crate::campaign::{earlier, folder, remembered};
+use crate::campaign::remembered::{self, Scope};
+use crate::campaign::retries::{Deadlines, Retries};
+use crate::campaign::saved_settings::results_near;
+use crate::campaign::summary::{FailureSummary, Summary};
+use crate::campaign::{earlier, notes, situations};
+use crate::config::options::Executor;
 use crate::host::sort::SortCold;
-use crate::host::terminal::progress;
+use crate::host::terminal::{note, progress};
+use crate::report::html::run::{self as page, REPORT};
+use crate::runner::replay::PastRun;
+use crate::store::history::History;
 
 /// Why an earlier failure was not tried again.
 const INTERRUPTED: &str = "the campaign was interrupted";
+const FAILED_FAST: &str = "--fail-fast stopped at an earlier one";
+/// In a search, the first clean try of each open failure may take so many times the share for retries.
+const REQUIRED_SHARES: u32 = 4;
 
-/// Failures of earlier campaigns come first, if this campaign has their systems, within their share of the time; among them those for which
-/// the last campaigns had none.
+/// The part of a campaign's time in which required tries begin, in percent.
+fn required_percent(definition: &Definition) -> u32 {
+    let share = u32::from(definition.regressions_share);
+    if is_search(definition) { (share * REQUIRED_SHARES).min(100) } else { share }
+}
+
+fn is_search(definition: &Definition) -> bool {
+    definition.cells.iter().any(|cell| cell.system.search.is_some())
+}
+
+/// The deadlines for retries in a campaign with this much time.
+pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Deadlines {
+    let after = |percent: u32| time.map(|time| Instant::now() + time * percent / 100);
+    Deadlines {
+        required: after(required_percent(definition)),
+        optional: after(definition.regressions_share.into()),
+        end: if is_search(definition) { after(100) } else { None },
+    }
+}
+
+/// Tries the saved failures in this campaign's scope, and records what became of all. Returns whether a plan has failed.
 pub(super) fn try_regressions(
     ground: &Ground<'_>,
     journal: &mut Journal,
     lines: &[Line],
-    share: Option<Duration>,
-    end: Option<Instant>,
-) -> Result<()> {
-    let begun = Instant::now();
-    let mut all = regressions::load_for(&ground.definition.cells, &ground.definition.regressions)?;
-    all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
-    let (cells, base) = (&ground.definition.cells, &ground.definition.base);
+    retries: &Retries<'_>,
+) -> Result<bool> {
+    let (cells, mut inquiries): (Vec<&Cell>, Vec<Inquiry>) = due(ground, journal, lines)?
+        .into_iter()
+        .map(|(regression, cell)| (cell, inquiry(ground, regression, cell, retries)))
+        .unzip();
+    let made = retries.make(&mut inquiries);
+    let has_returned = |inquiry: &&Inquiry| inquiry.today() == Today::Fails && !inquiry.is_expected();
+    let reported =
+        Vec::from_iter(inquiries.iter().filter(has_returned).map(|inquiry| inquiry.regression.property.clone()));
+    for inquiry in &mut inquiries {
+        if inquiry.beside.iter().any(|other| !reported.contains(&other.property)) {
+            inquiry.report_other_violation();
+        }
+    }
+    let has_failed = !reported.is_empty() || inquiries.iter().any(|inquiry| inquiry.today() == Today::FailsOtherwise);
+    for (inquiry, cell) in inquiries.iter().zip(cells) {
+        let regression = &inquiry.regression;
+        let mut line = inquiry.line();
+        match line.today {
+            _ if inquiry.is_expected() => line = without(regression, Today::NotRun, why_not(Scope::Expected)),
+            Today::Unclear | Today::Untried if ground.is_interrupted() => {
+                line = without(regression, Today::Untried, INTERRUPTED)
+            }
+            Today::Unclear | Today::Untried if has_failed && retries.fails_fast => {
+                line = without(regression, Today::NotRun, FAILED_FAST);
+            }
+            Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(ground.definition, *needed))),
+            _ => progress(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
+        }
+        if !inquiry.is_expected() {
+            line.identity.system = cell.what();
+        }
+        let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
+        journal.append(&Line::Regression(line))?;
+        // The regressions may be read-only, and the verdict stands without these files.
+        let saved = inquiry.save(&ground.definition.regressions);
+        let kept = if is_violation { keep_run(ground, inquiry) } else { Ok(()) };
+        saved.and(kept).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+    }
+    made.map(|_| has_failed)
+}
+
+/// The saved failures that this shard has to try; those for which the last campaigns had no time come first. It records the others.
+fn due<'a>(ground: &Ground<'a>, journal: &mut Journal, lines: &[Line]) -> Result<Vec<(Regression, &'a Cell)>> {
+    let Definition { cells, regressions: saved, name, .. } = ground.definition;
+    let mut all = regressions::load_for(cells, saved)?;
     // All shards count in the same order.
+    all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
     let mut turn = 0;
     let mut due = Vec::new();
-    for regression in &all {
-        let cell = cells.iter().find(|cell| regression.is_of(cell, base));
-        due.push((regression, cell, ground.shard.has(turn)));
-        turn += u64::from(cell.is_some());
-    }
-    let before = folder::before(ground.folder.path(), &ground.definition.name);
-    due.sort_cold_by_key(|(regression, ..)| Reverse(earlier::waited(&regression.name(), &before)));
-    for (regression, cell, is_own) in due {
-        // Failures that this campaign found before it was resumed are not from an earlier one.
-        let known = |line: &Line| match line {
-            Line::Regression(known) => {
-                known.name == regression.name() && !matches!(known.today, Today::NotRun | Today::Untried)
-            }
-            Line::Triage(triage) => triage.regression.as_ref() == Some(&regression.name()),
-            _ => false,
-        };
-        if lines.iter().any(known) {
+    for regression in all {
+        let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(ground, &regression, cell)?, cell)));
+        let nearest = scopes.min_by_key(|(scope, _)| *scope);
+        let is_own = ground.shard.has(turn);
+        turn += u64::from(matches!(nearest, Some((Scope::Within, _))));
+        if is_settled(&regression.name(), lines) {
             continue;
         }
-        let mut line = match cell {
-            None if remembered::is_used(ground) => continue,
-            None => match regression.system() {
-                Ok(_) => without(regression, Today::NotRun, "not part of this campaign"),
-                Err(error) => without(regression, Today::Unclear, &format!("{error:#}")),
-            },
-            Some(_) if !is_own => without(regression, Today::NotRun, "another shard runs it"),
-            Some(_) if ground.is_interrupted() => without(regression, Today::Untried, INTERRUPTED),
-            Some(cell) => try_one(ground, regression, cell, share.map(|share| begun + share), end)?,
+        let mut line = match (nearest, regression.system()) {
+            (Some((Scope::Within, cell)), _) if is_own => {
+                due.push((regression, cell));
+                continue;
+            }
+            (Some((scope, _)), _) => without(&regression, Today::NotRun, why_not(scope)),
+            (None, _) if remembered::is_used(ground) => {
+                without(&regression, Today::NotRun, why_not(Scope::OtherOptions))
+            }
+            (None, Ok(_)) => without(&regression, Today::NotRun, "not part of this campaign"),
+            (None, Err(error)) => without(&regression, Today::Unclear, &format!("{error:#}")),
         };
-        if let Some(cell) = cell {
-            line.identity.system = cell.what();
+        match nearest {
+            Some((Scope::Within | Scope::OtherFaults, cell)) => line.identity.system = cell.what(),
+            // No failure of this campaign may be taken for it, or the next one would not try that either.
+            _ if cells.iter().any(|cell| is_same_system(&cell.what(), &line.identity.system)) => {
+                line.identity.system += ", out of scope";
+            }
+            _ => {}
         }
         journal.append(&Line::Regression(line))?;
     }
-    Ok(())
+    let before = folder::before(ground.folder.path(), name);
+    due.sort_cold_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &before)));
+    Ok(due)
 }
 
-/// Runs the plan of one. No try begins after the end of their `share`, and a search stops it at its `end`.
-fn try_one(
-    ground: &Ground<'_>,
-    regression: &Regression,
-    cell: &Cell,
-    share: Option<Instant>,
-    end: Option<Instant>,
-) -> Result<RegressionLine> {
-    let (is_remembered, left) =
-        (remembered::is_used(ground), share.map(|end| end.saturating_duration_since(Instant::now())));
-    if let Some(why) = remembered::excuse(regression, cell, left).filter(|_| is_remembered) {
-        return Ok(without(regression, Today::NotRun, why));
-    }
-    let (bound, late) = match is_remembered {
-        true => (share, without(regression, Today::NotRun, remembered::NO_TIME)),
-        false => (end.filter(|_| cell.system.search.is_some()), without(regression, Today::Untried, "time ran out")),
-    };
-    let time = TimeLeft::new(share, Duration::ZERO).bounded(bound, 1);
-    if !time.is_enough() {
-        return Ok(late);
-    }
-    let launch = regression.launch(&ground.definition.base);
-    let folder = &ground.definition.regressions;
-    let line = regression.retry_all(folder, launch, ground.scratch()?.path(), regression.attempts(), &time);
-    Ok(match line.today {
-        Today::Unclear if ground.is_interrupted() => without(regression, Today::Untried, INTERRUPTED),
-        Today::Unclear if time.is_over() => late,
-        // The description may have changed since. That must not keep each later search from being OK.
-        Today::Unclear if is_remembered => without(regression, Today::NotRun, &line.why),
-        _ => {
-            progress(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line)));
-            line
-        }
+/// Whether this campaign tried or found a failure before it was resumed.
+fn is_settled(name: &str, lines: &[Line]) -> bool {
+    lines.iter().any(|line| match line {
+        Line::Regression(known) => known.name == name && !matches!(known.today, Today::NotRun | Today::Untried),
+        Line::Triage(triage) => triage.regression.as_deref() == Some(name),
+        _ => false,
     })
+}
+
+fn why_not(scope: Scope) -> &'static str {
+    match scope {
+        Scope::Within => notes::OTHER_SHARD,
+        Scope::OtherFaults => "found under other faults; `temblor regressions verify` runs it",
+        Scope::OtherOptions => {
+            "found with another program, workload or --require; `temblor regressions verify` runs it"
+        }
+        Scope::Expected => "an `expected` entry matches it",
+    }
+}
+
+fn inquiry(ground: &Ground<'_>, mut regression: Regression, cell: &Cell, retries: &Retries<'_>) -> Inquiry {
+    let Definition { regressions: folder, base, .. } = ground.definition;
+    let results = [results_near(folder), results_near(ground.folder.path())].concat();
+    regression.recover_settings(&results, Some(&cell.settings()));
+    let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
+    if retries.deadlines.optional.is_none() {
+        // Nothing else would bound the tries of a rare failure. They add up over campaigns.
+        effort.passes = regression.attempts();
+    }
+    let earlier = Progress::read(folder, &regression.name());
+    Inquiry::new(regression, Some(folder), &|saved| saved.settings_in(cell, base), earlier, effort)
+}
+
+/// How to give a campaign enough time for tries that take so long.
+fn advice(definition: &Definition, needed: Duration) -> String {
+    match required_percent(definition) {
+        0 => "; raise `regressions-share`".to_owned(),
+        percent => format!("; it needs about --for {}s", ((needed * 100 / percent).as_secs() + 1).next_multiple_of(10)),
+    }
+}
+
+/// Keeps the run in which a saved plan failed, for `temblor explain`.
+fn keep_run(ground: &Ground<'_>, inquiry: &Inquiry) -> Result<()> {
+    let Some(run) = &inquiry.run else { return Ok(()) };
+    let name = CampaignFolder::run_of_saved(&inquiry.regression.name());
+    ground.folder.remove(&name)?;
+    let path = ground.folder.below(&name);
+    std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
+    if !path.join(REPORT).exists() {
+        return Ok(());
+    }
+    // The commands on its page name its folder.
+    let history = History::open(&path)?;
+    page::write(&history, &history.judge(&inquiry.regression.judged_by)?, &path, &path.join(REPORT))
 }
 
 /// The line of one whose plan has not run.
@@ -143,9 +235,32 @@ pub(super) fn tidy(ground: &Ground<'_>, others: usize) -> Result<()> {
         }
     }
     written.filter(|name| !kept.contains(name)).try_for_each(|name| regressions::forget(folder, name))?;
-    if remembered::is_used(ground) {
-        remembered::close(ground, &summary.regressions, &summary.failures)
-    } else {
-        Ok(())
+    for failure in &summary.failures {
+        reopen(ground, failure, &summary.regressions).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
+    if remembered::is_used(ground) {
+        remembered::export(ground, &summary.regressions, &summary.failures)?;
+    }
+    Ok(())
+}
+
+/// If a run showed a known failure that its saved plans did not, its clean tries are void, and the next campaign gets that plan too.
+fn reopen(ground: &Ground<'_>, failure: &FailureSummary, earlier: &[RegressionLine]) -> Result<()> {
+    let known = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
+    let Some(RegressionLine { name, .. }) = known.filter(|line| line.today != Today::Fails && failure.count > 0) else {
+        return Ok(());
+    };
+    let folder = &ground.definition.regressions;
+    let mut progress = Progress::read(folder, name).reopened();
+    let saved = regressions::load(folder)?.into_iter().find(|saved| saved.name() == *name);
+    let run = failure.folder.as_ref().and_then(|run| PastRun::open(&ground.folder.below(run)).ok());
+    // A plan from virtual time may not run on real processes.
+    if let Some((saved, run)) = saved.zip(run)
+        && (!saved.is_real() || run.executor == Executor::Processes)
+    {
+        situations::keep_latest(folder, name, &run.plan)?;
+        progress.learn_idle_faults(&run.plan, &run.folder);
+    }
+    // Even unchanged, it has to replace the clean tries that another shard is adding.
+    progress.write(folder, name)
 }

@@ -1,0 +1,185 @@
+//! What one run shows about a saved failure. It only speaks for a fix if it could have shown the failure.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict};
+use temblor_workloads::draw::items::Step;
+use temblor_workloads::plan::{Anchor, Fault, Kind, Plan, Seen, When};
+
+use crate::campaign::records::identity::Symptom;
+use crate::config::options::Executor;
+use crate::run::behaviours::Observed;
+use crate::runner::engine::cause::{Cause, causes};
+use crate::runner::engine::effects::{Effects, miss_in_words};
+use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::settings::RunSettings;
+use crate::runner::execution::Execution;
+use crate::runner::expected::{OF_SERVICE, describes, sort};
+use crate::runner::feedback::observed_in;
+use crate::store::ranking::violations;
+use crate::systems::daemons::test_commands::TESTS_PASS;
+
+/// What a run shows.
+#[derive(Clone, Debug)]
+pub(super) enum Evidence {
+    Returned(Return),
+    /// Another failure came in its place, and may hide it.
+    Hidden(Cause),
+    /// The system served, the property was exercised, and the faults happened. Another property may have been violated.
+    Clean {
+        beside: Option<Cause>,
+    },
+    /// The run passed, but could not have shown the failure, for this reason.
+    Untested(String),
+    /// The run passed, but aimed faults missed their steps. These are the same faults at the steps that the run had.
+    StepGone {
+        why: String,
+        instead: Vec<Fault>,
+    },
+    Undecided(String),
+}
+
+/// The failure, as a run shows it now.
+#[derive(Clone, Debug)]
+pub(super) struct Return {
+    pub cause: Cause,
+    pub symptoms: BTreeSet<Symptom>,
+    pub is_expected: bool,
+}
+
+/// Which faults of a plan have to happen.
+#[derive(Clone, Debug)]
+pub(super) enum NeededFaults {
+    /// For a saved plan: all that happened when it failed.
+    AllBut(BTreeSet<u32>),
+    /// For a random plan, some of whose faults always miss.
+    Any,
+}
+
+/// A run that looks for a saved failure.
+pub(super) struct Probe<'a> {
+    pub saved: &'a Cause,
+    pub settings: &'a RunSettings,
+    pub plan: &'a Plan,
+    pub needed: &'a NeededFaults,
+}
+
+impl Probe<'_> {
+    pub fn evidence(&self, run: &Execution) -> Evidence {
+        let folder = run.folder.path();
+        let mut expected = self.settings.system.expected_failures();
+        let unexpected = sort(&expected, &run.verdict, folder).others;
+        // A violation that the user expects is this failure only if the entry is about this failure.
+        expected.retain(|entry| !describes(entry, self.saved));
+        let candidates = [(&unexpected, false), (&sort(&expected, &run.verdict, folder).others, true)];
+        for (candidates, is_expected) in candidates {
+            if let Some((cause, _)) = self.saved.find_in(candidates, folder) {
+                let symptoms = violations(&run.verdict).into_iter().map(Symptom::of).collect();
+                if !is_expected || unexpected.is_empty() {
+                    return Evidence::Returned(Return { cause, symptoms, is_expected });
+                }
+            }
+        }
+        let absence = self.absence(run).unwrap_or_else(|error| Evidence::Undecided(format!("{error:#}")));
+        let Some(other) = causes(&unexpected, folder).into_iter().next() else { return absence };
+        // After a crash or an outage, the run may not have reached the failure.
+        let hides =
+            |property: &str| [&self.saved.property, "survives"].contains(&property) || OF_SERVICE.contains(&property);
+        match absence {
+            Evidence::Clean { .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
+                Evidence::Clean { beside: Some(other) }
+            }
+            _ => Evidence::Hidden(other),
+        }
+    }
+
+    /// What it means that a run does not have the failure.
+    fn absence(&self, run: &Execution) -> Result<Evidence> {
+        let verdict = &run.verdict;
+        let property = &self.saved.property;
+        let judged = verdict.properties.iter().find(|judged| judged.property == *property);
+        let Some(judged) = judged.filter(|judged| judged.standing != Standing::NotPromised) else {
+            return Ok(Evidence::Undecided(format!("the system does not promise {property}")));
+        };
+        let outcome = RunOutcome::with_exit(verdict, run.exit());
+        // In virtual time a small plan leaves the same other properties undecided in every run.
+        let is_of_others = self.settings.executor != Executor::Processes && judged.judgement == Judgement::Valid;
+        let is_small = verdict.only_lacks_coverage() || is_of_others && !verdict.never_started();
+        if run.ended.aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_small {
+            return Ok(Evidence::Undecided(reason(verdict)));
+        }
+        let effects = Effects::read(run.folder.path())?;
+        let mut missed = effects.missed(self.plan);
+        match self.needed {
+            NeededFaults::AllBut(idle) => missed.retain(|fault| !idle.contains(&fault.id)),
+            NeededFaults::Any if missed.len() < self.plan.faults.len() => missed.clear(),
+            NeededFaults::Any => {}
+        }
+        if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
+            let observed = observed_in(run, &self.plan.nodes);
+            let instead = missed.iter().flat_map(|fault| fault.aimed_at(&steps(self.plan, fault, &observed))).collect();
+            return Ok(Evidence::StepGone { why: miss_in_words(first), instead });
+        }
+        let has_served = match outcome {
+            RunOutcome::Held => true,
+            RunOutcome::Failed => verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0,
+            _ => verdict.only_lacks_effects(),
+        };
+        Ok(match missed.first() {
+            _ if !has_served && outcome == RunOutcome::Failed => Evidence::Untested("no request succeeded".to_owned()),
+            _ if !has_served => Evidence::Untested(reason(verdict)),
+            Some(fault) => Evidence::Untested(miss_in_words(fault)),
+            None if self.is_exercised(judged, verdict, &effects) => Evidence::Clean { beside: None },
+            None => Evidence::Untested(format!("nothing happened that could violate {property} in this way")),
+        })
+    }
+
+    fn is_exercised(&self, judged: &PropertyVerdict, verdict: &Verdict, effects: &Effects) -> bool {
+        if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown {
+            return false;
+        }
+        let shape = &self.saved.shape;
+        match judged.property.as_str() {
+            TESTS_PASS => effects.tests.iter().any(|test| shape == test || shape.starts_with(&format!("{test}: "))),
+            // Every restart exercises it, but its count only has requests.
+            "recovers" => true,
+            // The checkers of broadcasts count only the deliveries that a fault disturbed.
+            _ => judged.exercised > 0 || self.plan.faults.is_empty() && verdict.counts.deliveries > 0,
+        }
+    }
+}
+
+/// The steps that a fault could have hit. A run without conditions records them for no particular node or scene.
+fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
+    let (from_us, awaited_node) = match &fault.when {
+        When::AtUs(at_us) => (*at_us, None),
+        When::After(Anchor { seen: Seen::Next { from_us, node, .. }, .. }) => (*from_us, node.as_ref()),
+        When::After(_) => (0, None),
+    };
+    let node = match &fault.fault {
+        Kind::CrashAtIo { node, .. }
+        | Kind::StallAtIo { node, .. }
+        | Kind::FsyncError { node, .. }
+        | Kind::DiskFull { node, .. } => Some(node),
+        _ => awaited_node,
+    };
+    let node = node.filter(|node| plan.nodes.contains(node));
+    let first = plan.scenes.iter().filter(|scene| scene.at_us <= from_us).count();
+    let scenes = first..=plan.scenes.iter().position(|scene| scene.lifts.contains(&fault.id)).unwrap_or(usize::MAX);
+    let mut events = Vec::new();
+    for step in &observed.steps {
+        if scenes.contains(&step.scene) && node.is_none_or(|node| *node == step.node) {
+            events.push((step.at_us, step.event.as_str(), step.times));
+        }
+    }
+    if observed.steps.is_empty() {
+        let spots = observed.sightings.iter().map(|sighting| &sighting.spot);
+        events.extend(
+            spots.map(|spot| (spot.after_start_us, &*spot.behaviour, spot.times.try_into().unwrap_or(u32::MAX))),
+        );
+    }
+    let calls = observed.calls.iter().filter(|(scene, ..)| scenes.contains(scene));
+    events.extend(calls.map(|(_, event, times)| (0, event.as_str(), *times)));
+    Step::of_events(events.into_iter())
+}

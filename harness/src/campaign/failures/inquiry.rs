@@ -1,0 +1,426 @@
+//! Whether a saved failure is still there: which plan to try next, and what the tries prove. It reads no clock and starts no run.
+//!
+//! Each saved plan has to pass often enough. After a fix, though, a plan may test nothing, or wait for a step that is gone. Its
+//! passes then count only once new plans have exercised the property, and its fault has been tried at the steps that are left.
+
+mod conclusion;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Result;
+use temblor_workloads::faults::{Call, name_of};
+use temblor_workloads::plan::{Fault, Plan};
+use temblor_workloads::validity;
+
+use super::evidence::{Evidence, NeededFaults, Return};
+use super::progress::{Progress, key};
+use super::regressions::Regression;
+use super::retrial::calm;
+use super::situations;
+use crate::runner::engine::cause::Cause;
+use crate::runner::engine::effects::described;
+use crate::runner::engine::settings::{RunSettings, Runner};
+
+/// In real time, a run can be undecided or miss its step by chance. It takes this many to believe it.
+const BY_CHANCE: u32 = 2;
+
+/// How much an inquiry may try.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Effort {
+    /// The most passes of each saved plan.
+    pub passes: u32,
+    /// How many new plans have to pass even if the saved ones are evidence, in case a fix covers only those.
+    pub new_plans: u64,
+    /// How many new plans have to be clean tries if a saved plan is no evidence.
+    pub substitutes: u32,
+    /// Whether a plan that fails again also runs without its faults, to see whether that is another failure.
+    pub checks_faults: bool,
+}
+
+/// How much a try matters, the most urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Priority {
+    /// Without it, nothing can be said about an open failure.
+    Required,
+    /// It shows whether a fix was reverted.
+    OfFixed,
+    /// It adds to the evidence.
+    Optional,
+}
+
+/// One run of an inquiry.
+#[derive(Clone)]
+pub(super) struct Try {
+    pub purpose: Purpose,
+    pub plan: Arc<Plan>,
+    pub runner: Arc<Runner>,
+    pub needed: NeededFaults,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// The saved plan at this position.
+    Saved(usize),
+    /// That plan with a fault aimed at another step, which has been undecided so often.
+    Step { saved: usize, fault: String, undecided: u32 },
+    /// The new plan with this seed.
+    New(u64),
+    /// The plan that failed, without its faults.
+    Calm,
+}
+
+/// A saved plan and its tries in this inquiry.
+struct Saved {
+    /// Its file, unless it is the regression's own plan.
+    file: Option<String>,
+    key: String,
+    template: Try,
+    running: u32,
+    clean: u32,
+    untested: u32,
+    step_gone: u32,
+    undecided: u32,
+    /// Why its latest try proved nothing.
+    doubt: String,
+    /// The tries at other steps, once its own counts as gone.
+    steps: Option<Steps>,
+}
+
+#[derive(Default)]
+struct Steps {
+    waiting: VecDeque<Try>,
+    /// How many there are, and how many of them have not passed.
+    count: usize,
+    open: usize,
+}
+
+/// The new plans of an inquiry.
+#[derive(Default)]
+struct NewPlans {
+    begun: u32,
+    running: u32,
+    clean: u32,
+    /// Why the latest one proved nothing, and why no more can be drawn.
+    doubt: String,
+    error: Option<String>,
+}
+
+/// The tries of one saved failure.
+pub(crate) struct Inquiry {
+    pub regression: Regression,
+    pub(super) cause: Cause,
+    effort: Effort,
+    /// What was known before.
+    earlier: Progress,
+    saved: Vec<Saved>,
+    /// Why some of its plans can't be run.
+    unusable: Option<String>,
+    new: NewPlans,
+    passed_steps: BTreeSet<String>,
+    calm_tries: u32,
+    returned: Option<(Try, Return)>,
+    /// The violation of the run without faults.
+    without_faults: Option<Cause>,
+    /// Another failure that may hide this one, and those that can't.
+    hidden_by: Option<Cause>,
+    pub beside: Vec<Cause>,
+    /// Whether a try was stopped before its verdict. Failing runs wait longest, so the others prove nothing then.
+    pub(super) was_cut: bool,
+    /// The folder of the run that shows its violation.
+    pub run: Option<PathBuf>,
+}
+
+impl Inquiry {
+    /// An inquiry into a regression, with its other plans in `folder`. `settings` gets it with each workload that they have.
+    pub fn new(
+        regression: Regression,
+        folder: Option<&Path>,
+        settings: &dyn Fn(&Regression) -> Result<RunSettings>,
+        earlier: Progress,
+        effort: Effort,
+    ) -> Self {
+        let mut plans = vec![(None, Ok(regression.plan.clone()))];
+        let others = folder.into_iter().flat_map(|folder| situations::others(folder, &regression));
+        plans.extend(others.map(|(file, plan)| (Some(file), plan)));
+        let mut inquiry = Self {
+            cause: regression.cause(),
+            regression,
+            effort,
+            earlier,
+            saved: Vec::new(),
+            unusable: None,
+            new: NewPlans::default(),
+            passed_steps: BTreeSet::new(),
+            calm_tries: 0,
+            returned: None,
+            without_faults: None,
+            hidden_by: None,
+            beside: Vec::new(),
+            was_cut: false,
+            run: None,
+        };
+        let mut runners: BTreeMap<String, Arc<Runner>> = BTreeMap::new();
+        for (file, plan) in plans {
+            let added = plan.and_then(|plan| {
+                if !runners.contains_key(&plan.workload) {
+                    let runner =
+                        settings(&Regression { plan: plan.clone(), ..inquiry.regression.clone() })?.runner()?;
+                    runners.insert(plan.workload.clone(), Arc::new(runner));
+                }
+                inquiry.add(file, Arc::clone(&runners[&plan.workload]), plan);
+                Ok(())
+            });
+            if let Err(error) = added {
+                inquiry.unusable.get_or_insert(format!("{error:#}"));
+            }
+        }
+        inquiry
+    }
+
+    fn add(&mut self, file: Option<String>, runner: Arc<Runner>, plan: Plan) {
+        let key = key(&plan);
+        if self.saved.iter().any(|saved| saved.key == key) {
+            return;
+        }
+        let needed = NeededFaults::AllBut(self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default());
+        self.saved.push(Saved {
+            file,
+            key,
+            template: Try { purpose: Purpose::Saved(self.saved.len()), plan: Arc::new(plan), runner, needed },
+            running: 0,
+            clean: 0,
+            untested: 0,
+            step_gone: 0,
+            undecided: 0,
+            doubt: String::new(),
+            steps: None,
+        });
+    }
+
+    /// The next try of this priority, if there is one now.
+    pub(super) fn next(&mut self, priority: Priority) -> Option<Try> {
+        if self.returned.is_some() {
+            return if priority == Priority::Optional { self.next_calm() } else { None };
+        }
+        if self.was_cut || self.earlier.fixed != (priority == Priority::OfFixed) {
+            return None;
+        }
+        if priority == Priority::Optional && (!self.has_clean_try() || self.hidden_by.is_some()) {
+            return None;
+        }
+        let due = (0..self.saved.len()).filter(|at| self.is_due(&self.saved[*at], priority));
+        if let Some(at) = due.min_by_key(|at| self.earlier_passes(&self.saved[*at]) + self.saved[*at].begun()) {
+            return Some(self.saved[at].begin());
+        }
+        if priority == Priority::OfFixed || self.hidden_by.is_some() {
+            return None;
+        }
+        // A new plan comes first: only with it do the steps that have passed count in the next search.
+        if self.lacks_new_plan(priority)
+            && let Some(new) = self.next_new()
+        {
+            return Some(new);
+        }
+        self.saved.iter_mut().find_map(|saved| saved.steps.as_mut()?.waiting.pop_front())
+    }
+
+    fn is_due(&self, saved: &Saved, priority: Priority) -> bool {
+        let passes = saved.passes() + saved.running;
+        if saved.undecided >= self.by_chance() + saved.passes() {
+            return false;
+        }
+        match priority {
+            Priority::OfFixed => saved.begun() == 0,
+            Priority::Required => passes == 0,
+            Priority::Optional => {
+                let most = self.regression.enough().max(self.effort.passes) - self.earlier_passes(saved);
+                passes < most.min(self.effort.passes)
+            }
+        }
+    }
+
+    fn earlier_passes(&self, saved: &Saved) -> u32 {
+        self.earlier.clean.get(&saved.key).map_or(0, |passes| self.regression.enough().min(*passes))
+    }
+
+    fn by_chance(&self) -> u32 {
+        if self.regression.is_real() { BY_CHANCE } else { 1 }
+    }
+
+    /// Whether some saved plan has passed without being evidence.
+    fn needs_substitutes(&self) -> bool {
+        self.saved.iter().any(|saved| saved.passes() > saved.clean)
+    }
+
+    fn lacks_new_plan(&self, priority: Priority) -> bool {
+        let NewPlans { begun, running, clean, .. } = self.new;
+        let wanted = match priority {
+            Priority::Optional => self.effort.substitutes.saturating_sub(self.earlier.clean_new_plans).max(1),
+            _ => 1,
+        };
+        let useless = begun - running - clean;
+        let lacks_substitute =
+            self.needs_substitutes() && clean + running < wanted && useless < 2 * self.effort.substitutes + 4 * clean;
+        self.new.error.is_none()
+            && (lacks_substitute || priority == Priority::Optional && u64::from(begun) < self.effort.new_plans)
+    }
+
+    fn next_new(&mut self) -> Option<Try> {
+        let runner = Arc::clone(&self.saved.first()?.template.runner);
+        let seed = u64::from(self.earlier.drawn) + u64::from(self.new.begun) + 1;
+        let drawn = self.regression.new_plan(&runner.settings, seed);
+        let plan = drawn.map_err(|error| self.new.error = Some(format!("{error:#}"))).ok()?;
+        self.new.begun += 1;
+        self.new.running += 1;
+        Some(Try { purpose: Purpose::New(seed), plan: Arc::new(plan), runner, needed: NeededFaults::Any })
+    }
+
+    /// If a failure once needed its faults and now comes without them, another bug breaks the same promise.
+    fn next_calm(&mut self) -> Option<Try> {
+        let (failed, _) = self.returned.as_ref()?;
+        // The same error is the same failure, whatever it needs today.
+        let may_differ = self.regression.needs_faults && self.cause.error.is_none() && self.without_faults.is_none();
+        let is_saved = matches!(failed.purpose, Purpose::Saved(_));
+        if !self.effort.checks_faults || !may_differ || !is_saved || self.calm_tries >= self.regression.attempts() {
+            return None;
+        }
+        self.calm_tries += 1;
+        Some(Try { purpose: Purpose::Calm, plan: Arc::new(calm(&failed.plan)), ..failed.clone() })
+    }
+
+    /// Whether a running try can still change the result.
+    pub(super) fn wants(&self, purpose: &Purpose) -> bool {
+        self.returned.is_none() || *purpose == Purpose::Calm && self.without_faults.is_none()
+    }
+
+    /// Takes the result of a try. Returns whether its run is now the one that shows the violation.
+    pub(super) fn take(&mut self, tried: Try, evidence: Evidence) -> bool {
+        if let Some((_, first)) = &self.returned {
+            let Evidence::Returned(now) = evidence else { return false };
+            if tried.purpose == Purpose::Calm && !now.is_expected {
+                self.without_faults = Some(now.cause);
+            } else if first.is_expected && !now.is_expected {
+                self.returned = Some((tried, now));
+            } else {
+                return false;
+            }
+            return true;
+        }
+        match &tried.purpose {
+            Purpose::Saved(at) => self.count_saved(*at, &evidence),
+            Purpose::Step { .. } => self.count_step(tried.clone(), &evidence),
+            Purpose::New(_) => self.count_new(&evidence),
+            Purpose::Calm => unreachable!("it only follows a return"),
+        }
+        match evidence {
+            Evidence::Returned(now) => self.returned = Some((tried, now)),
+            _ if self.hidden_by.is_some() => return false,
+            // Random plans meet the system's other bugs, which must not keep this one open.
+            Evidence::Hidden(other)
+                if !matches!(tried.purpose, Purpose::New(_)) || other.property == self.cause.property =>
+            {
+                self.hidden_by = Some(other);
+            }
+            Evidence::Hidden(other) | Evidence::Clean { beside: Some(other) } => {
+                self.beside.push(other);
+                return self.beside.len() == 1;
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    fn count_saved(&mut self, at: usize, evidence: &Evidence) {
+        let by_chance = self.by_chance();
+        let saved = &mut self.saved[at];
+        saved.running -= 1;
+        match evidence {
+            Evidence::Returned(_) => {}
+            Evidence::Clean { .. } => saved.clean += 1,
+            Evidence::Untested(_) => saved.untested += 1,
+            Evidence::Hidden(_) | Evidence::Undecided(_) => saved.undecided += 1,
+            Evidence::StepGone { instead, .. } => {
+                saved.step_gone += 1;
+                if saved.steps.is_none() && saved.step_gone >= by_chance * (1 + saved.clean) {
+                    saved.steps = Some(saved.steps_with(at, instead, &self.earlier.steps));
+                }
+            }
+        }
+        if let Evidence::Untested(why) | Evidence::Undecided(why) | Evidence::StepGone { why, .. } = evidence {
+            saved.doubt.clone_from(why);
+        }
+    }
+
+    fn count_step(&mut self, mut tried: Try, evidence: &Evidence) {
+        let Purpose::Step { saved, fault, undecided } = &mut tried.purpose else { unreachable!("it is a step") };
+        let saved = &mut self.saved[*saved];
+        let steps = saved.steps.as_mut().expect("it was listed");
+        match evidence {
+            Evidence::Returned(_) | Evidence::Hidden(_) => {}
+            Evidence::Undecided(_) if *undecided < BY_CHANCE => {
+                *undecided += 1;
+                steps.waiting.push_back(tried);
+            }
+            Evidence::Undecided(why) => saved.doubt = format!("with {fault}, {why}"),
+            // Not every recorded step comes while the fault waits.
+            Evidence::Clean { .. } | Evidence::Untested(_) | Evidence::StepGone { .. } => {
+                steps.open -= 1;
+                self.passed_steps.insert(key(&tried.plan));
+            }
+        }
+    }
+
+    fn count_new(&mut self, evidence: &Evidence) {
+        self.new.running -= 1;
+        match evidence {
+            Evidence::Clean { .. } => self.new.clean += 1,
+            Evidence::Untested(why) | Evidence::Undecided(why) | Evidence::StepGone { why, .. } => {
+                self.new.doubt.clone_from(why);
+            }
+            Evidence::Hidden(other) => self.new.doubt.clone_from(&other.sentence),
+            Evidence::Returned(_) => {}
+        }
+    }
+}
+
+impl Saved {
+    fn begun(&self) -> u32 {
+        self.running + self.clean + self.untested + self.step_gone + self.undecided
+    }
+
+    /// The tries that count if all substitutes pass.
+    fn passes(&self) -> u32 {
+        self.clean + self.untested + if self.steps.is_some() { self.step_gone } else { 0 }
+    }
+
+    fn begin(&mut self) -> Try {
+        self.running += 1;
+        let mut next = self.template.clone();
+        // A run shows its disk calls and log lines anyway, but its remote calls only on request.
+        if self.step_gone > 0 && next.plan.faults.iter().any(|fault| name_of(&fault.fault) == Call::NAME) {
+            Arc::make_mut(&mut next.plan).surroundings.proxy_calls = true;
+        }
+        next
+    }
+
+    /// A try for each of these faults in place of the one with its id, except for those that have passed before.
+    fn steps_with(&self, at: usize, faults: &[Fault], passed: &BTreeSet<String>) -> Steps {
+        let mut steps = Steps::default();
+        for fault in faults {
+            let mut plan = Plan::clone(&self.template.plan);
+            plan.faults.iter_mut().filter(|own| own.id == fault.id).for_each(|own| own.clone_from(fault));
+            if validity::check(&plan).is_err() {
+                continue;
+            }
+            steps.count += 1;
+            if !passed.contains(&key(&plan)) {
+                let purpose = Purpose::Step { saved: at, fault: described(fault), undecided: 0 };
+                steps.waiting.push_back(Try { purpose, plan: Arc::new(plan), ..self.template.clone() });
+            }
+        }
+        steps.open = steps.waiting.len();
+        steps
+    }
+}

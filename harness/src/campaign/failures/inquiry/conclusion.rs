@@ -1,0 +1,228 @@
+//! What the tries of a saved failure prove, in words and for the next search.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::{Inquiry, Priority, Purpose, Saved, Try};
+use crate::campaign::failures::evidence::Return;
+use crate::campaign::failures::progress::Progress;
+use crate::campaign::failures::situations;
+use crate::campaign::records::identity::Symptom;
+use crate::campaign::records::record::{RegressionLine, Today};
+use crate::config::options::Executor;
+use crate::host::text::counted;
+
+impl Inquiry {
+    /// The tries of a saved plan that count as clean.
+    fn credit(&self, saved: &Saved) -> u32 {
+        let has_open_steps = saved.steps.as_ref().is_some_and(|steps| steps.open > 0);
+        if self.new.clean == 0 || has_open_steps { saved.clean } else { saved.passes() }
+    }
+
+    fn total(&self, saved: &Saved) -> u32 {
+        self.earlier_passes(saved) + self.credit(saved)
+    }
+
+    /// The first saved plan that still needs a clean try. One that had no turn now may have had it in an earlier search.
+    fn unproven(&self) -> Option<&Saved> {
+        self.saved.iter().find(|saved| self.total(saved) == 0 || saved.begun() > 0 && self.credit(saved) == 0)
+    }
+
+    pub(super) fn has_clean_try(&self) -> bool {
+        self.unproven().is_none() && self.saved.iter().any(|saved| self.credit(saved) > 0)
+    }
+
+    fn lacks_substitutes(&self) -> bool {
+        self.needs_substitutes()
+            && self.earlier.clean_new_plans.saturating_add(self.new.clean) < self.effort.substitutes
+    }
+
+    /// How many more runs it takes at least to say anything.
+    pub(in crate::campaign::failures) fn required_runs(&self) -> usize {
+        if self.earlier.fixed || self.returned.is_some() || self.hidden_by.is_some() {
+            return 0;
+        }
+        let plans = self.saved.iter().filter(|saved| self.is_due(saved, Priority::Required)).count();
+        let steps: usize = self.saved.iter().flat_map(|saved| &saved.steps).map(|steps| steps.waiting.len()).sum();
+        plans + steps + usize::from(self.lacks_new_plan(Priority::Required))
+    }
+
+    /// Whether it has returned, but the user expects that.
+    pub fn is_expected(&self) -> bool {
+        self.returned.as_ref().is_some_and(|(_, now)| now.is_expected)
+            && self.hidden_by.is_none()
+            && self.without_faults.is_none()
+    }
+
+    /// Counts a violation of another property as one that may hide this failure, so that it is reported.
+    pub fn report_other_violation(&mut self) {
+        self.hidden_by = self.hidden_by.take().or(self.beside.first().cloned());
+    }
+
+    /// What became of the failure.
+    pub fn today(&self) -> Today {
+        if self.returned.is_some() && self.without_faults.is_none() {
+            return Today::Fails;
+        }
+        if self.without_faults.is_some() || self.hidden_by.is_some() {
+            return Today::FailsOtherwise;
+        }
+        if self.earlier.fixed {
+            return match self.saved.iter().any(|saved| saved.clean > 0) {
+                _ if self.was_cut => Today::Unclear,
+                true => Today::Fixed,
+                false => Today::NotRun,
+            };
+        }
+        if self.unusable.is_some() || self.new.error.is_some() || self.was_cut {
+            return Today::Unclear;
+        }
+        if !self.has_clean_try() {
+            return if self.required_runs() > 0 { Today::Untried } else { Today::Unclear };
+        }
+        let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.regression.enough());
+        let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
+        if has_passed && has_new_plans && !self.lacks_substitutes() { Today::Fixed } else { Today::NotSeen }
+    }
+
+    /// The result for the journal.
+    pub fn line(&self) -> RegressionLine {
+        let today = self.today();
+        let mut identity = self.regression.identity();
+        let why = match (&self.without_faults, &self.returned, &self.hidden_by) {
+            (Some(other), ..) => {
+                identity.needs.clear();
+                other.sentence.clone()
+            }
+            (_, Some((tried, now)), _) => {
+                if identity.is_small {
+                    identity.shows.clone_from(&now.symptoms);
+                }
+                // An earlier release kept it without its error.
+                if now.cause.error.is_some()
+                    && identity.error().is_none()
+                    && self.regression.executor != Executor::Sim.name()
+                {
+                    identity.symptom = Symptom::of_cause(&now.cause);
+                }
+                self.return_in_words(tried, now)
+            }
+            (.., Some(other)) => {
+                identity.shows = [Symptom::of_cause(other)].into();
+                other.sentence.clone()
+            }
+            _ => self.absence_in_words(today),
+        };
+        let launch = self.saved.first().map(|saved| &saved.template.runner.settings.launch);
+        let is_changed = launch.is_some_and(|launch| self.regression.is_changed(launch));
+        RegressionLine { name: self.regression.name(), identity, today, is_changed, why }
+    }
+
+    fn return_in_words(&self, tried: &Try, now: &Return) -> String {
+        let place = match &tried.purpose {
+            Purpose::Saved(at) => match &self.saved[*at].file {
+                Some(file) if self.saved[0].passes() > 0 => format!("its first plan passes, but in {file}: "),
+                _ => String::new(),
+            },
+            Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].doubt),
+            Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
+            Purpose::Calm => String::new(),
+        };
+        let news = if self.earlier.fixed { "it was marked as fixed, but is back: " } else { "" };
+        format!("{news}{place}{}", now.cause.sentence)
+    }
+
+    fn absence_in_words(&self, today: Today) -> String {
+        let doubt = self.unproven().map_or(String::new(), |saved| match &saved.file {
+            Some(file) if !saved.doubt.is_empty() => format!("in {file}, {}", saved.doubt),
+            _ => saved.doubt.clone(),
+        });
+        match (today, &self.unusable, &self.new.error) {
+            _ if self.was_cut => "a run of its plan was stopped before it had a verdict".to_owned(),
+            (Today::NotRun, ..) => "marked as fixed".to_owned(),
+            (Today::Fixed, ..) if self.earlier.fixed => "its plan still passes".to_owned(),
+            (Today::Fixed | Today::NotSeen, ..) => self.passes_in_words(today),
+            (_, Some(why), _) => why.clone(),
+            (_, _, Some(why)) => format!("the saved plan passes, but new plans did not run: {why}"),
+            (Today::Untried, ..) if doubt.is_empty() => "time ran out".to_owned(),
+            (Today::Untried, ..) => format!("{doubt}, and time ran out for other plans"),
+            _ if self.new.begun > 0 && self.new.clean == 0 => {
+                let why = if self.new.doubt == doubt { String::new() } else { format!(": {}", self.new.doubt) };
+                let new = counted(self.new.begun, "new plan", "new plans");
+                format!("no run could have shown it: {doubt}; {new} proved nothing either{why}")
+            }
+            _ => format!("it could not be checked: {doubt}"),
+        }
+    }
+
+    fn passes_in_words(&self, today: Today) -> String {
+        let regression = &self.regression;
+        let passes = self.saved.iter().map(|saved| self.total(saved)).min().unwrap_or(0);
+        let runs = counted(passes, "run", "runs");
+        let mut parts = vec![match regression.found {
+            _ if !regression.is_real() => format!("its plan now passes in {}", regression.executor),
+            Some(then) => format!("0 of {runs} failed, {} of {} before", then.failed, then.of),
+            None => format!("0 of {runs} failed, its earlier rate is unknown"),
+        }];
+        if self.saved.len() > 1 {
+            parts
+                .push(format!("{} passed too", counted(self.saved.len() - 1, "other saved plan", "other saved plans")));
+        }
+        if let Some((saved, steps)) = self.saved.iter().find_map(|saved| Some((saved, saved.steps.as_ref()?))) {
+            parts.push(match steps.count {
+                0 => format!("{}, and no such step is left", saved.doubt),
+                count => format!("{}, so it was tried at {}", saved.doubt, counted(count, "other step", "other steps")),
+            });
+        }
+        if self.new.begun > 0 {
+            let others = BTreeSet::from_iter(self.beside.iter().map(|cause| cause.property.as_str()));
+            let but = if others.is_empty() { "" } else { ", but some runs violated " };
+            let new = counted(self.new.begun, "new plan", "new plans");
+            parts.push(format!("it did not appear in {new} either{but}{}", Vec::from_iter(others).join(", ")));
+        } else if let Some(other) = self.beside.first() {
+            parts.push(format!("it violated {} instead", other.property));
+        }
+        if today == Today::NotSeen && passes < regression.enough() {
+            parts.push(format!("{} runs would show whether it is fixed", regression.enough()));
+        } else if today == Today::NotSeen {
+            parts.push("too few new plans have tested it so far".to_owned());
+        }
+        parts.join("; ")
+    }
+
+    /// The command for the new plan in which it returned.
+    pub fn command(&self) -> Option<String> {
+        let (Try { purpose: Purpose::New(seed), runner, .. }, _) = self.returned.as_ref()? else { return None };
+        Some(self.regression.command(&runner.settings, *seed))
+    }
+
+    /// Records for the next search that it has returned, with the plan that shows it, or else adds the clean tries.
+    pub fn save(&self, folder: &Path) -> Result<()> {
+        let name = self.regression.name();
+        if let Some((tried, _)) = &self.returned {
+            let mut progress = self.earlier.reopened();
+            if !matches!(tried.purpose, Purpose::Saved(_)) {
+                situations::keep_latest(folder, &name, &tried.plan)?;
+                self.run.iter().for_each(|run| progress.learn_idle_faults(&tried.plan, run));
+            }
+            return progress.save(folder, &name);
+        }
+        let has_served = self.new.clean > 0 || self.saved.iter().any(|saved| saved.clean > 0);
+        // Another shard may have seen it meanwhile.
+        let is_current = Progress::read(folder, &name) == self.earlier;
+        if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_served || !is_current {
+            return Ok(());
+        }
+        let progress = Progress {
+            fixed: self.today() == Today::Fixed,
+            clean: self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))).collect(),
+            steps: &self.earlier.steps | &self.passed_steps,
+            drawn: self.earlier.drawn.saturating_add(self.new.begun),
+            clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),
+            idle_faults: self.earlier.idle_faults.clone(),
+        };
+        progress.save(folder, &name)
+    }
+}

@@ -1,0 +1,102 @@
+//! What the tries of a saved failure have shown so far. It is a file `NUMBER-NEWS.state` in the folder `NAME.plans`.
+//!
+//! CI jobs copy the regressions of several shards over each other. So an update gets a new file name, and the greatest name counts:
+//! a stale copy can't replace it, and of two updates from the same night, `returned` beats `clean`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use temblor_workloads::plan::Plan;
+
+use super::situations::folder;
+use crate::campaign::records::record::hash;
+use crate::host::files::{RECORD_MAX, read_text, replace};
+use crate::host::terminal::note;
+use crate::host::text::wrap;
+use crate::runner::engine::effects::Effects;
+
+/// The content of that file. Without one, a failure is open and has had no clean try.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Progress {
+    pub fixed: bool,
+    /// The clean tries of each saved plan since the failure was last seen, by [`key`].
+    pub clean: BTreeMap<String, u32>,
+    /// The keys of the plans that have passed with a fault aimed at another step.
+    pub steps: BTreeSet<String>,
+    /// How many new plans were drawn, and how many of them were clean tries.
+    pub drawn: u32,
+    pub clean_new_plans: u32,
+    /// By the seed of a plan: the faults that had no effect when it failed. A try does not need them.
+    pub idle_faults: BTreeMap<u64, BTreeSet<u32>>,
+}
+
+/// Identifies a plan, wherever its description is.
+pub(super) fn key(plan: &Plan) -> String {
+    hash(&Plan { algorithm: String::new(), ..plan.clone() })
+}
+
+impl Progress {
+    /// That of the regression with this name. A damaged file only costs the clean tries in it.
+    pub fn read(regressions: &Path, name: &str) -> Self {
+        let Some((_, path)) = files(regressions, name).pop() else { return Self::default() };
+        let read = || anyhow::Ok(serde_json::from_str(read_text(&path, RECORD_MAX)?.trim_start_matches('\u{feff}'))?);
+        read().unwrap_or_else(|error| {
+            note(&wrap(&format!("{}: {error}; counting this failure's clean tries from zero", path.display()), 0));
+            Self::default()
+        })
+    }
+
+    /// What is left of it when the failure is seen again.
+    pub fn reopened(&self) -> Self {
+        Self { idle_faults: self.idle_faults.clone(), ..Self::default() }
+    }
+
+    /// Records which faults had no effect in the failed run of a plan.
+    pub fn learn_idle_faults(&mut self, plan: &Plan, run: &Path) {
+        let Ok(effects) = Effects::read(run) else { return };
+        let idle = BTreeSet::from_iter(effects.missed(plan).iter().map(|fault| fault.id));
+        // In a history that was cut short, no fault has ended yet.
+        if idle.is_empty() || idle.len() == plan.faults.len() {
+            self.idle_faults.remove(&plan.seed);
+        } else {
+            self.idle_faults.insert(plan.seed, idle);
+        }
+    }
+
+    /// Writes it, unless nothing has changed.
+    pub fn save(&self, regressions: &Path, name: &str) -> Result<()> {
+        if *self == Self::read(regressions, name) { Ok(()) } else { self.write(regressions, name) }
+    }
+
+    /// Writes it as the next update, and deletes the earlier ones.
+    pub fn write(&self, regressions: &Path, name: &str) -> Result<()> {
+        let earlier = files(regressions, name);
+        let number = earlier.last().map_or(1, |(number, _)| number.saturating_add(1));
+        let news = if *self == self.reopened() { "returned" } else { "clean" };
+        let folder = folder(regressions, name);
+        let path = folder.join(format!("{number}-{news}.state"));
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        let written = fs::create_dir_all(&folder).and_then(|()| replace(&path, text.as_bytes()));
+        written.with_context(|| format!("failed to write {}", path.display()))?;
+        for (_, old) in earlier.iter().filter(|(_, old)| *old != path) {
+            // One that stays does no harm, and another shard may have been faster.
+            let _ = fs::remove_file(old);
+        }
+        Ok(())
+    }
+}
+
+/// The updates with their numbers, the latest last.
+fn files(regressions: &Path, name: &str) -> Vec<(u64, PathBuf)> {
+    let entries = fs::read_dir(folder(regressions, name)).into_iter().flatten().flatten();
+    let mut files = Vec::from_iter(entries.filter_map(|entry| {
+        let number = entry.file_name().to_str()?.strip_suffix(".state")?.split_once('-')?.0.parse().ok()?;
+        Some((number, entry.path()))
+    }));
+    files.sort();
+    files
+}

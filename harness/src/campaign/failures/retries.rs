@@ -1,0 +1,207 @@
+//! Runs the tries of saved failures, the most urgent first, within the time that a command has for them.
+//!
+//! The time only decides whether a try begins. Failing runs wait longest, so stopping the late ones would leave only passes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use temblor_workloads::plan::Plan;
+
+use super::evidence::{Evidence, Probe};
+use super::inquiry::{Inquiry, Priority, Purpose, Try};
+use crate::campaign::records::record::Today;
+use crate::executor::processes::Interrupts;
+use crate::host::exit::Exit;
+use crate::host::terminal::progress;
+use crate::host::text::harmless;
+use crate::runner::engine::pool::{self, Job, Source};
+use crate::runner::engine::settings::{Finished, Runner};
+use crate::runner::pace::Pace;
+
+/// Runs a plan in a new folder. That is [`Runner::run`], except in tests.
+pub(crate) type Run<'a> = &'a (dyn Fn(&Runner, &Plan, &Path, &Interrupts) -> Finished + Sync);
+
+/// When tries may begin. `None` is no limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Deadlines {
+    /// For those without which nothing can be said about an open failure.
+    pub required: Option<Instant>,
+    /// For all others.
+    pub optional: Option<Instant>,
+    /// The end of a search. No plan begins that lasts beyond it, and afterwards runs that exceed their patience are stopped.
+    pub end: Option<Instant>,
+}
+
+/// How tries are run.
+pub(crate) struct Retries<'a> {
+    pub run: Run<'a>,
+    pub scratch: &'a Path,
+    /// The most at once.
+    pub width: usize,
+    pub deadlines: Deadlines,
+    /// Whether the first violation ends them.
+    pub fails_fast: bool,
+    pub interrupts: &'a Interrupts,
+}
+
+impl<'a> Retries<'a> {
+    /// One at a time, without a time limit.
+    pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
+        Self { run, scratch, width: 1, deadlines: Deadlines::default(), fails_fast: false, interrupts }
+    }
+
+    /// Makes the tries of these inquiries. Returns how long all required ones would take, with those that had no time.
+    ///
+    /// # Errors
+    /// The host failed. What the inquiries have learned until then is valid.
+    pub fn make(&self, inquiries: &mut [Inquiry]) -> Result<Duration> {
+        let begun = Instant::now();
+        let mut tries = Tries {
+            retries: self,
+            longest: vec![Duration::ZERO; inquiries.len()],
+            inquiries,
+            pace: Pace::new(self.width),
+            running: BTreeMap::new(),
+            begun: 0,
+            is_over: false,
+            error: None,
+        };
+        pool::run(&mut tries)?;
+        let mut needed = begun.elapsed();
+        for (inquiry, longest) in tries.inquiries.iter().zip(tries.longest) {
+            let one = longest.max(length(inquiry) + Duration::from_secs(1));
+            needed += one * inquiry.required_runs().div_ceil(self.width) as u32;
+        }
+        tries.error.map_or(Ok(needed), Err)
+    }
+}
+
+/// How long the plan of a failure lasts in real time.
+fn length(Inquiry { regression, .. }: &Inquiry) -> Duration {
+    // A closed loop ends with its last operation, whatever its length says.
+    let is_timed = regression.is_real() && !regression.plan.surroundings.closed_loop;
+    Duration::from_micros(if is_timed { regression.plan.length_us } else { 0 })
+}
+
+struct Tries<'a> {
+    retries: &'a Retries<'a>,
+    inquiries: &'a mut [Inquiry],
+    /// The longest run of each.
+    longest: Vec<Duration>,
+    pace: Pace,
+    running: BTreeMap<u64, Running>,
+    begun: u64,
+    is_over: bool,
+    error: Option<anyhow::Error>,
+}
+
+struct Running {
+    inquiry: usize,
+    tried: Try,
+    /// When it has had its time.
+    until: Instant,
+}
+
+impl Tries<'_> {
+    fn goes_on(&self) -> bool {
+        !self.is_over && self.error.is_none() && self.retries.interrupts.count() == 0
+    }
+
+    fn choose(&mut self) -> Option<(usize, Try)> {
+        let Deadlines { required, optional, end } = self.retries.deadlines;
+        let now = Instant::now();
+        let queues = [(Priority::Required, required), (Priority::OfFixed, optional), (Priority::Optional, optional)];
+        for (priority, deadline) in queues {
+            for (at, inquiry) in self.inquiries.iter_mut().enumerate() {
+                let expected = if priority == Priority::Optional { self.longest[at] } else { Duration::ZERO };
+                let has_time = deadline.is_none_or(|deadline| now + expected < deadline)
+                    && end.is_none_or(|end| now + length(inquiry) < end);
+                if has_time && let Some(next) = inquiry.next(priority) {
+                    return Some((at, next));
+                }
+            }
+        }
+        None
+    }
+}
+
+impl<'a> Source<'a> for Tries<'a> {
+    type Output = (Finished, Evidence);
+
+    fn next(&mut self, running: usize) -> Option<Job<'a, Self::Output>> {
+        if running >= self.pace.now() || !self.goes_on() {
+            return None;
+        }
+        let (inquiry, tried) = self.choose()?;
+        let Try { plan, runner, needed, .. } = tried.clone();
+        let saved = self.inquiries[inquiry].cause.clone();
+        let Retries { run, scratch, .. } = *self.retries;
+        self.begun += 1;
+        self.running
+            .insert(self.begun, Running { inquiry, tried, until: Instant::now() + runner.settings.patience(&plan) });
+        Some(Job::new(self.begun, move |stop| {
+            let finished = run(&runner, &plan, scratch, stop);
+            let evidence = match &finished.execution {
+                Ok(run) => {
+                    Probe { saved: &saved, settings: &runner.settings, plan: &plan, needed: &needed }.evidence(run)
+                }
+                Err(error) => Evidence::Undecided(format!("{error:#}")),
+            };
+            (finished, evidence)
+        }))
+    }
+
+    fn wants(&self, id: u64) -> bool {
+        let Running { inquiry, tried, until } = &self.running[&id];
+        let has_time = self.retries.deadlines.end.is_none_or(|end| Instant::now() < end.max(*until));
+        self.goes_on() && has_time && self.inquiries[*inquiry].wants(&tried.purpose)
+    }
+
+    fn finished(&mut self, id: u64, (finished, evidence): Self::Output) {
+        let Running { inquiry: at, tried, .. } = self.running.remove(&id).expect("it was running");
+        let inquiry = &mut self.inquiries[at];
+        self.longest[at] = self.longest[at].max(finished.took);
+        inquiry.was_cut |= finished.is_stopped;
+        if !finished.is_stopped {
+            self.pace.heed(finished.is_late);
+            report(inquiry, &tried.purpose, &evidence);
+        }
+        let is_shown = inquiry.take(tried, evidence);
+        let has_failed = matches!(inquiry.today(), Today::Fails | Today::FailsOtherwise) && !inquiry.is_expected();
+        self.is_over |= has_failed && self.retries.fails_fast;
+        let Ok(mut run) = finished.execution else { return };
+        if run.exit() == Exit::Failed {
+            self.error = run.failures.drain(..).next();
+        }
+        let folder = run.folder.path().to_owned();
+        if let Some(unneeded) = if is_shown { inquiry.run.replace(folder) } else { Some(folder) } {
+            // Whatever stays goes with the scratch folder.
+            let _ = fs::remove_dir_all(unneeded);
+        }
+    }
+}
+
+/// Reports a try on real processes, where the user waits for it.
+fn report(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) {
+    if !inquiry.regression.is_real() {
+        return;
+    }
+    let what = match purpose {
+        Purpose::Saved(_) => "saved plan".to_owned(),
+        Purpose::Step { fault, .. } => format!("with {fault}"),
+        Purpose::New(seed) => format!("new plan {seed}"),
+        Purpose::Calm => "without faults".to_owned(),
+    };
+    let result = match evidence {
+        Evidence::Returned(_) => "failed",
+        Evidence::Hidden(_) => "failed in another way",
+        Evidence::Clean { .. } => "held",
+        Evidence::Untested(_) => "tested too little",
+        Evidence::StepGone { why, .. } => why,
+        Evidence::Undecided(_) => "could not be checked",
+    };
+    progress(&harmless(&format!("{}: {what}: {result}", inquiry.regression.name())));
+}

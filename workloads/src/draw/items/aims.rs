@@ -1,0 +1,89 @@
+//! Aims a fault of a saved plan at other steps, because the program no longer takes the step that it waited for.
+
+use super::{RemoteCall, Step};
+use crate::faults::{Call, Effect, View};
+use crate::plan::{Anchor, Behaviour, Fault, IoPoint, Kind, Seen, When};
+
+/// The occurrences of a step up to this one are all tried. So are the last one, and the one that the fault had.
+const EARLY: u32 = 2;
+
+impl Fault {
+    /// The step that it waits for, in words: `rename aside`. `None` if it is not aimed at a step.
+    pub fn step(&self) -> Option<String> {
+        if let Some(IoPoint { call, file, .. }) = self.clone().io_point() {
+            let event = Behaviour::Calls(*call, file.as_deref().unwrap_or("*")).to_string();
+            return Some(event.trim_start_matches("disk:").to_owned());
+        }
+        match self.fault.view() {
+            View::Added { effect: Effect::Call(call), .. } => Some(call.name.unwrap_or_else(|| "a call".to_owned())),
+            _ => self.clone().awaited_event().cloned(),
+        }
+    }
+
+    /// This fault at each of these steps that it can wait for. Those most like its own come first.
+    pub fn aimed_at(&self, steps: &[Step]) -> Vec<Self> {
+        let own = self.clone().io_point().map(|point| point.call);
+        let mut steps = Vec::from_iter(steps);
+        steps.sort_by_key(|step| step.call().map(|(call, _)| call) != own);
+        steps.into_iter().flat_map(|step| self.at_step(step)).filter(|fault| fault != self).collect()
+    }
+
+    fn at_step(&self, step: &Step) -> Vec<Self> {
+        let mut all = Vec::new();
+        let mut fault = self.clone();
+        if let Some(own) = fault.io_point().cloned() {
+            let Some((call, file)) = step.call() else { return all };
+            // A window can open or close with a call, so a crash is tried on both sides of it.
+            let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) { 2 } else { 1 };
+            for nth in occurrences(own.nth, step.times) {
+                for after in [own.after, !own.after].into_iter().take(sides) {
+                    let point = IoPoint { call, file: Some(file.to_owned()), nth_file: None, nth, after };
+                    *fault.io_point().expect("it had one") = point;
+                    all.push(fault.clone());
+                }
+            }
+        } else if let View::Added { effect: Effect::Call(own), links } = self.fault.view() {
+            let Some(RemoteCall { name, port, during, .. }) = RemoteCall::of(step) else { return all };
+            for nth in occurrences(own.nth, step.times) {
+                let call =
+                    Call { name: Some(name.clone()), port: Some(port), during: during.clone(), nth, ..own.clone() };
+                all.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
+            }
+        } else if let Some(event) = fault.awaited_event()
+            && kind_of(event) == kind_of(&step.event)
+        {
+            event.clone_from(&step.event);
+            all.push(fault);
+        }
+        all
+    }
+
+    fn io_point(&mut self) -> Option<&mut IoPoint> {
+        match &mut self.fault {
+            Kind::CrashAtIo { at, .. } | Kind::StallAtIo { at, .. } => Some(at),
+            _ => self.on.as_mut()?.at.as_mut(),
+        }
+    }
+
+    fn awaited_event(&mut self) -> Option<&mut String> {
+        match &mut self.when {
+            When::After(Anchor { seen: Seen::Next { event, .. }, .. }) => Some(event),
+            _ => None,
+        }
+    }
+}
+
+/// `disk`, `log` and so on. An event that a description names is a line of a log too.
+fn kind_of(event: &str) -> &str {
+    event.split_once(':').map_or("log", |(kind, _)| kind)
+}
+
+fn occurrences(own: u32, times: u32) -> Vec<u32> {
+    let mut all = vec![own.min(times).max(1)];
+    for nth in (1..=EARLY.min(times)).chain([times.max(1)]) {
+        if !all.contains(&nth) {
+            all.push(nth);
+        }
+    }
+    all
+}
