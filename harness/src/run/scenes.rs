@@ -190,6 +190,15 @@ impl Conductor<'_> {
         if until.iter().any(|condition| self.holds(condition, wait.since))
             || !until.is_empty() && until.iter().all(is_void)
         {
+            if until.contains(&Condition::Tested)
+                && !scene.lifts.is_empty()
+                && let Some(test) = self.overdue_test()
+            {
+                let note = format!(
+                    "{test} was still waiting at its limit, so the fault was lifted; its client may have no timeout"
+                );
+                self.report.notes.push(note);
+            }
             return self.begin_scene();
         }
         // The heal gives a node that hangs the rest of its time, once.

@@ -185,9 +185,20 @@ impl Conductor<'_> {
         let is_late = self.now_ns > self.report.main_phase_ns + ENDLESS_NS;
         let mut load = self.layout.tests.iter().enumerate().filter(|(_, test)| test.when == When::During);
         self.turns.is_closed
+            || self.overdue_test().is_some()
             || load.all(|(at, test)| {
                 self.turns.repeated.contains(&at) || is_late && (test.until_end || test.manner != Manner::Free)
             })
+    }
+
+    /// A test that a fault has held up beyond its limit. That limit counts from the heal, so the fault must not wait for the test.
+    pub(super) fn overdue_test(&self) -> Option<&str> {
+        let mut running = self.executions.running.values();
+        let overdue = running.find(|execution| {
+            let test = &execution.test;
+            test.when == When::During && test.judges && !test.until_end && !execution.ends_by_itself(self.now_ns)
+        });
+        overdue.map(|execution| execution.test.name.as_str())
     }
 
     /// Ends the pauses between executions, because a fault begins. A short one could otherwise meet no test.

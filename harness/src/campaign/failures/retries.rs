@@ -18,7 +18,7 @@ use crate::host::exit::Exit;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
 use crate::runner::engine::pool::{self, Job, Source};
-use crate::runner::engine::settings::{Finished, Runner};
+use crate::runner::engine::settings::{Finished, Runner, patience};
 use crate::runner::pace::Pace;
 
 /// Runs a plan in a new folder. That is [`Runner::run`], except in tests.
@@ -140,8 +140,14 @@ impl<'a> Source<'a> for Tries<'a> {
         let saved = self.inquiries[inquiry].cause.clone();
         let Retries { run, scratch, .. } = *self.retries;
         self.begun += 1;
-        self.running
-            .insert(self.begun, Running { inquiry, tried, until: Instant::now() + runner.settings.patience(&plan) });
+        self.running.insert(
+            self.begun,
+            Running {
+                inquiry,
+                tried,
+                until: Instant::now() + patience(&runner.settings.system, runner.settings.init_timeout_us, &plan),
+            },
+        );
         Some(Job::new(self.begun, move |stop| {
             let finished = run(&runner, &plan, scratch, stop);
             let evidence = match &finished.execution {

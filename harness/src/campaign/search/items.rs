@@ -4,14 +4,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
-use temblor_workloads::chance::{mix, of_bytes};
 use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner, Step};
-use temblor_workloads::faults::{find, name_of};
-use temblor_workloads::plan::Plan;
-use temblor_workloads::validity;
 
 use super::learned::{Progress, Recording};
-use super::source::{Chosen, Knowledge, Source, Turn, finished};
+use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
@@ -37,16 +33,13 @@ const BATCH: usize = 6;
 const LOOKAHEAD: u32 = 14;
 /// What a recording adds to its rank under a workload that is not the first. The steps are much the same.
 const OTHER_WORKLOAD: u32 = 16;
-/// The most random plans that are kept for the next search, and the most requests of one.
-const UNFINISHED_MAX: (usize, usize) = (16, 20_000);
 
 /// The worklist of one combination.
 pub(super) struct Worklist {
     name: String,
     context: Context,
     planner: ItemPlanner,
-    /// Its part among the shards that run this combination, from 0, and their number.
-    part: (u64, u64),
+    part: Part,
     items: Vec<(Entry, Item)>,
     /// What they were listed from: the number of recordings, and whether a first start had succeeded.
     listed: Option<(u64, bool)>,
@@ -75,7 +68,7 @@ fn key(item: &Item) -> String {
     format!("{}: {}", item.situation, item.text)
 }
 
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
@@ -86,31 +79,14 @@ impl Worklist {
         let is_free = cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
         let learns = cell.system.search.as_ref().is_some_and(|search| search.table.feedback);
         let Some(real) = cell.launch.real.as_ref().filter(|_| is_free && learns) else { return Ok(None) };
-        // Another program is another build of the same system, unless one campaign has both.
-        let has_rival =
-            cells.iter().any(|other| other.system.name() == cell.system.name() && other.program != cell.program);
-        let program =
-            cell.program.as_ref().filter(|_| has_rival).map_or(String::new(), |program| format!(" ({program})"));
-        let name = format!(
-            "{}{program} under {}, {}",
-            cell.system.name().rsplit('/').next().unwrap_or_default(),
-            cell.under(),
-            cell.sizes()
-        );
         let mut identity = real.identity();
         identity["programs"].as_array_mut().into_iter().flatten().for_each(|program| program["path"] = ().into());
         let build = info::hash(identity.to_string().as_bytes());
-        let owners = Vec::from_iter(
-            (1..=shard.of).filter(|number| Shard { number: *number, of: shard.of }.has_cell(at, cells.len())),
-        );
-        let part = (owners.iter().filter(|number| **number < shard.number).count() as u64, owners.len() as u64);
         let mut planner = planner(cell)?;
         planner.has_disks = can_serve_disks();
-        // Each workload makes other calls, so none shares its list.
         let is_apart = planner.has_only_calls();
-        let name = if is_apart { format!("{name}, {}", cell.workloads[0]) } else { name };
         Ok(Some(Self {
-            name,
+            name: progress_name(cells, cell, Some(&planner)),
             context: Context {
                 workload: cell.workloads[0].to_owned(),
                 build,
@@ -118,7 +94,7 @@ impl Worklist {
                 is_first_workload: is_apart || definition.workloads_beside(at, shard).first() == Some(&at),
             },
             planner,
-            part,
+            part: Part::of(shard, at, cells.len()),
             items: Vec::new(),
             listed: None,
             alone: BTreeSet::new(),
@@ -130,10 +106,6 @@ impl Worklist {
 
     fn progress<'k>(&self, known: &'k mut Knowledge) -> &'k mut Progress {
         known.learned.worklists.entry(self.name.clone()).or_default()
-    }
-
-    fn is_own(&self, key: &str) -> bool {
-        mix(of_bytes(key.as_bytes()), &[1]) % self.part.1 == self.part.0
     }
 
     /// Lists the items again, if there is news.
@@ -161,7 +133,7 @@ impl Worklist {
                     0
                 };
             // Every shard needs the recordings.
-            Entry { key: key(item), rank, expiry, is_own: item.is_recording() || self.is_own(&key(item)) }
+            Entry { key: key(item), rank, expiry, is_own: item.is_recording() || self.part.has(&key(item)) }
         };
         self.items = self.planner.list(&recordings).into_iter().map(|item| (entry(&item), item)).collect();
     }
@@ -189,29 +161,6 @@ impl Worklist {
         }
         queue.sort_cold_by_key(|place| *place);
         queue.into_iter().map(|(_, (urgency, _), at)| (urgency, at)).collect()
-    }
-
-    /// A random plan that an earlier search had to cut short.
-    fn unfinished(&self, known: &mut Knowledge, turn: &Turn<'_>) -> Option<Chosen> {
-        let Progress { unfinished, results, .. } = self.progress(known);
-        let fits =
-            |plan: &Plan| plan.workload == self.context.workload && Duration::from_micros(plan.length_us) < turn.left;
-        let key = unfinished.iter().find(|(key, plan)| fits(plan) && self.is_own(key))?.0.clone();
-        // It gets this one chance, or a plan that never ends would begin every search.
-        results.record(&key, &self.context, Outcome::NotMet, now());
-        let setting = turn.cell.system.setting(turn.cell.nodes_of(0));
-        let plan = Plan {
-            algorithm: setting.algorithm.clone(),
-            beyond_model: turn.cell.wishes.beyond_model,
-            ..unfinished.remove(&key)?
-        };
-        // The description may claim less by now.
-        let allowed = self.planner.faults();
-        let is_allowed = |name| allowed.contains(&name) || find(name).is_some_and(|fault| !fault.is_of_machines());
-        let is_valid = plan.nodes == setting.nodes
-            && plan.faults.iter().all(|fault| is_allowed(name_of(&fault.fault)))
-            && validity::check(&plan).and_then(|()| validity::check_against(&plan, &setting)).is_ok();
-        is_valid.then(|| Chosen::new(Choice::new(finished(turn.cell, plan), Vec::new()), self.shortest(turn.cell)))
     }
 
     /// What became of the item with these faults.
@@ -254,9 +203,6 @@ impl Source for Worklist {
         if turn.is_first && !self.planner.has_only_calls() {
             return Ok(None);
         }
-        if let Some(chosen) = self.unfinished(known, turn) {
-            return Ok(Some(chosen));
-        }
         self.refresh(known, turn.cell);
         known.taken.entry(self.name.clone()).or_default();
         let queue = self.queue(known);
@@ -293,7 +239,11 @@ impl Source for Worklist {
                 let taken = items.iter().map(|item| (key(item), item.is_recording().then_some(entry.rank)));
                 known.taken.entry(self.name.clone()).or_default().extend(taken);
                 self.turns += 1;
-                return Ok(Some(Chosen { items: Some((items, drawn)), ..chosen }));
+                return Ok(Some(Chosen {
+                    items: Some((items, drawn)),
+                    was_cut: urgency == Urgency::Unfinished,
+                    ..chosen
+                }));
             }
         }
         Ok(None)
@@ -309,16 +259,9 @@ impl Source for Worklist {
     }
 
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        let (plan, spent) =
-            (&chosen.choice.plan, if chosen.items.is_some() { &mut self.spent.0 } else { &mut self.spent.1 });
+        let spent = if chosen.items.is_some() { &mut self.spent.0 } else { &mut self.spent.1 };
         *spent = *spent - chosen.expected + Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
-        let Some((items, drawn)) = &chosen.items else {
-            let unfinished = &mut self.progress(known).unfinished;
-            if result.is_none() && unfinished.len() < UNFINISHED_MAX.0 && plan.operations.len() <= UNFINISHED_MAX.1 {
-                unfinished.insert(format!("seed {}", plan.seed), (**plan).clone());
-            }
-            return;
-        };
+        let Some((items, drawn)) = &chosen.items else { return };
         let finished = result.filter(|(line, _)| line.mark != RunMark::Violation);
         self.overhead = finished.map(|(line, _)| chosen.overhead(self.overhead, line)).or(self.overhead);
         for (item, faults) in items.iter().zip(&drawn.faults) {

@@ -9,6 +9,7 @@ mod plans;
 pub(crate) mod report;
 mod source;
 pub(super) mod status;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ use crate::campaign::records::folder::{self, CampaignFolder};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
+use crate::config::options::Executor;
 
 use crate::campaign::settings::shard::Shard;
 use crate::run::behaviours::Observed;
@@ -31,6 +33,7 @@ use items::Worklist;
 pub(crate) use learned::read;
 pub(super) use source::{Chosen, Turn};
 use source::{Knowledge, Source};
+use unfinished::Unfinished;
 
 /// The interval at which what it has learned is written.
 const SAVING: Duration = Duration::from_secs(60);
@@ -74,9 +77,16 @@ impl Searcher {
             if memory.search.0 != name {
                 memory.search = (name.clone(), memory.runs);
             }
-            let worklist =
-                Worklist::of(definition, at, shard, &name)?.map(|worklist| Box::new(worklist) as Box<dyn Source>);
-            sources.insert(at, worklist.into_iter().chain([plans::source_for(cell)]).collect());
+            let mut own: Vec<Box<dyn Source>> = Vec::new();
+            // In virtual time a run never waits, so one that is cut is no likelier to fail than any other.
+            if cell.executor == Executor::Processes {
+                own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
+            }
+            if let Some(worklist) = Worklist::of(definition, at, shard, &name)? {
+                own.push(Box::new(worklist));
+            }
+            own.push(plans::source_for(cell));
+            sources.insert(at, own);
         }
         let state = State {
             known,

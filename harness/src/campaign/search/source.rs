@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use temblor_workloads::draw::items::{Item, ItemPlan};
+use temblor_workloads::chance::{mix, of_bytes};
+use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 
 use super::learned::Learned;
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
+use crate::campaign::settings::shard::Shard;
 use crate::run::behaviours::Observed;
 use crate::runner::feedback::{Choice, Memory};
 use crate::runner::worklist::Row;
@@ -69,8 +71,33 @@ pub(crate) struct Chosen {
     pub saturates: bool,
     /// How long the run probably takes.
     pub expected: Duration,
+    /// Whether an earlier run of it was cut short. Then it gets the time for a verdict.
+    pub was_cut: bool,
     /// The items that it tries.
     pub items: Option<(Vec<Item>, ItemPlan)>,
+}
+
+/// A shard's part among those that run a combination.
+pub(super) struct Part {
+    /// From 0.
+    number: u64,
+    of: u64,
+}
+
+impl Part {
+    /// For the combination at this position among so many.
+    pub fn of(shard: Shard, at: usize, cells: usize) -> Self {
+        let owners = (1..=shard.of).filter(|number| Shard { number: *number, of: shard.of }.has_cell(at, cells));
+        Self {
+            number: owners.clone().filter(|number| *number < shard.number).count() as u64,
+            of: owners.count() as u64,
+        }
+    }
+
+    /// Whether the item or plan with this key belongs to it.
+    pub fn has(&self, key: &str) -> bool {
+        mix(of_bytes(key.as_bytes()), &[1]) % self.of == self.number
+    }
 }
 
 impl Knowledge {
@@ -85,6 +112,7 @@ impl Chosen {
             expected: Duration::from_micros(choice.plan.length_us) + overhead,
             choice,
             saturates: false,
+            was_cut: false,
             items: None,
         }
     }
@@ -111,6 +139,22 @@ pub(super) fn name_of(cell: &Cell) -> String {
     let name = cell.system.name();
     let parts = name.rsplit('/').next().into_iter().chain(cell.system.bug()).chain(cell.system.served());
     parts.collect::<Vec<_>>().join(" ")
+}
+
+/// The name under which the progress of a combination is kept.
+pub(super) fn progress_name(cells: &[Cell], cell: &Cell, planner: Option<&ItemPlanner>) -> String {
+    // Another program is another build of the same system, unless one campaign has both.
+    let has_rival =
+        cells.iter().any(|other| other.system.name() == cell.system.name() && other.program != cell.program);
+    let program = cell.program.as_ref().filter(|_| has_rival).map_or(String::new(), |program| format!(" ({program})"));
+    let name = format!(
+        "{}{program} under {}, {}",
+        cell.system.name().rsplit('/').next().unwrap_or_default(),
+        cell.under(),
+        cell.sizes()
+    );
+    // Each workload makes other calls, so none shares its list.
+    if planner.is_some_and(ItemPlanner::has_only_calls) { format!("{name}, {}", cell.workloads[0]) } else { name }
 }
 
 /// A plan with the settings of its combination. The search as a whole has to have each named fault, not each run.

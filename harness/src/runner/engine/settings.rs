@@ -59,16 +59,6 @@ impl RunSettings {
         settings
     }
 
-    /// How long a run of a plan may take to reach its verdict, even if the system hangs. A run that takes longer is stopped.
-    pub fn patience(&self, plan: &Plan) -> Duration {
-        let tests = self.launch.real.iter().flat_map(|real| real.tests(plan.seed)).flatten();
-        let limits = tests.filter(|test| !test.until_end).map(|test| Duration::from_micros(test.limit));
-        let settle = Duration::from_millis(self.system.bound_ms(plan));
-        let start = Duration::from_micros(self.init_timeout_us.max(self.system.ready_us()));
-        // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host was busy.
-        2 * Duration::from_micros(plan.length_us) + 4 * (start + 2 * settle + limits.sum::<Duration>())
-    }
-
     /// For runs that keep their files.
     pub fn runner(self) -> Result<Runner> {
         Ok(Runner { program: info::program(&self.launch.program)?, settings: self })
@@ -124,4 +114,14 @@ impl Runner {
         });
         Finished { execution, took: begun.elapsed(), is_stopped: interrupts.count() > 0 && !is_whole, is_late }
     }
+}
+
+/// How long a run of a plan may take to reach its verdict, even if the system hangs. A run that takes longer is stopped.
+pub(crate) fn patience(system: &System, init_timeout_us: u64, plan: &Plan) -> Duration {
+    let tests = system.real().into_iter().flat_map(|real| real.tests(plan.seed)).flatten();
+    let limits = tests.filter(|test| !test.until_end).map(|test| Duration::from_micros(test.limit));
+    let settle = Duration::from_millis(system.bound_ms(plan));
+    let start = Duration::from_micros(init_timeout_us.max(system.ready_us()));
+    // A run waits for a start, for the system and for its tests before a scene, after the heal, and again if the host was busy.
+    2 * Duration::from_micros(plan.length_us) + 4 * (start + 2 * settle + limits.sum::<Duration>())
 }

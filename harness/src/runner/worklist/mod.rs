@@ -80,6 +80,9 @@ struct Tried {
     tries: u32,
     /// When, in seconds since 1970.
     at: u64,
+    /// Whether a repetition was cut short since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    cut: bool,
 }
 
 /// The results, by item and workload.
@@ -103,7 +106,7 @@ impl Results {
         };
         let elsewhere = if context.is_first_workload { ELSEWHERE / 4 } else { ELSEWHERE };
         let (urgency, extra) = match self.own(&entry.key, context) {
-            Some(Tried { outcome: Outcome::NotTried, .. }) => (Urgency::Unfinished, 0),
+            Some(Tried { outcome: Outcome::NotTried, .. } | Tried { cut: true, .. }) => (Urgency::Unfinished, 0),
             Some(tried) if counts(&tried) => match tried {
                 _ if tried.build != context.build => (Urgency::Old, tried.tries.saturating_mul(PER_TRY)),
                 Tried { outcome: Outcome::NotMet, tries: ..2, .. } => (Urgency::Untried, MISSED),
@@ -132,8 +135,9 @@ impl Results {
         // A repetition that proves nothing leaves the evidence of the earlier try.
         let is_weaker = outcome < Outcome::Held && outcome < tried.outcome && tried.build == context.build;
         let tries = tried.tries.saturating_add(u32::from(outcome != Outcome::NotTried));
+        let cut = is_weaker && outcome == Outcome::NotTried;
         let outcome = if is_weaker { tried.outcome } else { outcome };
-        *tried = Tried { outcome, build: context.build.clone(), search: context.search.clone(), tries, at };
+        *tried = Tried { outcome, build: context.build.clone(), search: context.search.clone(), tries, at, cut };
     }
 
     /// The outcome of an item under any workload, and whether that is from another build.

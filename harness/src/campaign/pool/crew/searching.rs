@@ -18,6 +18,7 @@ use crate::campaign::search::{Chosen, Searcher, Turn};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
 use crate::config::options::Executor;
+use crate::runner::engine::settings::patience;
 
 /// Runs are cut short this long before the end, which leaves the time to judge them.
 const CLOSING: Duration = Duration::from_millis(800);
@@ -55,11 +56,18 @@ impl Board {
 
 impl Crew<'_> {
     /// Whether a run has to be cut short. Until a system has a verdict, its first run gets the time that a healthy system needs.
+    /// A run that was cut before gets the time for a verdict.
     pub(super) fn is_out_of_time(&self, k: u64) -> bool {
         let board = self.board();
         let slot = &board.slots.runs[&k];
         let Some(expected) = slot.expected else { return false };
         if self.left_to_search(&board) > CLOSING {
+            return false;
+        }
+        if slot.begun.elapsed() >= slot.patience {
+            return true;
+        }
+        if slot.was_cut {
             return false;
         }
         let cells = &self.ground.definition.cells;
@@ -120,7 +128,7 @@ impl Crew<'_> {
     fn decide(&self, searcher: &Searcher, k: u64, turn: &Turn<'_>, chosen: &Chosen) -> Result<Option<Attempt>> {
         let mut undecided: Option<String> = None;
         loop {
-            self.begin_attempt(k, chosen.expected);
+            self.begin_attempt(k, turn.cell, chosen);
             let Some(mut attempt) = self.attempts(k, turn.cell, &chosen.choice.plan)? else {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
@@ -128,6 +136,12 @@ impl Crew<'_> {
             let Attempt { line, observed, awaited, lacks_coverage, .. } = &mut attempt;
             line.again += u32::from(undecided.is_some());
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
+                if chosen.was_cut {
+                    // It has had all its time. Without a result, it would begin every search.
+                    line.mark = RunMark::Undecided;
+                    line.why = format!("it was stopped again while it was waiting for {}", awaited.what);
+                    return Ok(Some(attempt));
+                }
                 searcher.give_up(turn, chosen, Some(&awaited.what));
                 let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
                     .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
@@ -152,10 +166,14 @@ impl Crew<'_> {
         }
     }
 
-    fn begin_attempt(&self, k: u64, expected: Duration) {
+    fn begin_attempt(&self, k: u64, cell: &Cell, chosen: &Chosen) {
+        let patience = patience(&cell.system, cell.init_timeout_us, &chosen.choice.plan);
         let mut board = self.board();
         let slot = board.slots.of(k);
-        (slot.begun, slot.expected) = (Instant::now(), Some(expected));
+        slot.begun = Instant::now();
+        slot.expected = Some(chosen.expected);
+        slot.was_cut = chosen.was_cut;
+        slot.patience = patience;
     }
 
     /// Waits until fewer runs are under way, as long as one of this length still fits. Returns whether it does.

@@ -22,13 +22,27 @@ pub(super) struct Slot {
     /// Whether it is the first run of its system, and whether it repeats one that was undecided.
     pub is_first: bool,
     pub is_repeated: bool,
+    /// Whether an earlier search cut it short, and the longest that it may then take.
+    pub was_cut: bool,
+    pub patience: Duration,
     pub interrupts: Interrupts,
 }
 
 impl Slots {
     pub fn take(&mut self, k: u64, is_first: bool) {
         let interrupts = Interrupts::none();
-        self.runs.insert(k, Slot { begun: Instant::now(), expected: None, is_first, is_repeated: false, interrupts });
+        self.runs.insert(
+            k,
+            Slot {
+                begun: Instant::now(),
+                expected: None,
+                is_first,
+                is_repeated: false,
+                was_cut: false,
+                patience: Duration::ZERO,
+                interrupts,
+            },
+        );
     }
 
     pub fn of(&mut self, k: u64) -> &mut Slot {

@@ -1,0 +1,123 @@
+//! The random plans that a search had to cut short, as a source for the next one. Failing runs wait longest, so they get cut.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::Result;
+use temblor_workloads::faults::{find, name_of};
+use temblor_workloads::plan::Plan;
+use temblor_workloads::validity;
+
+use super::items::{now, planner};
+use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name};
+use crate::campaign::records::record::RunLine;
+use crate::campaign::settings::cells::Cell;
+use crate::campaign::settings::shard::Shard;
+use crate::run::behaviours::Observed;
+use crate::runner::feedback::Choice;
+use crate::runner::worklist::{Context, Outcome};
+use crate::systems::upgrade::upgrades;
+
+/// The most plans that are kept for the next search, and the most requests of all of them.
+const PLANS_MAX: usize = 128;
+const REQUESTS_MAX: usize = 320_000;
+/// How much longer than its plan such a run is expected to take.
+const OVERHEAD: Duration = Duration::from_secs(1);
+
+/// Those of one combination.
+pub(super) struct Unfinished {
+    name: String,
+    part: Part,
+    /// The faults that a real system may get.
+    allowed: Option<Vec<&'static str>>,
+    /// The keys of those that this search has begun.
+    taken: BTreeSet<String>,
+}
+
+impl Unfinished {
+    /// Those of the combination at this position.
+    pub fn of(cells: &[Cell], at: usize, shard: Shard) -> Result<Self> {
+        let cell = &cells[at];
+        let planner = cell.system.real().map(|_| planner(cell)).transpose()?;
+        Ok(Self {
+            name: progress_name(cells, cell, planner.as_ref()),
+            part: Part::of(shard, at, cells.len()),
+            allowed: planner.map(|planner| planner.faults()),
+            taken: BTreeSet::new(),
+        })
+    }
+
+    /// The plan for this combination, unless its system claims less by now.
+    fn adapted(&self, plan: &Plan, cell: &Cell) -> Option<Plan> {
+        let is_real = cell.system.real().is_some();
+        let setting = cell.system.setting(if is_real { cell.nodes_of(plan.seed) } else { plan.nodes.clone() });
+        let plan =
+            Plan { algorithm: setting.algorithm.clone(), beyond_model: cell.wishes.beyond_model, ..plan.clone() };
+        let is_allowed = |name| {
+            self.allowed.as_ref().is_none_or(|allowed| allowed.contains(&name))
+                || find(name).is_some_and(|fault| !fault.is_of_machines())
+        };
+        let is_valid = plan.nodes == setting.nodes
+            && upgrades(&plan) == cell.has_upgrade()
+            && plan.faults.iter().all(|fault| is_allowed(name_of(&fault.fault)))
+            && validity::check(&plan).and_then(|()| validity::check_against(&plan, &setting)).is_ok();
+        is_valid.then(|| finished(cell, plan))
+    }
+
+    /// Removes a plan. Its result keeps the copies in other files from bringing it back.
+    fn settle(&self, known: &mut Knowledge, key: &str) {
+        let progress = known.learned.worklists.entry(self.name.clone()).or_default();
+        progress.unfinished.remove(key);
+        progress.results.record(key, &Context::default(), Outcome::NotMet, now());
+    }
+}
+
+impl Source for Unfinished {
+    fn shortest(&self, _: &Cell) -> Duration {
+        // A search doesn't go on for their sake.
+        Duration::MAX
+    }
+
+    fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
+        // A short random plan gives the first verdict.
+        if turn.is_first {
+            return Ok(None);
+        }
+        let Some(progress) = known.learned.worklists.get(&self.name) else { return Ok(None) };
+        let next = progress.unfinished.iter().find(|(key, plan)| {
+            !self.taken.contains(*key)
+                && self.part.has(key)
+                && turn.cell.workloads.contains(&&*plan.workload)
+                && Duration::from_micros(plan.length_us) < turn.left
+        });
+        let Some((key, plan)) = next else { return Ok(None) };
+        let key = key.clone();
+        let Some(plan) = self.adapted(plan, turn.cell) else {
+            self.settle(known, &key);
+            return Ok(None);
+        };
+        self.taken.insert(key);
+        Ok(Some(Chosen { was_cut: true, ..Chosen::new(Choice::new(plan, Vec::new()), OVERHEAD) }))
+    }
+
+    fn end(&mut self, known: &mut Knowledge, _: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
+        let plan = &chosen.choice.plan;
+        let seed = format!("seed {}", plan.seed);
+        match result {
+            _ if chosen.items.is_some() => {}
+            Some(_) if chosen.was_cut => {
+                let keys = self.taken.iter().filter(|key| key.split(',').next() == Some(&seed));
+                keys.for_each(|key| self.settle(known, key));
+            }
+            None if !chosen.was_cut => {
+                let kept = &mut known.learned.worklists.entry(self.name.clone()).or_default().unfinished;
+                let requests: usize = kept.values().map(|plan| plan.operations.len()).sum();
+                if kept.len() < PLANS_MAX && requests + plan.operations.len() <= REQUESTS_MAX {
+                    // A search with a fixed seed can cut the same plan again.
+                    kept.insert(format!("{seed}, cut at {}", now()), Plan::clone(plan));
+                }
+            }
+            _ => {}
+        }
+    }
+}
