@@ -23,6 +23,8 @@ pub(crate) enum Input {
     Look,
     Interrupt(String),
     Abort,
+    /// The host can no longer give the system what it needs, for this reason.
+    HostFailed(String),
     /// The harness or a node waited this long for a core, in ns.
     Delayed(u64),
     /// A node has answered `init` with these reports under `observe`.
@@ -189,6 +191,10 @@ impl Conductor<'_> {
             Input::Look => applied.has_advanced = self.advance_phase(now_ns),
             Input::Interrupt(reason) => self.handle_interrupt(now_ns, &reason),
             Input::Abort => self.end_at_once(),
+            Input::HostFailed(reason) => {
+                self.set_time(now_ns);
+                self.end_by_harness(&reason);
+            }
             Input::Delayed(delay_ns) => self.samples.add_delay(delay_ns),
             Input::Offered(reports) => self.offers.add(reports),
             Input::Dispatch => self.excuse_executions(),

@@ -25,7 +25,9 @@ use crate::run::MOSTLY_FAILED;
 use crate::run::behaviours::OBSERVED;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
+use crate::store::free_space::FreeSpace;
 use crate::store::history::History;
+use crate::store::ranking::violations;
 use crate::store::sparse::punch_holes;
 use crate::systems::daemons::Real;
 use crate::systems::launch::Launch;
@@ -198,6 +200,7 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
+    let mut free_space = FreeSpace::of(folder.path());
     let ended = match executor {
         Executor::Processes => {
             executor::processes::run_in(&setup, system.real().map(|_| system.setting(plan.nodes.clone())), None).await
@@ -218,6 +221,12 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     let mut kept = keep(&folder, record.clone(), &ended);
     let history = History::open(folder.path())?;
     let verdict = history.judge(options)?;
+    // Virtual time doesn't tell when the disk filled up. A node that meets a full disk usually exits.
+    if executor == Executor::Lockstep && violations(&verdict).first().is_some_and(|(of, _)| of.property == "survives") {
+        free_space.check();
+        free_space.check_logs();
+        free_space.error().map_or(Ok(()), Err)?;
+    }
     // The conductor also counts the requests by which it waits for a node. The figures of the verdict don't.
     let (notes, counts) = (ended.notes.len(), &verdict.counts);
     ended.notes.retain(|note| !note.starts_with(MOSTLY_FAILED) || 2 * counts.acknowledged < counts.invoked);

@@ -7,6 +7,7 @@ pub(crate) mod error_line;
 pub(crate) mod event_logs;
 pub mod export;
 pub mod folder;
+pub(crate) mod free_space;
 pub mod history;
 pub(crate) mod load_failures;
 pub mod logs;

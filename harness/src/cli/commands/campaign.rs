@@ -98,7 +98,7 @@ pub fn campaign(args: &CampaignArgs) -> Result<Exit> {
 /// Makes all runs that are left, and prints the result.
 ///
 /// # Errors
-/// The journal can't be read, or `latest` can't be changed.
+/// The journal can't be read.
 pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &CampaignArgs) -> Result<Exit> {
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
@@ -127,9 +127,8 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
             "saved: temblor regressions list{folder}\nafter a fix:  temblor regressions verify --close{folder}"
         ));
     }
-    if args.resume.is_none() {
-        point_latest(&args.out, folder.path())?;
-    }
+    let unlinked = if args.resume.is_none() { point_latest(&args.out, folder.path()).err() } else { None };
+    let unpublished = unpublished.or(unlinked);
     let exit = Exit::of_code(summary.exit);
     // Other problems never hide a violation.
     unpublished.iter().for_each(complain);

@@ -71,6 +71,7 @@ use crate::run::order::Order;
 use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
+use crate::store::free_space::FreeSpace;
 use crate::store::logs::{first_error, last_lines};
 use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
@@ -149,6 +150,7 @@ struct Machine<'a> {
     /// Stopped nodes, by their faults.
     stills: BTreeMap<u32, Still>,
     pulse: Pulse,
+    free_space: FreeSpace,
     waits: Waits,
     /// For how long the machine had been crowded when this was asked last, ns.
     crowded_ns: u64,
@@ -221,6 +223,7 @@ pub(crate) async fn run_in(
         events,
         stills: BTreeMap::new(),
         pulse: Pulse::start(clock),
+        free_space: FreeSpace::of(setup.folder.path()),
         waits: Waits::default(),
         crowded_ns: 0,
         troubles: Vec::new(),
@@ -297,7 +300,7 @@ impl Machine<'_> {
 
     /// Handles everything that is due, with all consequences. The record is written before anything leaves.
     async fn catch_up(&mut self) {
-        loop {
+        while self.has_disk_space(None) {
             while self.conductor.wake(self.clock.now_ns()) {}
             let orders = self.conductor.commands();
             self.publish_progress(&orders);
@@ -338,10 +341,15 @@ impl Machine<'_> {
         let mut facts = self.facts();
         self.stop_programs().await;
         self.end_processes().await;
+        let full = self.free_space.error();
+        if full.is_some() {
+            // The nodes' files are incomplete anyway, and the history and the verdict need room.
+            let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
+        }
         let traced = self.network.trace_failure();
         let unmatched = self.unmatched_texts();
         // Thousands of continued runs hold, so their caller keeps the files of the others.
-        let mut unkept = if continuation.is_some() { Vec::new() } else { self.keep_files() };
+        let mut unkept = if continuation.is_some() || full.is_some() { Vec::new() } else { self.keep_files() };
         unkept.extend(self.remove_layers());
         continuation.into_iter().for_each(|continuation| continuation.recorded = self.take_recorded());
         let mut troubles =
@@ -369,7 +377,8 @@ impl Machine<'_> {
             facts["ops"] = ops.into();
         }
         let history = merged.err().map(|error| unwritten("history.jsonl", error.to_string()));
-        let failure = history.or_else(|| traced.map(|error| unwritten("messages.jsonl", error)));
+        let failure =
+            full.map(anyhow::Error::new).or(history).or_else(|| traced.map(|error| unwritten("messages.jsonl", error)));
         Ok(RunEnd { aborted: report.aborted, notes: [report.notes, troubles].concat(), facts, failure })
     }
 

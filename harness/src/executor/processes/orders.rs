@@ -151,7 +151,35 @@ impl<'a> Machine<'a> {
     }
 
     pub(super) fn apply(&mut self, input: Input) {
-        self.conductor.apply(self.clock.now_ns(), input);
+        if self.has_disk_space(Some(&input)) {
+            self.conductor.apply(self.clock.now_ns(), input);
+        }
+    }
+
+    /// Whether the run can go on with this input, or with its timers. A full disk ends it before the system is blamed for anything.
+    pub(super) fn has_disk_space(&mut self, input: Option<&Input>) -> bool {
+        if self.free_space.error().is_some() {
+            return false;
+        }
+        match input {
+            Some(
+                Input::ExitCause { .. }
+                | Input::DaemonExited { .. }
+                | Input::ForbiddenLine { .. }
+                | Input::JobEnded { .. },
+            ) => {
+                self.free_space.check();
+                // On a disk that temblor serves, that error is an injected fault.
+                if (0..self.seats.len()).all(|node| self.disks.of(node).is_none()) {
+                    self.free_space.check_logs();
+                }
+            }
+            _ => self.free_space.poll(),
+        }
+        if self.free_space.error().is_some() && !self.conductor.is_over() {
+            self.conductor.apply(self.clock.now_ns(), Input::HostFailed("the host's disk is full".to_owned()));
+        }
+        self.free_space.error().is_none()
     }
 
     /// The version that a node has.

@@ -3,7 +3,7 @@
 use std::io::BufReader;
 use std::time::Instant;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
 use super::{Crew, is_kept};
@@ -22,6 +22,7 @@ use crate::runner::expected::sort;
 use crate::runner::feedback::observed_in;
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
+use crate::store::free_space::DiskFull;
 use crate::store::history::History;
 use crate::systems::Subject;
 
@@ -50,6 +51,13 @@ impl Crew<'_> {
             let made = self.attempt(k, cell, plan);
             let Attempt { mut line, is_late: late, lacks_coverage, observed, awaited } = match made {
                 Ok(made) => made,
+                // Another attempt would only fill it again.
+                Err(error) if error.is::<DiskFull>() => {
+                    self.end_if(true);
+                    self.ground.folder.remove(&CampaignFolder::run(k))?;
+                    self.book(RunLine::failed(k, cell, plan, &error.to_string()))?;
+                    return Ok(None);
+                }
                 Err(error) => Attempt {
                     line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
                     is_late: false,
@@ -106,14 +114,12 @@ impl Crew<'_> {
                 });
             }
         }
-        let execution = self.execute(k, cell, plan)?;
+        let mut execution = self.execute(k, cell, plan)?;
         let history = History::open(execution.folder.path())?;
         let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
         line.reached = Reached::of_run(&execution.ended.facts);
-        if let Some(failure) = execution.failures.first()
-            && line.mark != RunMark::Violation
-        {
-            return Err(anyhow!("{failure:#}"));
+        if !execution.failures.is_empty() && line.mark != RunMark::Violation {
+            return Err(execution.failures.remove(0));
         }
         line.expect(sort(&expected, &execution.verdict, execution.folder.path()));
         line.find_causes(cell, &execution);
