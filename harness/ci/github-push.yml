@@ -88,7 +88,7 @@ jobs:
           key: regressions-${{ github.run_id }}-${{ github.run_attempt }}
       # Packed, because artifacts drop hidden files and modes, and refuse names with a colon.
       - if: always()
-        run: mkdir -p results && tar -cf campaign.tar results
+        run: mkdir -p results regressions && tar -cf campaign.tar results regressions
       - uses: actions/upload-artifact@v7
         if: always()
         with:

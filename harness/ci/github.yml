@@ -149,7 +149,7 @@ jobs:
           path: results/*.learned.json
           key: nightly-learned-${{ github.run_id }}-${{ github.run_attempt }}
       - if: always()
-        run: mkdir -p results && tar -cf campaign.tar results
+        run: mkdir -p results regressions && tar -cf campaign.tar results regressions
       - uses: actions/upload-artifact@v7
         if: always()
         with:

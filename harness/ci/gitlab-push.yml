@@ -46,5 +46,6 @@ temblor:
     expire_in: 30 days
     paths:
       - results/*-campaign-*
+      - regressions
     reports:
       junit: results/*-campaign-*/junit.xml

@@ -56,5 +56,6 @@ temblor-upgrade:
     expire_in: 30 days
     paths:
       - results/*-campaign-*
+      - regressions
     reports:
       junit: results/*-campaign-*/junit.xml

@@ -96,3 +96,4 @@ temblor-whole:
     expire_in: 90 days
     paths:
       - whole/*-campaign-*
+      - regressions

@@ -137,7 +137,7 @@ const NOT_FOR_SEARCHES: &[(&str, &str)] = &[
 ];
 
 /// Those about the series of runs, which the functions at the end of this file test. Every run here has `--seed` and `--out`.
-const OF_SERIES: &str = "--runs --for --jobs --keep-going --fail-fast --no-feedback --shard --resume --trust --verify --seed --out --times --variant";
+const OF_SERIES: &str = "--runs --for --jobs --keep-going --fail-fast --no-feedback --shard --verbose --resume --trust --verify --seed --out --times --variant";
 
 pub fn trials() -> Vec<Trial> {
     let all = GROUPS.iter().flat_map(|group| MODES.map(|mode| (group, mode)));
@@ -260,6 +260,7 @@ fn the_flags_of_a_series_are_honoured_or_refused() {
             ("--log-stderr", 1, "--log-stderr has no effect"),
             ("--fail-fast", 2, "--fail-fast"),
             ("--runs 2 --no-feedback", 1, "--no-feedback has no effect"),
+            ("--verbose", 1, "--verbose has no effect"),
             ("--trust", 1, "--trust has no effect"),
             ("--for 1h --verify", 2, "--verify"),
             ("--for 1h --runs 2", 2, "--runs"),

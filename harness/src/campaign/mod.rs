@@ -28,6 +28,7 @@ pub(crate) use failures::{follow_up, inquiry, progress, remembered, retries, sav
 pub use pool::{canary, crew, quota};
 pub(crate) use records::notes;
 pub use records::{folder, identity, journal, outline, reached, record, shape, status};
+pub(crate) use reports::brief;
 pub use reports::{junit, matrix, page, report, services, summary};
 pub use settings::{cells, definition, file, presets, schedule, shard};
 

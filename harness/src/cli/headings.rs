@@ -6,7 +6,7 @@ const HEADINGS: [(&str, &[&str]); 8] = [
     ("Faults", &["nemesis", "nemesis_interval", "beyond_model", "latency", "disk", "settle", "plan", "seed"]),
     ("Load", &["workload", "time_limit", "rate", "concurrency"]),
     ("Many runs", &["for", "runs", "jobs", "keep_going", "fail_fast", "no_feedback", "shard", "resume", "trust"]),
-    ("Verdict and output", &["require", "json", "out", "log_stderr"]),
+    ("Verdict and output", &["require", "json", "verbose", "out", "log_stderr"]),
     ("Transactions", &["consistency_models", "key_count", "min_txn_length", "max_txn_length", "max_writes_per_key"]),
     ("Algorithms and your own nodes", &["executor", "verify", "machines", "bug", "http"]),
     ("Broadcasts", &["fanout", "topology", "chain_depth", "burst_size", "fifo_gaps"]),

@@ -144,6 +144,8 @@ struct Flags {
     system: of_nodes::SystemFlags,
     /// `regressions verify --close --force`
     closes_unverified: bool,
+    /// `campaign --verbose` and `merge --verbose`
+    is_verbose: bool,
     /// `prune --images`
     prunes_images: bool,
     /// `export --format markdown`
@@ -188,6 +190,7 @@ fn extended() -> clap::Command {
             added_values::accept(verb, "what", names, SchemaWhat::History)
         }
         "regressions" => verb.mut_subcommand("verify", of_campaigns::with_force),
+        "campaign" | "merge" => of_searches::with_verbose(verb),
         "prune" => of_campaigns::with_images(verb),
         _ => verb,
     })
@@ -286,11 +289,13 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
         let exports_markdown = matches.subcommand_matches("export").is_some_and(of_reports::is_markdown);
         let creates_election = matches.subcommand_matches("new").is_some_and(of_nodes::is_election);
         let schema = matches.subcommand_matches("schema").and_then(|of| Output::find(added_values::typed(of, "what")?));
+        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| of_nodes::is_set(flags, "verbose"));
         let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
         let closes_unverified = verify.is_some_and(|flags| of_nodes::is_set(flags, "force"));
         let flags = Flags {
             system,
             closes_unverified,
+            is_verbose,
             prunes_images,
             exports_markdown,
             creates_election,

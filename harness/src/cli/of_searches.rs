@@ -9,6 +9,7 @@ use crate::config::durations::parse_some_us;
 
 /// The verbs that have them.
 pub(super) const VERBS: [&str; 2] = ["run", "test"];
+const VERBOSE: &str = "Print the tables of a search too, not only its summary";
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(about = None, long_about = None)]
@@ -30,6 +31,8 @@ pub(crate) struct SearchArgs {
     /// Run only shard I of N, or use `auto` in a CI job. Combine the results with `temblor merge`
     #[arg(long, value_name = "I/N", requires = "for", conflicts_with_all = ["runs", "plan", "verify", "log_stderr", "resume"])]
     pub shard: Option<String>,
+    #[arg(long, help = VERBOSE)]
+    pub verbose: bool,
     /// Continue an interrupted search
     #[arg(long, value_name = "DIR", conflicts_with_all = ["for", "runs", "plan", "seed", "nemesis", "bin", "workload"])]
     pub resume: Option<PathBuf>,
@@ -39,4 +42,9 @@ pub(crate) struct SearchArgs {
     /// The long names of the flags that the user typed, as opposed to defaults.
     #[arg(skip)]
     pub typed: BTreeSet<String>,
+}
+
+/// `campaign` or `merge` with the flag for the searches among campaigns.
+pub(super) fn with_verbose(verb: clap::Command) -> clap::Command {
+    verb.arg(clap::Arg::new("verbose").long("verbose").action(clap::ArgAction::SetTrue).help(VERBOSE))
 }

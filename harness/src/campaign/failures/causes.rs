@@ -7,11 +7,11 @@ use super::failure_summary::FailureSummary;
 use super::situations;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
 use crate::campaign::records::migration::UNRECORDED;
-use crate::campaign::records::reached::FailedItems;
+use crate::campaign::records::reached::{FailedItems, Wording};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
 use crate::host::sort::SortCold;
-use crate::runner::engine::cause::{Cause, Likeness};
+use crate::runner::engine::cause::{Cause, Likeness, wording};
 use crate::store::crashes::FIRST_START;
 
 /// So many runs of a failure are named.
@@ -47,19 +47,21 @@ pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine
     with_items(runs, lines, regressions).0
 }
 
-/// The same, and the items that showed them.
+/// The distinct failures, the items that showed them, and their further wordings.
 pub(crate) fn with_items(
     runs: &[&RunLine],
     lines: &[Line],
     regressions: &[RegressionLine],
-) -> (Vec<FailureSummary>, Vec<FailedItems>) {
+) -> (Vec<FailureSummary>, Vec<FailedItems>, Vec<Wording>) {
     let groups = groups(runs, lines, regressions);
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
     all.sort_cold_by_key(|(failure, _)| {
         (!failure.is_new, failure.back.is_none(), failure.count == 0, failure.runs.iter().min().copied())
     });
     let items = all.iter().enumerate().flat_map(|(at, (failure, group))| group.items(at, !failure.is_new)).collect();
-    (all.into_iter().map(|(failure, _)| failure).collect(), items)
+    let wordings =
+        all.iter().enumerate().flat_map(|(at, (failure, group))| group.wordings(at, &failure.sentence)).collect();
+    (all.into_iter().map(|(failure, _)| failure).collect(), items, wordings)
 }
 
 /// The run that shows each distinct failure best, with its cause and its triage.
@@ -207,6 +209,23 @@ impl Group<'_> {
             entry.is_new |= is_known && case.triage.is_some_and(|triage| triage.unshrunk.ends_with(situations::FIRST));
             entry.items.insert(item.text.clone());
         }
+        all.into_values().collect()
+    }
+
+    /// A witness for each wording but that of its example; `failure` is its position in the summary.
+    fn wordings(&self, failure: usize, example: &str) -> Vec<Wording> {
+        // Crashes and tests are told apart by their errors already.
+        let mut cases = Vec::from_iter(self.cases.iter().filter(|case| case.cause.error.is_none()));
+        cases.sort_cold_by_key(|case| (case.is_dropped, case.run.k));
+        let mut all: BTreeMap<String, Wording> = BTreeMap::new();
+        for case in cases {
+            let others = case.run.reached.iter().flat_map(|reached| &reached.other_witnesses);
+            for sentence in [&case.cause.sentence].into_iter().chain(others) {
+                let first = Wording { failure, sentence: sentence.clone(), run: case.run.k, count: 0 };
+                all.entry(wording(sentence)).or_insert(first).count += 1;
+            }
+        }
+        all.remove(&wording(example));
         all.into_values().collect()
     }
 
@@ -378,7 +397,7 @@ mod tests {
             lines.push(Line::Triage(TriageLine { k, shape, unshrunk, ..TriageLine::default() }));
         }
         let known = [earlier("not-seen", "recovers", "never-ready; error: torn", &[], false)];
-        let (all, items) = with_items(&Vec::from_iter(&runs), &lines, &known);
+        let (all, items, _) = with_items(&Vec::from_iter(&runs), &lines, &known);
         assert_eq!(Vec::from_iter(all.iter().map(|of| (news(of), of.count))), [("new", 1), ("known", 3)]);
         assert_eq!(
             Vec::from_iter(items.iter().map(|of| of.in_words(1))),
@@ -401,6 +420,26 @@ mod tests {
         });
         let all = failures(&Vec::from_iter(&runs), &[], &[]);
         assert_eq!(Vec::from_iter(all.into_iter().map(|of| of.runs)), [[2, 1]]);
+    }
+
+    #[test]
+    fn each_wording_of_a_failure_has_a_witness() {
+        let sentences = [
+            "a watch on n1 skipped revision 7, a delete",
+            "a watch on n2 skipped 477 revisions",
+            "a watch on n3 skipped revision 19, a delete",
+            "a watch on n1 skipped 3 revisions",
+        ];
+        let runs = Vec::from_iter((0..).zip(sentences).map(|(k, sentence)| {
+            let cause = json!({ "property": "watch-complete", "shape": "gap", "sentence": sentence });
+            let run = json!({ "k": k, "system": "store", "under": "all", "nodes": 3, "executor": "processes", "workload": "",
+                "seed": k, "plan": "", "mark": "violation", "why": "", "ops": 1, "exercised": {}, "bites": {}, "took_ms": 1,
+                "at_ms": 1, "failure": cause, "reached": { "causes": [cause] } });
+            serde_json::from_value::<RunLine>(run).expect("a run")
+        }));
+        let (all, _, wordings) = with_items(&Vec::from_iter(&runs), &[], &[]);
+        assert_eq!(Vec::from_iter(all.iter().map(|failure| &failure.sentence)), [sentences[0]]);
+        assert_eq!(wordings, [Wording { failure: 0, sentence: sentences[1].to_owned(), run: 1, count: 2 }]);
     }
 
     #[test]

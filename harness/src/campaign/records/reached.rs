@@ -65,6 +65,23 @@ pub struct Reached {
     /// Of a cell of the summary: the items that showed each failure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) failed_items: Vec<FailedItems>,
+    /// Of one run: the witnesses of its failure that are worded differently from the first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_witnesses: Vec<String>,
+    /// Of a cell of the summary: a witness for each further wording of a failure.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) wordings: Vec<Wording>,
+}
+
+/// A witness of a failure that is worded differently from its example, and so may be of another bug.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Wording {
+    /// The position of the failure in the summary.
+    pub failure: usize,
+    pub sentence: String,
+    /// The first run with this wording, and how many have it.
+    pub run: u64,
+    pub count: u64,
 }
 
 /// An item of the worklist.

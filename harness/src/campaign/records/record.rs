@@ -14,7 +14,7 @@ use super::reached::{Reached, RunItem};
 use crate::campaign::records::status::{RunMark, of_run};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
-use crate::runner::engine::cause::{Cause, causes_in};
+use crate::runner::engine::cause::{Cause, causes_in, wording};
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
 use crate::runner::execution::Execution;
 use crate::runner::expected::Sorted;
@@ -294,6 +294,15 @@ impl RunLine {
         }
         if let Some(why) = sorted.undecided.filter(|_| sorted.are_all_expected()) {
             (self.mark, self.why) = (RunMark::Undecided, why.to_owned());
+        }
+        if let Some(failure) = &self.failure {
+            let mut seen = BTreeSet::from([wording(&failure.sentence)]);
+            for (judged, witness) in &sorted.others {
+                let is_alike = judged.property == failure.property && witness.shape == failure.shape;
+                if is_alike && witness.consequence_of.is_none() && seen.insert(wording(&witness.sentence)) {
+                    self.reached.get_or_insert_default().other_witnesses.push(witness.sentence.clone());
+                }
+            }
         }
         if !sorted.met.is_empty() {
             self.reached.get_or_insert_default().expected = sorted.met;

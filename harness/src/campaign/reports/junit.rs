@@ -6,11 +6,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::report::{closing, details, headline};
+use super::report::{closing_in, details, headline};
 use super::summary::{CellSummary, Summary};
 use crate::campaign::failures::earlier::in_words;
 use crate::campaign::records::record::{Today, in_scenario};
 use crate::campaign::records::status::RunMark;
+use crate::campaign::search::report::Exploration;
 use crate::host::text::harmless;
 
 /// The whole file; `folder` is that of the campaign.
@@ -40,7 +41,13 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));
         case(&mut cases, &in_scenario(&failure.scenarios.join(", "), &failure.system), &name, Some(("failure", &text)));
     }
-    let beside: Vec<(String, Option<(&str, String)>)> = beside(summary);
+    let mut beside = beside(summary);
+    for (what, number) in Exploration::read(folder).unwrap_or_default().cut().iter().zip(1..) {
+        beside.push((
+            format!("cut short {number}"),
+            Some(("skipped", format!("cut short when the search ended: {what}"))),
+        ));
+    }
     for (name, problem) in &beside {
         tests += 1;
         match problem {
@@ -54,7 +61,7 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
     let counts = format!(
         "tests=\"{tests}\" failures=\"{failed}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{seconds:.3}\""
     );
-    let (name, whole) = (escaped(&summary.name), escaped(&closing(summary)));
+    let (name, whole) = (escaped(&summary.name), escaped(&closing_in(summary, folder)));
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"temblor\" {counts}>\n  \
          <testsuite name=\"{name}\" {counts}>\n{cases}    <system-out>{whole}</system-out>\n  </testsuite>\n</testsuites>\n"

@@ -9,8 +9,9 @@ use serde_json::Value;
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
-use super::report::{closing, commands, details, headline, items, kept_as};
+use super::report::{closing_in, commands, details, headline, items, kept_as};
 use super::summary::{CellSummary, Summary};
+use super::wordings;
 use crate::campaign::pool::quota;
 use crate::campaign::records::folder::{before, name};
 use crate::campaign::records::reached;
@@ -46,7 +47,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
                 strong { (word) }
                 span class="system" { "campaign " (safe_text(&summary.name)) }
             }
-            h1 { (html::closing(&closing(summary))) }
+            h1 { (html::closing(&closing_in(summary, folder))) }
         }
         main {
             (failures(summary, folder))
@@ -81,6 +82,7 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
                                 @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
                             }
                             @for command in commands(failure, folder) { p { code { (safe_text(&command)) } } }
+                            (wordings::markup(summary, at, folder))
                         }
                     }
                 }

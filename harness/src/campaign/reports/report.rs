@@ -7,12 +7,16 @@ use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
+use super::wordings;
 use crate::campaign::failures::earlier;
 use crate::campaign::pool::quota;
-use crate::campaign::records::{notes, reached};
+use crate::campaign::records::folder::regressions_of;
+use crate::campaign::records::record::{Line, Today};
+use crate::campaign::records::status::RunMark;
+use crate::campaign::records::{journal, notes, reached};
 use crate::campaign::search::report::Exploration;
 use crate::host::files::read_within;
-use crate::host::text::{clipped, columns, counted, harmless, quoted, wrap};
+use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, wrap};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::explore::{ACCOUNT, DATA};
@@ -61,8 +65,9 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
     for line in earlier {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
+    text.push_str(&next_steps(summary, folder));
     text.extend(quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
-    let _ = writeln!(text, "\n{}", wrap(&closing(summary), 0));
+    let _ = writeln!(text, "\n{}", wrap(&closing_in(summary, folder), 0));
     text.trim_start_matches('\n').to_owned()
 }
 
@@ -94,6 +99,57 @@ fn in_brief(failure: &FailureSummary) -> String {
 
 /// The closing line.
 pub fn closing(summary: &Summary) -> String {
+    format!("{}. Seed {}.", verdict(summary), summary.seed)
+}
+
+/// The closing line of the campaign in this folder. That of a search also counts the runs that were cut short.
+pub(super) fn closing_in(summary: &Summary, folder: &Path) -> String {
+    match Exploration::read(folder).map_or(0, |search| search.cut().len()) {
+        0 => closing(summary),
+        cut => {
+            format!("{}; {} cut short. Seed {}.", verdict(summary), counted(cut, "run was", "runs were"), summary.seed)
+        }
+    }
+}
+
+/// The option that leads `temblor regressions` to the failures of the campaign in this folder, if it needs one.
+pub(crate) fn regressions_option(folder: &Path) -> String {
+    match regressions_of(folder) {
+        Some(path) if path != Path::new("regressions") => format!(" --regressions {}", quoted_path(&path)),
+        _ => String::new(),
+    }
+}
+
+/// The commands that help with an inconclusive result.
+pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
+    let mut text = String::new();
+    let is_interrupted = summary.here.ended.last().is_some_and(|ended| ended.interrupted.is_some());
+    if !summary.failures.is_empty() || is_interrupted {
+        return text;
+    }
+    if let Some(open) = summary.regressions.iter().find(|line| matches!(line.today, Today::Unclear | Today::Untried)) {
+        let name = quoted(&open.name);
+        let _ = writeln!(text, "to drop a saved failure that is obsolete:");
+        let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
+    }
+    if summary.runs.contains_key(RunMark::Undecided.name()) {
+        let lines = journal::read(&folder.join("runs.jsonl")).unwrap_or_default();
+        let undecided = lines.into_iter().filter_map(|line| match line {
+            Line::Run(run) if run.mark == RunMark::Undecided => run.folder,
+            _ => None,
+        });
+        if let Some(first) = undecided.min() {
+            let _ = writeln!(
+                text,
+                "to see why a run could not be checked:\n  temblor check {}",
+                quoted_path(&folder.join(first))
+            );
+        }
+    }
+    text
+}
+
+fn verdict(summary: &Summary) -> String {
     let word = match summary.outcome.as_str() {
         "clean" => "OK",
         "violation" => "VIOLATION",
@@ -106,7 +162,7 @@ pub fn closing(summary: &Summary) -> String {
     let earlier = earlier::counts(&summary.regressions, &summary.failures);
     if summary.outcome == "violation" {
         let news = std::iter::once(all_news(&summary.failures)).chain(earlier).collect::<Vec<_>>().join(", ");
-        return format!("{word}: {news}; {}. Seed {}.", summary.reasons.join("; "), summary.seed);
+        return format!("{word}: {news}; {}", summary.reasons.join("; "));
     }
     let reasons = summary.reasons.join("; ");
     let earlier = match earlier.as_slice() {
@@ -124,7 +180,7 @@ pub fn closing(summary: &Summary) -> String {
             untried => format!("{}; not tried: {untried}", reached::in_brief(&all)),
         }
     });
-    format!("{word}: {done}{reasons}{earlier}. Seed {}.", summary.seed)
+    format!("{word}: {done}{reasons}{earlier}")
 }
 
 /// `2 new failures, 1 back again, 4 known`.
@@ -276,18 +332,19 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             _ if summary.runs.contains_key("expected") => "Only expected failures occurred.",
             _ => "No violation was found.",
         };
-        let _ = writeln!(text, "{none} {}\n", plain(&closing(summary)));
+        let _ = writeln!(text, "{none} {}\n", plain(&closing_in(summary, folder)));
         text.push_str(&earlier(summary));
         return text;
     }
-    let _ = writeln!(text, "{}\n", plain(&closing(summary)));
+    let _ = writeln!(text, "{}\n", plain(&closing_in(summary, folder)));
     text.push_str(&earlier(summary));
     let _ = writeln!(
         text,
         "Run these commands from where the campaign was started. If you moved the results, replace {} with \
-         their new path.\nAfter a fix, `temblor regressions verify --close` reruns the plans and closes the \
+         their new path.\nAfter a fix, {} reruns the plans and closes the \
          failures that are fixed.\n",
-        code(&folder.to_string_lossy())
+        code(&folder.to_string_lossy()),
+        code(&format!("temblor regressions verify --close{}", regressions_option(folder)))
     );
     for (at, failure) in summary.failures.iter().enumerate() {
         let _ = writeln!(text, "## {}. {}\n", at + 1, plain(&headline(failure)));
@@ -327,6 +384,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
                 }
             }
         }
+        text.push_str(&wordings::markdown(summary, at, folder));
     }
     text
 }
@@ -345,7 +403,7 @@ fn drawn(run: &Path) -> Option<String> {
 }
 
 /// Text from outside as code within a line of Markdown.
-fn code(text: &str) -> String {
+pub(super) fn code(text: &str) -> String {
     let (fence, space) = (backticks(text), if text.contains('`') { " " } else { "" });
     format!("{fence}{space}{}{space}{fence}", harmless(text).replace('\n', " "))
 }

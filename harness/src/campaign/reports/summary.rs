@@ -172,7 +172,7 @@ impl Summary {
                 line.why = "no shard ran it; all shards need the same regressions".to_owned();
             }
         }
-        let (failures, items) = with_items(&runs, lines, &regressions);
+        let (failures, items, wordings) = with_items(&runs, lines, &regressions);
         let mut summary = Self {
             format: FORMAT,
             name: outline.name.clone(),
@@ -197,16 +197,26 @@ impl Summary {
             unreached: unreached(&runs),
             here: here(&runs, lines, shards),
         };
+        let place_of = |k: u64| runs.iter().find(|run| run.k == k).map(|run| outline.place(run));
         for items in items {
-            let place = runs.iter().find(|run| run.k == items.run).map(|run| outline.place(run));
-            if let Some(cell) = summary.matrix.iter_mut().find(|cell| place == Some((&cell.system, &cell.under))) {
-                cell.reached.get_or_insert_default().failed_items.push(items);
+            if let Some(reached) = summary.reached_at(place_of(items.run)) {
+                reached.failed_items.push(items);
+            }
+        }
+        for wording in wordings {
+            if let Some(reached) = summary.reached_at(place_of(wording.run)) {
+                reached.wordings.push(wording);
             }
         }
         let exit = summary.decide(&runs);
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
         summary
+    }
+
+    fn reached_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut Reached> {
+        let cell = self.matrix.iter_mut().find(|cell| place == Some((&cell.system, &cell.under)))?;
+        Some(cell.reached.get_or_insert_default())
     }
 
     /// Gives each failure that only a saved plan showed the folder of that run, if the campaign has it.

@@ -184,12 +184,30 @@ impl Exploration {
         self.workloads_not_run.dedup();
     }
 
+    /// The counts of its worklist, if it has one.
+    pub(crate) fn items_in_words(&self) -> Option<String> {
+        let total = &self.worklist.total;
+        (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()))
+    }
+
+    /// The runs that were cut short, in words.
+    pub(crate) fn cut(&self) -> &[String] {
+        &self.cut
+    }
+
+    /// How much of each kind an OK does not cover.
+    pub(crate) fn gap_counts(&self) -> Vec<String> {
+        let counts = [
+            (self.workloads_not_run.len(), "workload", "workloads"),
+            (self.without_effect.len(), "fault that never had an effect", "faults that never had an effect"),
+            (self.left_out.len(), "group of faults that `all` omits", "groups of faults that `all` omits"),
+        ];
+        counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)).collect()
+    }
+
     /// What an OK does not cover.
     fn gaps(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        if self.worklist.total != Counts::default() {
-            lines.push(format!("all items: {}; {ITEMS} lists them", self.worklist.total.in_words()));
-        }
+        let mut lines = Vec::from_iter(self.items_in_words());
         lines.extend(self.worklist.mentions("HTTP/2 turn").then(|| {
             "HTTP/2 is not decoded, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
         }));
@@ -216,9 +234,12 @@ impl Exploration {
 
     /// That of the campaign in this folder, if it is a search with any run.
     pub(crate) fn of(folder: &Path) -> Option<Self> {
-        serde_json::from_str(&read_within(folder, FILE).ok()?)
-            .ok()
-            .filter(|read: &Self| read.runs > 0 || !read.cut.is_empty())
+        Self::read(folder).filter(|read| read.runs > 0 || !read.cut.is_empty())
+    }
+
+    /// That of the campaign in this folder, if it is a search.
+    pub(crate) fn read(folder: &Path) -> Option<Self> {
+        serde_json::from_str(&read_within(folder, FILE).ok()?).ok()
     }
 
     /// The new behaviours until this time, in ms.

@@ -25,16 +25,15 @@ use crate::campaign::search::Searcher;
 use crate::campaign::services::{self, Service};
 use crate::campaign::shard::Shard;
 use crate::campaign::summary::{Summary, cell_of};
-use crate::campaign::{canary, junit, presets, remembered, report, schedule};
+use crate::campaign::{brief, canary, junit, presets, remembered, report, schedule};
 use crate::cli::CampaignArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_named};
 use crate::host::info;
-use crate::host::paths::seen_from;
 use crate::host::terminal::{control, progress};
-use crate::host::text::{counted, harmless, quoted, quoted_path, seconds, wrap};
+use crate::host::text::{counted, harmless, quoted_path, seconds, wrap};
 use crate::runner::engine::settings::Runner;
 use crate::runner::execution::die_of_panics;
 use crate::runner::{generator, pace};
@@ -86,20 +85,39 @@ impl Prepared {
     }
 }
 
+/// How much a search prints of its result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// One screen.
+    Brief,
+    /// Its tables too.
+    Full,
+}
+
+impl Detail {
+    pub(crate) fn of(is_verbose: bool) -> Self {
+        if is_verbose { Self::Full } else { Self::Brief }
+    }
+}
+
 /// Begins or continues a campaign.
-pub fn campaign(args: &CampaignArgs) -> Result<Exit> {
+pub fn campaign(args: &CampaignArgs, detail: Detail) -> Result<Exit> {
     let prepared = match &args.resume {
         Some(path) => resumed(path, args)?,
         None => begun(args, asked(args.file.as_deref().unwrap_or_default())?)?,
     };
-    conduct(&prepared, args)
+    conduct(&prepared, args, detail)
 }
 
 /// Makes all runs that are left, and prints the result.
 ///
 /// # Errors
 /// The journal can't be read.
-pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &CampaignArgs) -> Result<Exit> {
+pub fn conduct(
+    Prepared { folder, definition, invocation }: &Prepared,
+    args: &CampaignArgs,
+    detail: Detail,
+) -> Result<Exit> {
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let ground = Ground { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
@@ -115,14 +133,9 @@ pub fn conduct(Prepared { folder, definition, invocation }: &Prepared, args: &Ca
     failed.iter().for_each(complain);
     let mut summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
     summary.add_saved_runs(folder);
-    let unpublished = publish(&summary, folder, args.json);
+    let unpublished = publish(&summary, folder, args.json, detail);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {
-        let kept =
-            seen_from(Path::new("."), &definition.regressions).unwrap_or_else(|_| definition.regressions.clone());
-        let folder = match kept.to_str() {
-            Some("regressions") => String::new(),
-            _ => format!(" --regressions {}", quoted(&kept.display().to_string())),
-        };
+        let folder = report::regressions_option(folder.path());
         note(&format!(
             "saved: temblor regressions list{folder}\nafter a fix:  temblor regressions verify --close{folder}"
         ));
@@ -384,7 +397,7 @@ fn look_for_canaries(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line])
 }
 
 /// Writes and prints the result of a campaign. If writing fails, that is the result.
-pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool) -> Option<anyhow::Error> {
+pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool, detail: Detail) -> Option<anyhow::Error> {
     // People also read these files on terminals.
     let text = harmless(&report::text(summary, folder.path()));
     let failures = harmless(&report::failures(summary, folder.path()));
@@ -397,7 +410,8 @@ pub fn publish(summary: &Summary, folder: &CampaignFolder, json: bool) -> Option
         ("index.html", &crate::campaign::page::page(summary, folder.path())),
     ];
     let written = files.iter().try_for_each(|(name, text)| folder.write(name, text));
-    let said = if json { answer_json(data.trim_end()) } else { answer(&text) };
+    let brief = if detail == Detail::Brief { brief::text(summary, folder.path()) } else { None };
+    let said = if json { answer_json(data.trim_end()) } else { answer(brief.as_ref().unwrap_or(&text)) };
     let served = match Service::of_environment(|name| std::env::var(name).ok()) {
         Some(Service::GitHub(path)) => {
             note(services::annotations(summary, folder.path()).trim_end());

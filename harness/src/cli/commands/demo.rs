@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use super::campaign::{Written, absolute, begun, conduct};
+use super::campaign::{Detail, Written, absolute, begun, conduct};
 use super::note;
 use crate::campaign::record::Line;
 use crate::campaign::status::RunMark;
@@ -25,7 +25,7 @@ pub fn demo(args: &DemoArgs) -> Result<Exit> {
         CampaignArgs { seed: Some(args.seed), out: args.out.clone(), json: args.json, ..CampaignArgs::default() };
     let written = Written { name: "demo".to_owned(), text: text(args)?, base: absolute(Path::new("."))? };
     let prepared = begun(&of_campaign, written)?.with_own_regressions()?;
-    let exit = conduct(&prepared, &of_campaign)?;
+    let exit = conduct(&prepared, &of_campaign, Detail::Full)?;
     let lines = journal::read(&prepared.folder.journal())?;
     let runs = lines.iter().filter_map(|line| if let Line::Run(run) = line { Some(run) } else { None });
     // A violation by a correct algorithm matters more than a planted bug.

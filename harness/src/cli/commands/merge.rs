@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::campaign::publish;
+use super::campaign::{Detail, publish};
 use super::{complain, note};
 use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
@@ -47,7 +47,7 @@ enum Subject {
 }
 
 /// Merges shards.
-pub fn merge(args: &MergeArgs) -> Result<Exit> {
+pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let parts: Result<Vec<Part>> = args.shards.iter().map(|path| Part::open(path)).collect();
     let parts = parts?;
     check(&parts)?;
@@ -101,7 +101,7 @@ pub fn merge(args: &MergeArgs) -> Result<Exit> {
     let mut searches = parts.iter().filter(|part| part.invocation.regressions.file_name() == kept.file_name());
     let unkept =
         searches.try_for_each(|part| remembered::copy(&part.folder.below("regressions"), &kept, |_| true)).err();
-    let failed = publish(&summary, &folder, args.json).or(unmerged).or(unkept);
+    let failed = publish(&summary, &folder, args.json, detail).or(unmerged).or(unkept);
     failed.iter().for_each(complain);
     point_latest(&args.out, folder.path())?;
     Ok(if failed.is_some() { exit.worst(Exit::Failed) } else { exit })

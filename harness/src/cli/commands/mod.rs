@@ -28,7 +28,9 @@ mod shell;
 mod shrink;
 mod test;
 
+use self::campaign::Detail;
 use crate::cli::of_clusters::ClusterVerb;
+use crate::cli::runs::choose_failure;
 use crate::cli::{Cli, Flags, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};
@@ -88,8 +90,16 @@ pub fn execute(cli: Cli) -> Exit {
     execute_with(cli, &Flags::default())
 }
 
-fn execute_with(cli: Cli, flags: &Flags) -> Exit {
+fn execute_with(mut cli: Cli, flags: &Flags) -> Exit {
     show_panics();
+    match &mut cli.verb {
+        Verb::Explain(args) => choose_failure(&mut args.path),
+        Verb::Report(args) => choose_failure(&mut args.run),
+        Verb::Replay(args) => choose_failure(&mut args.run),
+        Verb::Shrink(args) => choose_failure(&mut args.run),
+        Verb::Export(args) if flags.exports_markdown => choose_failure(&mut args.run),
+        _ => {}
+    }
     let done = match cli.verb {
         Verb::Run(args) => run::run(&args, &flags.search),
         Verb::Test(args) => test::test(&args, &flags.search),
@@ -107,8 +117,8 @@ fn execute_with(cli: Cli, flags: &Flags) -> Exit {
         Verb::Demo(args) => demo::demo(&args),
         Verb::Lectures(args) => lectures::lectures(&args),
         Verb::Hunt(args) => hunt::hunt(&args),
-        Verb::Campaign(args) => campaign::campaign(&args),
-        Verb::Merge(args) => merge::merge(&args),
+        Verb::Campaign(args) => campaign::campaign(&args, Detail::of(flags.is_verbose)),
+        Verb::Merge(args) => merge::merge(&args, Detail::of(flags.is_verbose)),
         Verb::Regressions(args) => regressions::regressions(&args, flags),
         Verb::Prune(args) if flags.prunes_images => prune::images(&args),
         Verb::Prune(args) => prune::prune(&args),

@@ -209,14 +209,32 @@ fn gist(sentence: &str) -> (bool, Option<&str>, String) {
     (head.ends_with("without any fault"), status, without_data(message, "[{", "]}"))
 }
 
-/// A message without numbers, ids, folders, and what stands between these brackets.
-fn without_data(message: &str, opening: &str, closing: &str) -> String {
-    let (mut depth, mut plain) = (0_usize, String::new());
+/// The words of a witness's sentence without its numbers, names and data. Two bugs can share a property and a shape, but seldom this.
+pub(crate) fn wording(sentence: &str) -> String {
+    let plain = without_brackets(sentence, "[{", "]}");
+    // Quoted values are data, and a list has more of the small words the longer it is.
+    let unquoted = plain.split('"').step_by(2).flat_map(str::split_whitespace);
+    let words = unquoted
+        .filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
+        .map(|word| word.trim_matches(|c: char| !c.is_alphabetic()))
+        .filter(|word| !["", "and", "more", "is", "are", "was", "were", "it", "them"].contains(word));
+    Vec::from_iter(words).join(" ")
+}
+
+fn without_brackets(message: &str, opening: &str, closing: &str) -> String {
+    let mut depth = 0_usize;
+    let mut plain = String::new();
     for c in message.chars() {
         depth += usize::from(opening.contains(c));
         plain.extend((depth == 0).then_some(c));
         depth = depth.saturating_sub(closing.contains(c).into());
     }
+    plain
+}
+
+/// A message without numbers, ids, folders, and what stands between these brackets.
+fn without_data(message: &str, opening: &str, closing: &str) -> String {
+    let plain = without_brackets(message, opening, closing);
     // A structured log line has its message within braces.
     let text = if plain.contains(char::is_alphabetic) { &plain } else { message };
     let words = Vec::from_iter(text.split_whitespace().filter_map(|word| word.rsplit('/').next()));

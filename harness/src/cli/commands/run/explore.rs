@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use toml::{Table, Value};
 
-use super::super::campaign::{Written, absolute, begun, conduct};
+use super::super::campaign::{Detail, Written, absolute, begun, conduct};
 use super::search::{named, of_shard, scenario_of, set, time};
 use crate::cli::CampaignArgs;
 use crate::cli::of_explorations::ExploreArgs;
@@ -51,5 +51,5 @@ pub(in crate::cli::commands) fn explore(args: &ExploreArgs) -> Result<Exit> {
         Written { name: named("explore", system), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
     let (jobs, out, json, seed) = (args.jobs, args.out.clone(), args.json, args.seed);
     let args = CampaignArgs { jobs, out, json, seed, ..of_shard(args.shard.as_deref()) };
-    conduct(&begun(&args, written)?.with_own_regressions()?, &args)
+    conduct(&begun(&args, written)?.with_own_regressions()?, &args, Detail::Full)
 }

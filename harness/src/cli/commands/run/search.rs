@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::Result;
 use toml::{Table, Value};
 
-use super::super::campaign::{Written, absolute, begun, campaign, conduct};
+use super::super::campaign::{Detail, Written, absolute, begun, campaign, conduct};
 use crate::cli::{CampaignArgs, RunArgs, SearchArgs, WishArgs};
 use crate::host::exit::Exit;
 use crate::host::terminal::note;
@@ -17,13 +17,18 @@ use tables::Tables;
 
 /// Continues the search in a folder.
 pub(super) fn resume(args: &RunArgs, search: &SearchArgs) -> Result<Exit> {
-    for flag in search.typed.iter().filter(|flag| !["resume", "trust", "jobs", "json"].contains(&flag.as_str())) {
+    for flag in
+        search.typed.iter().filter(|flag| !["resume", "trust", "jobs", "json", "verbose"].contains(&flag.as_str()))
+    {
         note(&format!("--{flag} has no effect: a resumed search keeps its settings"));
     }
     if !args.system.algorithm.is_empty() {
         note(&format!("{} has no effect: a resumed search keeps its system", args.system.algorithm));
     }
-    campaign(&CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..of_campaign(args, search) })
+    campaign(
+        &CampaignArgs { resume: search.resume.clone(), trust: search.trust, ..of_campaign(args, search) },
+        Detail::of(search.verbose),
+    )
 }
 
 /// Searches for bugs in a system.
@@ -36,7 +41,7 @@ pub(super) fn search(args: &RunArgs, search: &SearchArgs, system: &System) -> Re
     let written =
         Written { name: named("search", system), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
     let args = CampaignArgs { seed: args.wishes.seed, ..of_campaign(args, search) };
-    conduct(&begun(&args, written)?.with_remembered_failures()?, &args)
+    conduct(&begun(&args, written)?.with_remembered_failures()?, &args, Detail::of(search.verbose))
 }
 
 /// The name of the campaign of a verb.

@@ -48,7 +48,17 @@ impl Tables {
             runs,
         } = args;
         let JudgeArgs { require, fifo_gaps, availability_ppm, json: _ } = judge;
-        let SearchArgs { time: budget, fail_fast, no_feedback, resume, trust: _, jobs: _, shard: _, typed: _ } = search;
+        let SearchArgs {
+            time: budget,
+            fail_fast,
+            no_feedback,
+            resume,
+            trust: _,
+            jobs: _,
+            shard: _,
+            verbose: _,
+            typed: _,
+        } = search;
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, resume.is_some()];
         assert!(!conflicts.contains(&true), "the command line refuses these beside --for");
         if availability_ppm.is_some() {

@@ -1,0 +1,74 @@
+//! The result of a search on one screen: the failures, the counts, the next command and the verdict. The page has the tables.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use super::report::{closing_in, commands, details, headline, items, next_steps};
+use super::summary::Summary;
+use super::{coverage, explored, wordings};
+use crate::campaign::failures::earlier;
+use crate::campaign::records::record::Today;
+use crate::campaign::search::report::Exploration;
+use crate::host::sort::SortCold;
+use crate::host::text::{clipped, counted, harmless, wrap};
+
+/// The most failures and earlier failures to show.
+const SHOWN: usize = 3;
+/// The most columns of a sentence that may quote the system.
+const SENTENCE_MAX: usize = 230;
+
+/// That text for the campaign in this folder; `None` if it is no search.
+pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
+    let search = Exploration::read(folder).filter(|_| explored::of_all(summary).is_none())?;
+    let mut text = String::new();
+    for at in 0..summary.failures.len().min(SHOWN) {
+        let _ = writeln!(text, "{}", failure(summary, at, folder));
+    }
+    // Those that change the exit code come first.
+    let mut regressions = summary.regressions.clone();
+    regressions.sort_cold_by_key(|line| matches!(line.today, Today::Fixed | Today::NotSeen));
+    let earlier = earlier::lines(&regressions, &summary.failures);
+    let more = |all: usize, one: &str, many: &str| {
+        (all > SHOWN).then(|| format!("FAILURES.md has {}", counted(all - SHOWN, one, many)))
+    };
+    let mut lines = Vec::from_iter(more(summary.failures.len(), "more failure", "more failures"));
+    lines.extend(earlier.iter().take(SHOWN).cloned());
+    lines.extend(more(earlier.len(), "more earlier failure", "more earlier failures"));
+    lines.extend(coverage::expected_in(summary));
+    lines.extend(search.items_in_words());
+    let mut gaps = search.gap_counts();
+    let counts = [
+        (
+            summary.unreached.len(),
+            "action, event or assertion never reached",
+            "actions, events or assertions never reached",
+        ),
+        (summary.left_out.len(), "combination outside the fault model", "combinations outside the fault model"),
+    ];
+    gaps.extend(counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)));
+    if !gaps.is_empty() {
+        lines.push(format!("left out: {}; see the page or --verbose", gaps.join(", ")));
+    }
+    for line in lines {
+        let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
+    }
+    text += &coverage::load_failures(summary);
+    text += &next_steps(summary, folder);
+    Some(format!("{}\n\n{}\n", text.trim_end(), wrap(&closing_in(summary, folder), 0)).trim_start().to_owned())
+}
+
+/// What failed, where, and the command that explains it.
+fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
+    let failure = &summary.failures[at];
+    let mut text = wrap(&clipped(&harmless(&headline(failure)), SENTENCE_MAX), 0) + "\n";
+    let mut details = details(failure);
+    if let count @ 1.. = wordings::of(summary, at).count() {
+        details += &format!("; FAILURES.md has {}", counted(count, "other wording", "other wordings"));
+    }
+    let is_alone = summary.failures.len() == 1;
+    for line in [details].into_iter().chain(items(summary, at, 1).take(usize::from(is_alone))) {
+        let _ = writeln!(text, "  {}", wrap(&harmless(&line), 2));
+    }
+    text.extend(commands(failure, folder).first().map(|explain| format!("  {explain}\n")));
+    text
+}
