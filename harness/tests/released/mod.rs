@@ -19,7 +19,7 @@ use clap::error::ErrorKind;
 use crate::command::Temblor;
 use crate::runner::Need;
 
-const RELEASES: [&str; 4] = ["621c35f", "8419b5c", "63564870", "c1b90ba7"];
+const RELEASES: [&str; 5] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -105,4 +105,14 @@ fn an_archive_with_sources_replays_and_a_search_goes_on_from_a_learned_file() {
     let before = runs();
     temblor.run_in_time("campaign search-single.toml --out learned", 0);
     assert!(before > Some(0) && runs() > before);
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines, Need::Fuse)]
+fn a_search_goes_on_from_a_worklist_and_retries_its_saved_failure() {
+    let temblor = copy_of("ec1ad2e5");
+    let ended = temblor.violate_in_time("run store.toml --nemesis kill --for 1m --fail-fast --out learned");
+    for words in ["was saved without some settings", "all items: ", "1 known failure"] {
+        crate::described::assert_says(&ended, words);
+    }
 }
