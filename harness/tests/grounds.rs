@@ -104,6 +104,7 @@ fn run(temblor: &Temblor, name: &str, executor: &str) -> Course {
     let ended = temblor.run(&format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model"));
     assert_eq!(ended.code, temblor.run("check results/latest").code, "{name} in {executor}: {}", ended.err);
     let kind: Kind = serde_json::from_value(fault(name)).expect("a fault of the table can be read");
+    assert!(class_of(&kind) == "disk" || ended.code != Some(1), "{name} in {executor}: {}", ended.out);
     // Whether a frame was disturbed, or a byte not synced, is a matter of luck on a real machine.
     let is_certain = ["kill", "pause"].contains(&class_of(&kind)) && name_of(&kind) != "stutter";
     let mut course = Course::of(&temblor.json_lines("results/latest/history.jsonl"), is_certain);

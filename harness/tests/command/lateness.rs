@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 use super::{Ended, Temblor};
 use crate::runner::fail_as_delayed;
 
+/// Every plan has to stand a shorter delay, however short the delays on its links are.
+const DELAY_MIN_US: u64 = 20_000;
+
 impl Temblor {
     /// Makes a run that has to end with this exit code. A delay can only explain why it has no verdict.
     #[track_caller]
@@ -71,7 +74,7 @@ fn explaining_delay(history: &str, plan: &Value, verdict: &Value) -> Option<Stri
     }
     let delay_us = longest("delayed_us")?;
     let interval_us = shortest_interval_us(plan)?;
-    (2 * delay_us >= interval_us)
+    (delay_us >= DELAY_MIN_US.max(interval_us / 2))
         .then(|| format!("a delay of {} ms, in a plan that relies on {} ms", delay_us / 1_000, interval_us / 1_000))
 }
 
