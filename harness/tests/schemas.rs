@@ -54,7 +54,8 @@ fn format_of(path: &Path) -> Option<&str> {
         "history" | "plan" | "shrunk" | "concrete" => None,
         "campaign" => Some("summary"),
         "runs" => Some("journal"),
-        _ if path.parent()?.ends_with("regressions") => Some("regression"),
+        _ if path.parent()?.to_str()?.ends_with(".plans") => None,
+        _ if path.parent()?.to_str()?.ends_with("regressions") => Some("regression"),
         stem => stem.rsplit('.').next(),
     }
 }

@@ -41,6 +41,7 @@ mod maelstrom_nodes;
 mod manual;
 mod matrix;
 mod misbehaving;
+mod nights;
 mod once_wrong;
 mod order;
 mod own_node;
@@ -94,6 +95,7 @@ fn main() -> ExitCode {
         ("real_systems", real_systems::trials()),
         ("grounds", grounds::trials()),
         ("flags", flags::trials()),
+        ("nights", nights::trials()),
         ("order", order::trials()),
         ("adapters", adapters::trials()),
         ("described", described::trials()),

@@ -42,7 +42,7 @@ fn a_campaign_says_what_is_fixed_and_takes_no_new_bug_for_an_old_one() {
         "unclear: total-sequencer with orders-twice: no-duplication (duplicate): its plan now fails without faults too",
         "fixed: total-sequencer: no-duplication (duplicate): its plan now passes in sim",
         "not run: 1 earlier failure (not part of this campaign)",
-        "VIOLATION: 1 new failure, 1 fixed, 1 not run; 1 of 2 runs had a violation.",
+        "VIOLATION: 1 new failure, 1 fixed, 1 not run, 1 unclear; 1 of 2 runs had a violation.",
     ] {
         assert!(out.contains(said), "{said}: {}", ended.out);
     }
@@ -65,7 +65,8 @@ fn a_bug_that_only_new_plans_show_is_not_closed() {
     kept["plan"]["operations"].as_array_mut().unwrap().remove(0);
     fs::create_dir(temblor.file("regressions")).unwrap();
     temblor.write("regressions/half.json", kept.to_string());
-    temblor.run("regressions verify --new-plans 0").expect(0);
+    // Its partition now meets no message, so the saved plan alone is no evidence.
+    assert!(temblor.run("regressions verify --close --new-plans 0").expect(3).out.contains("had no effect"));
     let verified = temblor.run("regressions verify --close").expect(1);
     assert!(temblor.file("regressions/half.json").exists());
     let command = verified.out.lines().find_map(|line| line.strip_prefix("  temblor ")).expect("a command");

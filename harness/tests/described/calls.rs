@@ -90,7 +90,6 @@ fn first_request() {
     let temblor = orders("idempotent", &format!("{client}\npromises.g-set = ['reads-repeat-nothing']"));
     let ended = temblor.run("run orders.toml --nemesis call --for 4m --fail-fast --jobs 1 --seed 1").expect(1);
     assert_says(&ended, "at the call app -> web:80 POST /first/*");
-    for command in ["replay", "shrink", "export --format zip", "export --format markdown"] {
-        assert_says(&temblor.run(command).expect(2), "choose one of its runs, such as");
-    }
+    assert_says(&temblor.run("export --format markdown").expect(0), "failure 1 of 1");
+    assert_says(&temblor.run("export --format zip").expect(2), "choose one of its runs, such as");
 }

@@ -124,7 +124,7 @@ fn quiet() {
 fn explored() {
     let temblor = single("expected = [{ name = 'cold cache', log = 'cache is cold' }]");
     temblor.write("search-single.toml", search("single.toml", "runs = 3\nsearch.disk = 'ext4'"));
-    let ended = temblor.run_in_time("campaign search-single.toml", 0);
+    let ended = temblor.run_in_time("campaign search-single.toml --verbose", 0);
     assert_says(&ended, "the last new one came in run");
     assert_says(&ended, "expected, but did not occur: cold cache");
     assert!(temblor.read("results/latest/index.html").contains("<polyline"));
@@ -161,7 +161,7 @@ fn interrupted() {
     let runs = || journal().unwrap().matches(r#""line":"run""#).count();
     let (finished, ended) = (runs(), running.end().expect(3));
     assert!(runs() <= finished + 1, "no run begins after the signal");
-    assert_says(&ended, "explored:");
+    assert_says(&ended, "all items:");
     temblor.nothing_is_left();
     let before = read(&temblor, "campaign.json")["finished"].as_u64();
     let (finished, resumed) = (runs(), temblor.start("run --resume results/latest"));

@@ -59,20 +59,20 @@ fn two_renames() {
 fn turns() {
     let temblor = store("none");
     let ended = temblor
-        .run("run store.toml --for 1h --fail-fast --jobs 1 --seed 1 --require reads-complete,linearizable")
+        .run("run store.toml --for 1h --fail-fast --jobs 1 --seed 1 --require reads-complete,linearizable --verbose")
         .expect(1);
     let runs = temblor.json_lines("results/latest/runs.jsonl");
     assert_eq!(Vec::from_iter(runs.iter().filter_map(|line| line["workload"].as_str()).take(2)), ["lin-kv", "g-set"]);
     assert_says(&ended, "`all` left out power-failure");
     let left_out = read(&temblor, "results/latest/search.json")["left_out"].to_string();
     assert!(left_out.contains("power-failure") && !left_out.contains("crash-at-io"), "{left_out}");
-    let ended = temblor.run_in_time("run store.toml --for 1ms --nemesis pause --seed 1 --out short", 0);
+    let ended = temblor.run_in_time("run store.toml --for 1ms --nemesis pause --seed 1 --out short --verbose", 0);
     assert_says(&ended, "workloads that were not tried: g-set");
 }
 
 fn hang() {
     let ended = store("hangs")
-        .run("run store.toml -w lin-kv --for 5s --nemesis kill --time-limit 2s --jobs 1 --seed 1")
+        .run("run store.toml -w lin-kv --for 5s --nemesis kill --time-limit 2s --jobs 1 --seed 1 --verbose")
         .expect(3);
     assert_says(&ended, "cut short when the search ended");
     assert_says(&ended, "while waiting for n1 to get ready");
@@ -108,7 +108,7 @@ fn shards() {
     }
     let folders = temblor.run_folders("results").into_iter().filter(|path| path.is_dir());
     let folders = Vec::from_iter(folders.map(|path| path.display().to_string())).join(" ");
-    assert_says(&temblor.run(&format!("merge {folders} --out all")).expect(0), "explored:");
+    assert_says(&temblor.run(&format!("merge {folders} --out all --verbose")).expect(0), "explored:");
     let runs = temblor.json_lines("all/latest/runs.jsonl").into_iter().filter(|line| line["line"] == "run");
     let runs: u64 = runs.map(|run| 1 + run["again"].as_u64().unwrap_or(0)).sum();
     for out in ["results", "all"] {

@@ -36,7 +36,12 @@ pub fn lines(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec
 /// The same for the closing line: `1 fixed`, `4 not run`.
 pub fn counts(regressions: &[RegressionLine], failures: &[FailureSummary]) -> Vec<String> {
     let of = |today: Today| others(regressions, failures).filter(|regression| regression.today == today).count();
-    let words = [(Today::Fixed, "fixed"), (Today::NotSeen, "not seen again"), (Today::NotRun, "not run")];
+    let words = [
+        (Today::Fixed, "fixed"),
+        (Today::NotSeen, "not seen again"),
+        (Today::NotRun, "not run"),
+        (Today::FailsOtherwise, "unclear"),
+    ];
     let counts = words.into_iter().map(|(today, word)| (of(today), word)).filter(|(count, _)| *count > 0);
     counts.map(|(count, word)| format!("{count} {word}")).collect()
 }

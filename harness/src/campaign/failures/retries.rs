@@ -38,11 +38,13 @@ pub(crate) struct Deadlines {
 /// How tries are run.
 pub(crate) struct Retries<'a> {
     pub run: Run<'a>,
+    /// Gets the lines for a user who waits.
+    pub progress: fn(&str),
     pub scratch: &'a Path,
     /// The most at once.
     pub width: usize,
     pub deadlines: Deadlines,
-    /// Whether the first violation ends them.
+    /// Whether the first failure that returns ends them. After a different one, the search still has to find and save that.
     pub fails_fast: bool,
     pub interrupts: &'a Interrupts,
 }
@@ -50,7 +52,7 @@ pub(crate) struct Retries<'a> {
 impl<'a> Retries<'a> {
     /// One at a time, without a time limit.
     pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
-        Self { run, scratch, width: 1, deadlines: Deadlines::default(), fails_fast: false, interrupts }
+        Self { run, progress, scratch, width: 1, deadlines: Deadlines::default(), fails_fast: false, interrupts }
     }
 
     /// Makes the tries of these inquiries. Returns how long all required ones would take, with those that had no time.
@@ -173,11 +175,12 @@ impl<'a> Source<'a> for Tries<'a> {
         inquiry.was_cut |= finished.is_stopped;
         if !finished.is_stopped {
             self.pace.heed(finished.is_late);
-            report(inquiry, &tried.purpose, &evidence);
+            if inquiry.regression.is_real() {
+                (self.retries.progress)(&in_words(inquiry, &tried.purpose, &evidence));
+            }
         }
         let is_shown = inquiry.take(tried, evidence);
-        let has_failed = matches!(inquiry.today(), Today::Fails | Today::FailsOtherwise) && !inquiry.is_expected();
-        self.is_over |= has_failed && self.retries.fails_fast;
+        self.is_over |= self.retries.fails_fast && inquiry.today() == Today::Fails && !inquiry.is_expected();
         let Ok(mut run) = finished.execution else { return };
         if run.exit() == Exit::Failed {
             self.error = run.failures.drain(..).next();
@@ -190,11 +193,8 @@ impl<'a> Source<'a> for Tries<'a> {
     }
 }
 
-/// Reports a try on real processes, where the user waits for it.
-fn report(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) {
-    if !inquiry.regression.is_real() {
-        return;
-    }
+/// A try and its result.
+fn in_words(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) -> String {
     let what = match purpose {
         Purpose::Saved(_) => "saved plan".to_owned(),
         Purpose::Step { fault, .. } => format!("with {fault}"),
@@ -209,5 +209,5 @@ fn report(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) {
         Evidence::StepGone { why, .. } => why,
         Evidence::Undecided(_) => "could not be checked",
     };
-    progress(&harmless(&format!("{}: {what}: {result}", inquiry.regression.name())));
+    harmless(&format!("{}: {what}: {result}", inquiry.regression.name()))
 }

@@ -35,17 +35,12 @@ pub(crate) fn text(summary: &Summary, folder: &Path) -> Option<String> {
     lines.extend(earlier.iter().take(SHOWN).cloned());
     lines.extend(more(earlier.len(), "more earlier failure", "more earlier failures"));
     lines.extend(coverage::expected_in(summary));
+    lines.extend(coverage::never(summary).iter().map(|line| clipped(line, SENTENCE_MAX)));
     lines.extend(search.items_in_words());
     let mut gaps = search.gap_counts();
-    let counts = [
-        (
-            summary.unreached.len(),
-            "action, event or assertion never reached",
-            "actions, events or assertions never reached",
-        ),
-        (summary.left_out.len(), "combination outside the fault model", "combinations outside the fault model"),
-    ];
-    gaps.extend(counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)));
+    if let count @ 1.. = summary.left_out.len() {
+        gaps.push(format!("{} outside the fault model", counted(count, "combination", "combinations")));
+    }
     if !gaps.is_empty() {
         lines.push(format!("left out: {}; see the page or --verbose", gaps.join(", ")));
     }

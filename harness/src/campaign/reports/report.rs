@@ -338,13 +338,16 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
     }
     let _ = writeln!(text, "{}\n", plain(&closing_in(summary, folder)));
     text.push_str(&earlier(summary));
+    // A directory that the user chose may differ from shard to shard, and `regressions` names it.
+    let is_chosen = Exploration::read(folder).is_none() && explored::of_all(summary).is_none();
+    let option = if is_chosen { String::new() } else { regressions_option(folder) };
     let _ = writeln!(
         text,
         "Run these commands from where the campaign was started. If you moved the results, replace {} with \
          their new path.\nAfter a fix, {} reruns the plans and closes the \
          failures that are fixed.\n",
         code(&folder.to_string_lossy()),
-        code(&format!("temblor regressions verify --close{}", regressions_option(folder)))
+        code(&format!("temblor regressions verify --close{option}"))
     );
     for (at, failure) in summary.failures.iter().enumerate() {
         let _ = writeln!(text, "## {}. {}\n", at + 1, plain(&headline(failure)));

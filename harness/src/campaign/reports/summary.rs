@@ -1,19 +1,19 @@
 //! The summary: the result of a campaign, computed only from the lines of its journal. Place and time are separate, so the
 //! result does not depend on the number of shards.
 
+mod verdict;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use temblor_checkers::verdict::NEVER_STARTED;
 use temblor_workloads::chance::{mix, of_bytes};
 
-use super::coverage::{unevaluated, unreached};
+use super::coverage::unreached;
 use crate::campaign::failures::causes::with_items;
-use crate::campaign::failures::earlier::others;
 pub use crate::campaign::failures::failure_summary::FailureSummary;
 use crate::campaign::pool::quota::DroppedLine;
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::notes::{OTHER_SHARD, RECORDING, TOO_LATE};
+use crate::campaign::records::notes::OTHER_SHARD;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
@@ -24,13 +24,9 @@ use crate::campaign::settings::schedule;
 use crate::campaign::settings::shard::Shard;
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
-use crate::host::text::counted;
-use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The format version of `campaign.json`.
 pub const FORMAT: u32 = 1;
-/// The most combinations to name.
-const NAMED: usize = 3;
 /// The result of a run whose violations are all expected.
 const EXPECTED: &str = "expected";
 /// The result of a run in which a search only recorded steps or calls.
@@ -227,129 +223,10 @@ impl Summary {
         }
     }
 
-    /// The exit code, and the reasons for it.
-    fn decide(&mut self, runs: &[&RunLine]) -> Exit {
-        let (mut exit, mut reasons) = (Exit::Clean, Vec::new());
-        let mut say = |worse: Exit, reason: String| {
-            exit = exit.worst(worse);
-            reasons.push(reason);
-        };
-        let of = |mark: RunMark| self.runs.get(mark.name()).copied().unwrap_or(0);
-        let several = |count: u64, what: &str| format!("{count} {} {what}", if count == 1 { "run" } else { "runs" });
-        if !self.failures.is_empty() || of(RunMark::Violation) > 0 {
-            let runs = counted(self.finished, "run", "runs");
-            say(
-                Exit::Violation,
-                match (self.finished, super::explored::of_all(self)) {
-                    (0, _) => "only plans of earlier failures ran".to_owned(),
-                    (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
-                    _ => format!("{} of {runs} had a violation", of(RunMark::Violation)),
-                },
-            );
-        }
-        for regression in self.regressions.iter().filter(|regression| regression.today == Today::Unclear) {
-            say(Exit::Inconclusive, format!("{} could not be tried again: {}", regression.name, regression.why));
-        }
-        let untried =
-            others(&self.regressions, &self.failures).filter(|regression| regression.today == Today::Untried).count();
-        if untried > 0 {
-            let those = counted(untried, "earlier failure was", "earlier failures were");
-            say(Exit::Inconclusive, format!("{those} not tried again"));
-        }
-        let interrupted = self.here.ended.last().and_then(|ended| ended.interrupted.as_ref());
-        if let Some(signal) = interrupted {
-            say(Exit::Inconclusive, format!("interrupted by {signal}"));
-        }
-        let mut tally = Tally::new(Tolerance::SEARCH);
-        runs.iter().for_each(|run| tally.add(&run.outcome()));
-        for objection in tally.objections() {
-            let example = match objection {
-                Objection::Violations(_) => continue,
-                Objection::NoRun if !self.failures.is_empty() => continue,
-                Objection::NoRun | Objection::NothingTested if interrupted.is_some() => continue,
-                Objection::NotExecuted(_) => first_reason(runs, RunMark::Failed),
-                Objection::Undecided(_) => first_reason(runs, RunMark::Undecided),
-                _ => String::new(),
-            };
-            say(objection.exit(), format!("{objection}{example}"));
-        }
-        for canary in self.canaries.iter().filter(|canary| !canary.found) {
-            let text = format!("temblor missed the planted bug {} in {}", canary.bug, canary.executor);
-            say(Exit::Inconclusive, text);
-        }
-        if of(RunMark::Missed) > 0 {
-            say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
-        }
-        if let Some(cell) = self.matrix.iter().find(|cell| cell.why.starts_with(NEVER_STARTED)) {
-            say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
-        }
-        self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
-        self.futile_faults().chain(unevaluated(&self.matrix)).for_each(|reason| say(Exit::Inconclusive, reason));
-        if let Some(named) = named(&self.without_run) {
-            say(Exit::Inconclusive, format!("{named} never ran"));
-        }
-        if let Some(asked) = self.asked.filter(|asked| *asked > self.finished && interrupted.is_none()) {
-            say(Exit::Inconclusive, format!("{} of {asked} runs are missing", asked - self.finished));
-        }
-        self.reasons = reasons;
-        exit
-    }
-
-    /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice that applies.
-    fn untested(&self, is_interrupted: bool) -> Vec<String> {
-        let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
-        let (recorded, idle): (Vec<_>, Vec<_>) = idle.partition(|cell| cell.why == RECORDING);
-        let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
-        let recorded = named(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
-            .map(|named| format!("the search of {named} stopped before it had tested a fault{more_time}"));
-        let idle = idle.iter().map(|cell| {
-            let advice = if cell.why == TOO_LATE { "; try a longer time limit" } else { "" };
-            format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
-        });
-        recorded
-            .into_iter()
-            .chain(named(&Vec::from_iter(idle)).map(|named| format!("hardly tested: {named}")))
-            .collect()
-    }
-
     /// The result of a cell, for a table. Nothing is `ok` in a campaign that has no verdict.
     pub(crate) fn result_of(&self, cell: &CellSummary) -> String {
         let has_verdict = matches!(Exit::of_code(self.exit), Exit::Clean | Exit::Violation);
         cell.result_as(if has_verdict { cell.mark.sign() } else { cell.mark.name() })
-    }
-
-    /// A reason for each named fault that had no effect in a whole search.
-    fn futile_faults(&self) -> impl Iterator<Item = String> {
-        self.matrix.iter().flat_map(|cell| {
-            let futile = cell.reached.iter().flat_map(|reached| &reached.faults).filter(|(_, count)| **count == 0);
-            let place = any_workload((&cell.system, &cell.under));
-            let beside = self
-                .matrix
-                .iter()
-                .filter(move |other| any_workload((&other.system, &other.under)) == place)
-                .flat_map(|other| &other.reached);
-            futile
-                .filter(move |(name, _)| {
-                    beside.clone().all(|reached| reached.faults.get(*name).is_none_or(|count| *count == 0))
-                })
-                .map(|(name, _)| format!("`{name}` never had an effect on {}", cell.system))
-        })
-    }
-}
-
-/// The first run with this mark and its reason, in parentheses. A system that never started has a sentence of its own.
-fn first_reason(runs: &[&RunLine], mark: RunMark) -> String {
-    let first = runs.iter().find(|run| run.mark == mark && !run.why.starts_with(NEVER_STARTED));
-    first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
-}
-
-/// The first of some combinations, and the number of the others.
-fn named(all: &[String]) -> Option<String> {
-    let first = all.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-    match all.len().saturating_sub(NAMED) {
-        0 if all.is_empty() => None,
-        0 => Some(first),
-        more => Some(format!("{first} and {more} more combinations")),
     }
 }
 
@@ -389,7 +266,8 @@ fn regressions(lines: &[Line]) -> Vec<RegressionLine> {
             _ => None,
         })
     };
-    once(of(false).chain(of(true)))
+    let (of_other_shards, skipped): (Vec<_>, Vec<_>) = of(false).partition(|(_, line)| line.why == OTHER_SHARD);
+    once(of_other_shards.into_iter().chain(skipped).chain(of(true)))
 }
 
 /// The last line for each name, in the order of names.

@@ -315,7 +315,9 @@ fn session(
     let fails_fast = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
     let scratch = ground.scratch()?;
     let retries = Retries::unlimited(&Runner::run, scratch.path(), &ground.interrupts);
-    let retries = Retries { width: usual, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
+    // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
+    let at_once = if searcher.is_some() { usual } else { 1 };
+    let retries = Retries { width: at_once, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
     let has_returned = try_regressions(ground, &mut journal, lines, &retries)?;
     let lines = journal::read(&ground.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
@@ -436,3 +438,6 @@ fn append(path: &Path, text: &str) -> Result<()> {
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
     written.with_context(|| format!("failed to write the step summary {}", path.display()))
 }
+
+#[cfg(test)]
+mod tests;

@@ -134,12 +134,13 @@ fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
         other.canonicalize().ok() != folder.canonicalize().ok()
             && regressions::load(other).is_ok_and(|all| !all.is_empty())
     });
-    if !others.is_empty() {
-        note("searches or campaigns have saved failures elsewhere:");
-    } else if is_empty {
+    if is_empty {
         note(
             "a campaign saves failures next to its campaign file; to look there, add\n  --regressions DIR/regressions",
         );
+    }
+    if !others.is_empty() {
+        note("these directories have saved failures:");
     }
     for other in others {
         note(&format!("  temblor regressions {verb} --regressions {}", quoted_path(&other)));
@@ -229,7 +230,7 @@ impl Verifier<'_> {
         let mut effort = Effort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
         effort.substitutes = effort.substitutes.min(effort.new_plans.try_into().unwrap_or(u32::MAX));
         if effort.passes > 1 {
-            progress(&format!("{name}: each plan has to pass {} runs on real processes", effort.passes));
+            (self.retries.progress)(&format!("{name}: each plan has to pass {} runs on real processes", effort.passes));
         }
         let base = regression.base(self.folder);
         // The clean tries of earlier searches were made with other builds.

@@ -40,7 +40,7 @@ impl Inquiry {
     }
 
     /// How many more runs it takes at least to say anything.
-    pub(in crate::campaign::failures) fn required_runs(&self) -> usize {
+    pub fn required_runs(&self) -> usize {
         if self.earlier.fixed || self.returned.is_some() || self.hidden_by.is_some() {
             return 0;
         }

@@ -24,7 +24,7 @@ use crate::campaign::summary::{FailureSummary, Summary};
 use crate::campaign::{earlier, notes, situations};
 use crate::config::options::Executor;
 use crate::host::sort::SortCold;
-use crate::host::terminal::{note, progress};
+use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
@@ -55,7 +55,7 @@ pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Dead
     }
 }
 
-/// Tries the saved failures in this campaign's scope, and records what became of all. Returns whether a plan has failed.
+/// Tries the saved failures in this campaign's scope, and records what became of all. Returns whether one has returned.
 pub(super) fn try_regressions(
     ground: &Ground<'_>,
     journal: &mut Journal,
@@ -75,7 +75,6 @@ pub(super) fn try_regressions(
             inquiry.report_other_violation();
         }
     }
-    let has_failed = !reported.is_empty() || inquiries.iter().any(|inquiry| inquiry.today() == Today::FailsOtherwise);
     for (inquiry, cell) in inquiries.iter().zip(cells) {
         let regression = &inquiry.regression;
         let mut line = inquiry.line();
@@ -84,11 +83,11 @@ pub(super) fn try_regressions(
             Today::Unclear | Today::Untried if ground.is_interrupted() => {
                 line = without(regression, Today::Untried, INTERRUPTED)
             }
-            Today::Unclear | Today::Untried if has_failed && retries.fails_fast => {
+            Today::Unclear | Today::Untried if !reported.is_empty() && retries.fails_fast => {
                 line = without(regression, Today::NotRun, FAILED_FAST);
             }
             Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(ground.definition, *needed))),
-            _ => progress(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
+            _ => (retries.progress)(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
         }
         if !inquiry.is_expected() {
             line.identity.system = cell.what();
@@ -100,7 +99,7 @@ pub(super) fn try_regressions(
         let kept = if is_violation { keep_run(ground, inquiry) } else { Ok(()) };
         saved.and(kept).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
-    made.map(|_| has_failed)
+    made.map(|_| !reported.is_empty())
 }
 
 /// The saved failures that this shard has to try; those for which the last campaigns had no time come first. It records the others.
