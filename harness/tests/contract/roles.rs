@@ -122,7 +122,8 @@ impl Node {
     }
 
     fn speak_for_ever(&self) -> ! {
-        for_ever(&[self.line("observer", &json!({ "type": "idle", "input": 2, "wake": null }))])
+        // Two lines in each write: after a single one, the next input may arrive before this process runs again.
+        for_ever(&[self.line("observer", &json!({ "type": "idle", "input": 2, "wake": null })).repeat(2)])
     }
 
     fn send(&self, dest: &str, body: &Value) {
