@@ -181,14 +181,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
         ran += 1;
         output.verdict(&run.verdict);
         made.push(json!({ "folder": run.folder.path().to_string_lossy(), "exit": run.exit.code() }));
-        note(&format!(
-            "  {}",
-            match first_failure(&run.verdict) {
-                Some(_) => wrap(&format!("violated {}", names(&run.verdict)), 2),
-                None if run.exit == Exit::Clean => "no violation".to_owned(),
-                None => summary::closing(&run.verdict),
-            }
-        ));
+        note(&format!("  {}", result_in_words(&run.verdict, run.exit)));
         let unexpected = sort(&expected, &run.verdict, run.folder.path()).others;
         let closest = failure.as_ref().and_then(|then| then.find_in(&unexpected, run.folder.path()));
         match (first_failure(&run.verdict), &failure) {
@@ -243,6 +236,14 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     // Then no run could have shown the violation.
     let is_untested = missed.values().any(|count| *count == ran);
     Ok((if is_untested { exit.worst(Exit::Inconclusive) } else { exit }, failure))
+}
+
+fn result_in_words(verdict: &Verdict, exit: Exit) -> String {
+    match first_failure(verdict) {
+        Some(_) => wrap(&format!("violated {}", names(verdict)), 2),
+        None if exit == Exit::Clean => "no violation".to_owned(),
+        None => summary::closing(verdict),
+    }
 }
 
 /// A sentence for each aimed fault that hit its step in the past run, but not in the one in this folder.
