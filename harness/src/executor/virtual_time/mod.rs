@@ -169,6 +169,9 @@ fn play<C: Cluster>(world: &mut World<'_, C>, interrupts: &Interrupts) {
         if interrupts.count() > heeded {
             heeded = interrupts.count();
             world.interrupt(&interrupts.name());
+            if interrupts.is_urgent {
+                world.conductor.abort();
+            }
         }
         for _ in 0..STEPS {
             if world.conductor.is_over() {

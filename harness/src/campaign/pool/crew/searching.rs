@@ -99,7 +99,9 @@ impl Crew<'_> {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.ground.seed, k, attempt));
             let left = self.left_to_search(&self.board());
             let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
-            let Some(chosen) = searcher.choose(&turn)? else {
+            let would_be_cut = left <= CLOSING && !is_first && cell.executor != Executor::Sim;
+            let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
+            let Some(chosen) = chosen else {
                 thread::sleep(left.min(LOOK / 2));
                 break;
             };
