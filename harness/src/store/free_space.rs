@@ -14,8 +14,8 @@ use super::logs::{last_lines, names};
 /// A disk with fewer free bytes is full: file systems refuse writes before their last block is gone.
 const FULL_BYTES: u64 = 64 << 10;
 /// With fewer free bytes a disk can fill up at any moment, or refuse a large file.
-const LOW_BYTES: u64 = 1 << 30;
-const LOW_FILES: u64 = 10_000;
+const LOW_BYTES: u64 = 256 << 20;
+const LOW_FILES: u64 = 1_000;
 /// How often a disk with more room is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How many of the last lines of each log are searched for the error.
