@@ -24,6 +24,8 @@ pub(super) struct Assertions {
     pub reached: BTreeMap<String, u64>,
     /// How many were announced that no run has to reach.
     pub declared: u64,
+    /// The messages of those that were evaluated, or that hold by not being reached.
+    pub checked: BTreeSet<String>,
     lines: u64,
     pub unread: u64,
     /// How often an `always` was evaluated.
@@ -72,6 +74,9 @@ impl Conductor<'_> {
         let reached = &mut self.assertions.reached;
         if must_hit && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
             *reached.entry(message.clone()).or_default() += u64::from(is_hit && (holds || kind == "always"));
+        }
+        if (is_hit || !must_hit) && self.assertions.checked.len() < ASSERTIONS_MAX {
+            self.assertions.checked.insert(message.clone());
         }
         if !is_hit {
             self.assertions.declared += u64::from(!must_hit);

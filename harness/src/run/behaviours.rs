@@ -3,7 +3,7 @@
 //! A real system shows the templates of its log lines, and its calls on the disk with the patterns of their files. Any other node
 //! shows the last three kinds of message, start or crash that it met.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -45,6 +45,10 @@ pub(crate) struct Observed {
     pub has_mistake: bool,
     /// The ids of the crashes that killed a node, even if it had no data to lose.
     pub crashes: Vec<u64>,
+    /// The tests that ran to an end, each with its cases that passed.
+    pub tests: BTreeMap<String, BTreeSet<String>>,
+    /// The messages of the assertions that were checked.
+    pub assertions: BTreeSet<String>,
 
     /// The steps of each node in each scene, and how many scenes have begun, if the plan waits for conditions.
     pub steps: Vec<SeenStep>,
@@ -214,6 +218,8 @@ impl Conductor<'_> {
             is_unstarted: self.is_in_first_start(),
             has_mistake: self.turns.has_mistake,
             crashes: self.sightings.crashes.clone(),
+            tests: self.executions.results.passed_cases.clone(),
+            assertions: self.assertions.checked.clone(),
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.scenes.begun,
             calls: self.calls.steps(),

@@ -25,6 +25,8 @@ const NAMED: usize = 5;
 pub(super) struct Results {
     /// By the name and the invocation of a test: the cases that have passed, and the fewest cases of a successful execution.
     passed: BTreeMap<(String, String), (BTreeSet<String>, usize)>,
+    /// By the name of a test: the cases that have passed in any execution.
+    pub passed_cases: BTreeMap<String, BTreeSet<String>>,
     pub load: LoadFailures,
 }
 
@@ -86,6 +88,7 @@ impl Results {
     }
 
     fn remember(&mut self, test: &TestLayout, junit: &Junit, is_complete: bool) {
+        self.passed_cases.entry(test.name.clone()).or_default().extend(junit.names(CaseEnd::Passed).cloned());
         if junit.names(CaseEnd::Passed).next().is_some() && matches!(test.when, When::Before | When::During) {
             let (names, fewest) = self.passed.entry((test.name.clone(), test.invocation.clone())).or_default();
             names.extend(junit.names(CaseEnd::Passed).cloned());

@@ -48,7 +48,7 @@ pub fn trials() -> Vec<Trial> {
 fn anywhere(system: &str) {
     let temblor = Temblor::new();
     let line =
-        format!(r#"ETCD_NAME=x PGPORT=1 temblor run {system} {QUIET} --settle 5s --out "it's \"my\" büro: \$1 #""#);
+        format!(r#"ETCD_NAME=x PGPORT=1 temblor run {system} {QUIET} --settle 20s --out "it's \"my\" büro: \$1 #""#);
     temblor.in_time(|| temblor.shell(&line), 0);
 }
 

@@ -149,3 +149,54 @@ fn shrink_keeps_the_message_of_a_failed_test() {
     assert_says(&shrunk, "shrunk: 0 operations, 2 faults");
     assert!(!shrunk.out.contains("cold cache"), "{}", shrunk.out);
 }
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_skipped_case_or_assertion_is_not_a_fixed_one() {
+    for (build, reason) in [("fails", "refund` was skipped"), ("asserts", "\"refunds balance\" was never evaluated")] {
+        let temblor = Temblor::new();
+        temblor.write("shop.py", include_str!("shop.py"));
+        let tests = ["during", "after"].map(|when| {
+            format!(
+                "[[test]]\nname = '{when}'\nwhen = '{when}'\nunseen = true\n\
+                 command = ['python3', '-S', '{{here}}/shop.py', '{when}', '{{junit}}']\n"
+            )
+        });
+        let head = "format = 1\nabout = 'a shop'\nnodes = 1\nantithesis = true\nmodel = { settle = '2s', patience = '200ms' }\n\
+                    process = [{ name = 'web', command = ['python3', '-m', 'http.server', '8080'] }]\nready.port = 8080\n";
+        temblor.write("shop.toml", &format!("{head}{}", tests.concat()));
+        temblor.write("build", build);
+        temblor.run("run shop.toml --nemesis kill --time-limit 1s --seed 1").expect(1);
+        temblor.run("regressions add").expect(0);
+        temblor.write("build", "skips");
+        assert_says(&temblor.run("regressions verify --close --new-plans 1").expect(3), reason);
+        temblor.write("build", "fixed");
+        assert_says(&temblor.run("regressions verify --close --new-plans 1").expect(0), "fixed and closed");
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::PYTHON)]
+fn a_failure_is_in_the_scope_of_any_search_that_has_the_faults_of_its_plan() {
+    let temblor = ids("buggy");
+    temblor.run(&RUN.replace("none", "delay")).expect(1);
+    let folder = "results/search-unique-ids.regressions";
+    temblor.run(&format!("regressions add --regressions {folder}")).expect(0);
+    let file = format!("{folder}/{}.json", saved(&temblor, folder)[0]["name"].as_str().unwrap());
+    let mut regression: Value = serde_json::from_str(&temblor.read(&file)).unwrap();
+    regression["under"] = json!(["delay,pause"]);
+    // Shrinking has removed the delay.
+    regression["plan"] = serde_json::from_str(&temblor.read("results/latest/plan.json")).unwrap();
+    assert_ne!(regression["plan"]["faults"], json!([]));
+    temblor.write(&file, &regression.to_string());
+    for (faults, today) in [("delay", "fails"), ("pause", "not-run")] {
+        temblor.run(&format!("{} --for 6s --fail-fast", RUN.replace("none", faults))).expect(1);
+        let lines = temblor.json_lines("results/latest/runs.jsonl");
+        assert!(lines.iter().any(|line| line["today"] == today), "{lines:?}");
+    }
+}
+
+#[apply(trial!)]
+fn a_search_in_lockstep_cuts_its_last_runs_without_a_doubt() {
+    Temblor::new().run("run fifo -x lockstep --for 5s --seed 1").expect(0);
+}

@@ -8,7 +8,10 @@ from pathlib import Path
 
 flaw, name = Path(__file__).with_name("build").read_text().split()
 data = Path(os.environ["TEMBLOR_DATA_DIR"], "set")
-if data.exists() and flaw == "moves":
+if data.exists() and flaw == "copies-and-moves":
+    data.with_name("copy").write_text(data.read_text())
+    data.with_name("copy").rename(data.with_name(name))
+if data.exists() and flaw.endswith("moves"):
     # A crash between the two renames loses the set.
     data.rename(data.with_name(name)).rename(data)
 while data.exists() and flaw == "hangs":

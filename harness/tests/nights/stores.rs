@@ -34,6 +34,10 @@ fn a_crash_follows_its_step_to_a_new_name_and_a_real_fix_closes() {
     temblor.violate_in_time("run store.toml --plan plan.json --beyond-model");
     temblor.run("regressions add").expect(0);
 
+    temblor.write("build", "copies-and-moves aside");
+    assert_says(&temblor.run("regressions verify --close").expect(1), "moved to a neighbouring call");
+    temblor.shell("rm -r regressions/*.plans").expect(0);
+
     temblor.write("build", "moves backup");
     assert_says(&temblor.run("replay --times 1").expect(3), "the crash at `rename aside` never came");
     let verified = temblor.run("regressions verify --close").expect(1);

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict};
+use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing};
 use temblor_workloads::draw::items::Step;
 use temblor_workloads::plan::{Anchor, Fault, Kind, Plan, Seen, When};
 
 use crate::campaign::records::identity::Symptom;
 use crate::config::options::Executor;
 use crate::run::behaviours::Observed;
-use crate::runner::engine::cause::{Cause, causes};
+use crate::runner::engine::cause::{Cause, causes, without_suite};
 use crate::runner::engine::effects::{Effects, miss_in_words};
 use crate::runner::engine::outcome::{RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
@@ -18,7 +18,12 @@ use crate::runner::execution::Execution;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
 use crate::runner::feedback::observed_in;
 use crate::store::ranking::violations;
+use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
+
+/// The checkers cut the name of a test, and a whole shape, after so many characters.
+const TEST_NAME_MAX: usize = 40;
+const SHAPE_MAX: usize = 200;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
@@ -130,24 +135,50 @@ impl Probe<'_> {
             _ if !has_served && outcome == RunOutcome::Failed => Evidence::Untested("no request succeeded".to_owned()),
             _ if !has_served => Evidence::Untested(reason(verdict)),
             Some(fault) => Evidence::Untested(miss_in_words(fault)),
-            None if self.is_exercised(judged, verdict, &effects) => Evidence::Clean { beside: None },
-            None => Evidence::Untested(format!("nothing happened that could violate {property} in this way")),
+            None => self.unexercised(judged, run).map_or(Evidence::Clean { beside: None }, Evidence::Untested),
         })
     }
 
-    fn is_exercised(&self, judged: &PropertyVerdict, verdict: &Verdict, effects: &Effects) -> bool {
-        if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown {
-            return false;
-        }
-        let shape = &self.saved.shape;
-        match judged.property.as_str() {
-            TESTS_PASS => effects.tests.iter().any(|test| shape == test || shape.starts_with(&format!("{test}: "))),
+    /// Why a run did not exercise the property in the way that failed; `None` if it did.
+    fn unexercised(&self, judged: &PropertyVerdict, run: &Execution) -> Option<String> {
+        let Cause { property, shape, sentence, .. } = self.saved;
+        let observed = || observed_in(run, &self.plan.nodes);
+        let is_exercised = match property.as_str() {
+            _ if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown => false,
+            TESTS_PASS => {
+                let has_run = observed().tests.iter().any(|(test, cases)| has_run(shape, test, cases));
+                return (!has_run).then(|| format!("`{shape}` was skipped or did not run"));
+            }
+            ASSERTIONS_HOLD if sentence.contains("\", which must be unreachable") => true,
+            ASSERTIONS_HOLD => {
+                let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
+                return (!is_checked).then(|| format!("the assertion \"{shape}\" was never evaluated"));
+            }
             // Every restart exercises it, but its count only has requests.
             "recovers" => true,
             // The checkers of broadcasts count only the deliveries that a fault disturbed.
-            _ => judged.exercised > 0 || self.plan.faults.is_empty() && verdict.counts.deliveries > 0,
-        }
+            _ => judged.exercised > 0 || self.plan.faults.is_empty() && run.verdict.counts.deliveries > 0,
+        };
+        (!is_exercised).then(|| format!("nothing happened that could violate {property} in this way"))
     }
+}
+
+/// Whether a shape of `tests-pass` names this test as a whole, or one of these cases of it.
+fn has_run(shape: &str, test: &str, passed: &BTreeSet<String>) -> bool {
+    let test =
+        test.char_indices().nth(TEST_NAME_MAX).map_or(test.to_owned(), |(end, _)| format!("{}...", &test[..end]));
+    let Some(part) = shape.strip_prefix(&format!("{test}: ")) else { return shape == test };
+    let status = part.strip_prefix("code ").or(part.strip_prefix("signal "));
+    if ["timeout", "more cases"].contains(&part) || status.is_some_and(|number| number.parse::<i32>().is_ok()) {
+        return true;
+    }
+    passed.iter().map(|case| format!("{test}: {case}")).any(|now| {
+        is_shape_of(shape, &now) || without_suite(TESTS_PASS, &now).is_some_and(|now| is_shape_of(shape, &now))
+    })
+}
+
+fn is_shape_of(shape: &str, text: &str) -> bool {
+    shape.chars().eq(text.chars().take(SHAPE_MAX))
 }
 
 /// The steps that a fault could have hit. A run without conditions records them for no particular node or scene.

@@ -63,8 +63,8 @@ pub(super) struct Try {
 pub(super) enum Purpose {
     /// The saved plan at this position.
     Saved(usize),
-    /// That plan with a fault aimed at another step, which has been undecided so often.
-    Step { saved: usize, fault: String, undecided: u32 },
+    /// That plan with a fault aimed at another step, or at a neighbouring occurrence of its own. It has been undecided so often.
+    Step { saved: usize, fault: String, is_neighbour: bool, undecided: u32 },
     /// The new plan with this seed.
     New(u64),
     /// The plan that failed, without its faults.
@@ -86,6 +86,8 @@ struct Saved {
     doubt: String,
     /// The tries at other steps, once its own counts as gone.
     steps: Option<Steps>,
+    /// The tries at the neighbouring occurrences of its step, as long as that is not gone.
+    neighbours: Steps,
 }
 
 #[derive(Default)]
@@ -185,7 +187,10 @@ impl Inquiry {
             return;
         }
         let needed = NeededFaults::AllBut(self.earlier.idle_faults.get(&plan.seed).cloned().unwrap_or_default());
-        self.saved.push(Saved {
+        // One plan is enough to notice a shifted count.
+        let has_neighbours = self.saved.iter().any(|saved| saved.neighbours.count > 0);
+        let neighbours = Vec::from_iter(plan.faults.iter().filter(|_| !has_neighbours).flat_map(Fault::at_neighbours));
+        let mut saved = Saved {
             file,
             key,
             template: Try { purpose: Purpose::Saved(self.saved.len()), plan: Arc::new(plan), runner, needed },
@@ -196,7 +201,10 @@ impl Inquiry {
             undecided: 0,
             doubt: String::new(),
             steps: None,
-        });
+            neighbours: Steps::default(),
+        };
+        saved.neighbours = saved.steps_with(self.saved.len(), &neighbours, true, &self.earlier.steps);
+        self.saved.push(saved);
     }
 
     /// The next try of this priority, if there is one now.
@@ -209,6 +217,10 @@ impl Inquiry {
         }
         if priority == Priority::Optional && (!self.has_clean_try() || self.hidden_by.is_some()) {
             return None;
+        }
+        let mut aimed = self.saved.iter_mut().filter(|saved| priority == Priority::Optional && saved.steps.is_none());
+        if let Some(neighbour) = aimed.find_map(|saved| saved.neighbours.waiting.pop_front()) {
+            return Some(neighbour);
         }
         let due = (0..self.saved.len()).filter(|at| self.is_due(&self.saved[*at], priority));
         if let Some(at) = due.min_by_key(|at| self.earlier_passes(&self.saved[*at]) + self.saved[*at].begun()) {
@@ -344,7 +356,7 @@ impl Inquiry {
             Evidence::StepGone { instead, .. } => {
                 saved.step_gone += 1;
                 if saved.steps.is_none() && saved.step_gone >= by_chance * (1 + saved.clean) {
-                    saved.steps = Some(saved.steps_with(at, instead, &self.earlier.steps));
+                    saved.steps = Some(saved.steps_with(at, instead, false, &self.earlier.steps));
                 }
             }
         }
@@ -354,9 +366,11 @@ impl Inquiry {
     }
 
     fn count_step(&mut self, mut tried: Try, evidence: &Evidence) {
-        let Purpose::Step { saved, fault, undecided } = &mut tried.purpose else { unreachable!("it is a step") };
+        let Purpose::Step { saved, fault, is_neighbour, undecided } = &mut tried.purpose else {
+            unreachable!("it is a step")
+        };
         let saved = &mut self.saved[*saved];
-        let steps = saved.steps.as_mut().expect("it was listed");
+        let steps = if *is_neighbour { &mut saved.neighbours } else { saved.steps.as_mut().expect("it was listed") };
         match evidence {
             Evidence::Returned(_) | Evidence::Hidden(_) => {}
             Evidence::Undecided(_) if *undecided < BY_CHANCE => {
@@ -406,7 +420,7 @@ impl Saved {
     }
 
     /// A try for each of these faults in place of the one with its id, except for those that have passed before.
-    fn steps_with(&self, at: usize, faults: &[Fault], passed: &BTreeSet<String>) -> Steps {
+    fn steps_with(&self, at: usize, faults: &[Fault], is_neighbour: bool, passed: &BTreeSet<String>) -> Steps {
         let mut steps = Steps::default();
         for fault in faults {
             let mut plan = Plan::clone(&self.template.plan);
@@ -416,7 +430,8 @@ impl Saved {
             }
             steps.count += 1;
             if !passed.contains(&key(&plan)) {
-                let purpose = Purpose::Step { saved: at, fault: described(fault), undecided: 0 };
+                let fault = described(fault) + if is_neighbour { " moved to a neighbouring call" } else { "" };
+                let purpose = Purpose::Step { saved: at, fault, is_neighbour, undecided: 0 };
                 steps.waiting.push_back(Try { purpose, plan: Arc::new(plan), ..self.template.clone() });
             }
         }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use temblor_checkers::options::FifoGaps;
+use temblor_workloads::faults::find;
 use temblor_workloads::faults::{class_of, name_of};
 use temblor_workloads::plan::Ask;
 use temblor_workloads::plan::{Fault, Plan};
@@ -99,11 +100,10 @@ impl Regression {
 
     /// The faults of new plans, by turns: those under which it was seen, or else the classes in its plan, with their aims.
     pub(super) fn faults(&self) -> Vec<String> {
-        let name = |fault: &Fault| match &fault.on {
-            _ if fault.fault.changes_version() => name_of(&fault.fault).to_owned(),
-            // An action runs where its description says.
-            Some(aim) if class_of(&fault.fault) != "admin" => format!("{}:{aim}", class_of(&fault.fault)),
-            _ => class_of(&fault.fault).to_owned(),
+        let name = |fault: &Fault| {
+            // A class does not include its opt-in faults.
+            let is_opt_in = find(name_of(&fault.fault)).is_some_and(|row| row.is_opt_in());
+            nemesis_entry(fault, if is_opt_in { name_of(&fault.fault) } else { class_of(&fault.fault) })
         };
         let classes: BTreeSet<String> = self.plan.faults.iter().map(name).collect();
         let own = if classes.is_empty() { "none".to_owned() } else { Vec::from_iter(classes).join(",") };
@@ -216,5 +216,14 @@ impl Regression {
             words.extend((!node.args.is_empty()).then(|| "--".to_owned()).into_iter().chain(node.args.clone()));
         }
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// The entry of `--nemesis` with this name, and the aim of this fault.
+pub(super) fn nemesis_entry(fault: &Fault, name: &str) -> String {
+    match &fault.on {
+        // An action runs where its description says.
+        Some(aim) if class_of(&fault.fault) != "admin" && !fault.fault.changes_version() => format!("{name}:{aim}"),
+        _ => name.to_owned(),
     }
 }

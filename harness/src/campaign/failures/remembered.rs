@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use temblor_checkers::options::Options;
-use temblor_workloads::faults::FAULTS;
-use temblor_workloads::plan::Aim;
+use temblor_workloads::faults::{FAULTS, name_of};
+use temblor_workloads::plan::{Aim, Crash, Fault, Kind};
 
 use super::failure_summary::FailureSummary;
 use super::regressions::{self, Regression};
+use super::relapse::nemesis_entry;
 use super::situations;
 use crate::campaign::records::ground::Ground;
 use crate::campaign::records::record::{RegressionLine, Today};
@@ -60,18 +61,26 @@ pub(crate) fn scope(ground: &Ground<'_>, regression: &Regression, cell: &Cell) -
     {
         return Some(Scope::OtherOptions);
     }
-    let is_asked = regression.faults().iter().any(|under| under.split(',').all(|name| asks_for(cell, name)));
+    let is_asked = regression.faults().iter().any(|under| under.split(',').all(|name| asks_for(cell, name)))
+        || regression.plan.faults.iter().all(|fault| could_draw(cell, fault));
     let is_allowed =
         cell.wishes.beyond_model || !regression.plan.beyond_model || regression.under.contains(&cell.under());
     Some(if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults })
+}
+
+/// Whether a search with the faults of a combination could have this one.
+fn could_draw(cell: &Cell, fault: &Fault) -> bool {
+    let asks = |name: &str| asks_for(cell, &nemesis_entry(fault, name));
+    // A search aims its kills at calls on the disk.
+    asks(name_of(&fault.fault)) || matches!(fault.fault, Kind::CrashAtIo { crash: Crash::Kill, .. }) && asks("kill")
 }
 
 /// Whether the faults of a combination include this entry of `--nemesis`.
 fn asks_for(cell: &Cell, entry: &str) -> bool {
     let has = |name: &str| cell.faults.iter().any(|own| own == name);
     let (name, _) = Aim::split(entry);
-    let is_in_all = FAULTS.iter().any(|fault| !fault.is_opt_in() && (fault.name == name || fault.class == name));
-    name == "none" || has(entry) || has(name) || is_in_all && has("all")
+    let mut usual = FAULTS.iter().filter(|fault| !fault.is_opt_in() && (fault.name == name || fault.class == name));
+    name == "none" || has(entry) || has(name) || usual.any(|fault| has("all") || has(fault.class))
 }
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.

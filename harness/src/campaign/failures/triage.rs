@@ -90,7 +90,7 @@ pub(crate) fn of_cause(
             let runner = cell.settings().on(executor).runner()?;
             let verdict = runner.run_at(&plan, &path, &Interrupts::none()).execution?.verdict;
             let mut regression = new(executor, *plan);
-            regression.needs_faults = !regression.plan.faults.is_empty();
+            regression.needs_faults = !regression.plan.faults.is_empty() && has_time();
             regression.symptoms = violations(&verdict).into_iter().map(Symptom::of).collect();
             if let Some((own, _)) = failed.find_in(&violations(&verdict), &path) {
                 (regression.sentence, line.folder) = (own.sentence, Some(below));

@@ -1,4 +1,4 @@
-//! Which faults of a plan happened in a run, and which tests ran.
+//! Which faults of a plan happened in a run.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -17,8 +17,6 @@ use crate::store::history::History;
 pub(crate) struct Effects {
     /// The ids of the faults that happened as planned.
     faults: BTreeSet<u64>,
-    /// The names of the tests that ran.
-    pub tests: BTreeSet<String>,
 }
 
 impl Effects {
@@ -28,7 +26,7 @@ impl Effects {
         let mut effects = Self::default();
         for line in BufReader::new(history.bytes()?).lines() {
             let line = line.with_context(|| history.failed())?;
-            if !line.contains(r#""nemesis""#) && !line.contains(r#""test""#) {
+            if !line.contains(r#""nemesis""#) {
                 continue;
             }
             let Ok(op) = serde_json::from_str::<Value>(&line) else { continue };
@@ -36,8 +34,6 @@ impl Effects {
             // A power failure that finds nothing unsynced has still happened. That is what a fix looks like.
             if op["process"] == "nemesis" && (op["type"] == "ok" || value["kills"].as_u64() > Some(0)) {
                 effects.faults.extend(value["id"].as_u64());
-            } else if op["f"] == "test" {
-                effects.tests.extend(value["name"].as_str().map(str::to_owned));
             }
         }
         let record: Value = serde_json::from_str(&read_within(run, "run.json").unwrap_or_default()).unwrap_or_default();

@@ -28,6 +28,22 @@ impl Fault {
         steps.into_iter().flat_map(|step| self.at_step(step)).filter(|fault| fault != self).collect()
     }
 
+    /// This fault at the neighbouring occurrences of its own step. A call that was added or removed shifts the count.
+    pub fn at_neighbours(&self) -> Vec<Self> {
+        let shifted = |by: i32| {
+            let moved = |nth: u32| nth.checked_add_signed(by).filter(|nth| *nth > 0);
+            let mut fault = self.clone();
+            if let Some(point) = fault.io_point() {
+                point.nth = moved(point.nth)?;
+                return Some(fault);
+            }
+            let View::Added { effect: Effect::Call(own), links } = self.fault.view() else { return None };
+            fault.fault = Kind::added(&Effect::Call(Call { nth: moved(own.nth)?, ..own }), links.to_vec());
+            Some(fault)
+        };
+        [1, -1, 2].into_iter().filter_map(shifted).collect()
+    }
+
     fn at_step(&self, step: &Step) -> Vec<Self> {
         let mut all = Vec::new();
         let mut fault = self.clone();

@@ -84,7 +84,12 @@ impl Inquiry {
         }
         let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.regression.enough());
         let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
-        if has_passed && has_new_plans && !self.lacks_substitutes() { Today::Fixed } else { Today::NotSeen }
+        let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
+        if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() {
+            Today::Fixed
+        } else {
+            Today::NotSeen
+        }
     }
 
     /// The result for the journal.
@@ -126,6 +131,7 @@ impl Inquiry {
                 Some(file) if self.saved[0].passes() > 0 => format!("its first plan passes, but in {file}: "),
                 _ => String::new(),
             },
+            Purpose::Step { fault, is_neighbour: true, .. } => format!("the saved plan passes, but with {fault}: "),
             Purpose::Step { saved, fault, .. } => format!("{}, but with {fault}: ", self.saved[*saved].doubt),
             Purpose::New(_) => "the saved plan passes, but a new one violates the same property: ".to_owned(),
             Purpose::Calm => String::new(),
@@ -187,7 +193,7 @@ impl Inquiry {
         if today == Today::NotSeen && passes < regression.enough() {
             parts.push(format!("{} runs would show whether it is fixed", regression.enough()));
         } else if today == Today::NotSeen {
-            parts.push("too few new plans have tested it so far".to_owned());
+            parts.push("too few other plans have tested it so far".to_owned());
         }
         parts.join("; ")
     }

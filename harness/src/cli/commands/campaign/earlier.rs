@@ -148,7 +148,9 @@ fn due<'a>(ground: &Ground<'a>, journal: &mut Journal, lines: &[Line]) -> Result
 /// Whether this campaign tried or found a failure before it was resumed.
 fn is_settled(name: &str, lines: &[Line]) -> bool {
     lines.iter().any(|line| match line {
-        Line::Regression(known) => known.name == name && !matches!(known.today, Today::NotRun | Today::Untried),
+        Line::Regression(known) => {
+            known.name == name && !matches!(known.today, Today::NotRun | Today::Untried | Today::Unclear)
+        }
         Line::Triage(triage) => triage.regression.as_deref() == Some(name),
         _ => false,
     })
