@@ -1,22 +1,8 @@
 //! The command line: one subcommand a verb. `--help` of each teaches; everything it says is checked against what it does.
 
-mod added_values;
+mod args;
 pub mod commands;
 pub mod doctor;
-mod examples;
-mod headings;
-mod of_campaigns;
-mod of_clusters;
-mod of_explorations;
-mod of_histories;
-mod of_lectures;
-mod of_logs;
-mod of_maelstrom;
-mod of_nodes;
-mod of_reports;
-mod of_searches;
-mod runs;
-mod verbs;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -26,29 +12,30 @@ use clap::parser::ValueSource;
 use clap::{Args as _, CommandFactory, FromArgMatches, Parser, Subcommand as _};
 use temblor_node::NodeArgs;
 
-use crate::systems::System;
-use commands::schema::Output;
-use examples::{
+use self::args::examples::{
     CAMPAIGN_EXAMPLES, CHECK_EXAMPLES, DEMO_EXAMPLES, DIFF_EXAMPLES, DOCTOR_EXAMPLES, EXITS, EXPLAIN_EXAMPLES,
     EXPORT_EXAMPLES, HUNT_EXAMPLES, LECTURES_EXAMPLES, MERGE_EXAMPLES, NEW_EXAMPLES, PLAN_EXAMPLES, PRUNE_EXAMPLES,
     REGRESSIONS_EXAMPLES, REPLAY_EXAMPLES, REPORT_EXAMPLES, RUN_EXAMPLES, SERVE_EXAMPLES, SHRINK_EXAMPLES,
     TEST_EXAMPLES,
 };
-use of_clusters::ClusterVerb;
-use of_searches::SearchArgs;
+use self::args::search::SearchArgs;
+use self::args::up::ClusterVerb;
+use crate::systems::System;
+use commands::schema::Output;
 
+pub use self::args::campaign::{CampaignArgs, MergeArgs, PruneArgs, RegressionsArgs, RegressionsVerb};
+pub use self::args::check::{CheckArgs, DiffArgs, ExplainArgs};
+pub use self::args::demo::{DemoArgs, HuntArgs};
+pub use self::args::foreign_histories::ForeignArgs;
+pub use self::args::lectures::LecturesArgs;
+pub use self::args::list::{CompletionsArgs, DoctorArgs, ListArgs, ListWhat, ManArgs, SchemaArgs, SchemaWhat};
+pub use self::args::new::{AdapterLanguage, Deed, Language, MachineArgs, NewArgs, NewNodeArgs, NewSystemArgs, NewWhat};
+pub use self::args::replay::{ReplayArgs, ShrinkArgs};
+pub use self::args::report::{ExportArgs, ExportFormat, ReportArgs, ServeArgs};
+pub use self::args::run::{PlanArgs, ProgramArgs, RunArgs};
+pub use self::args::test::{Distribution, TestArgs};
 pub use crate::config::durations::parse_us;
 pub use crate::config::options::{Concurrency, Executor, Gaps, JudgeArgs, Keep, SystemArgs, WishArgs};
-pub use of_campaigns::{CampaignArgs, MergeArgs, PruneArgs, RegressionsArgs, RegressionsVerb};
-pub use of_histories::ForeignArgs;
-pub use of_lectures::LecturesArgs;
-pub use of_maelstrom::{Distribution, TestArgs};
-pub use of_nodes::{AdapterLanguage, Deed, Language, MachineArgs, NewArgs, NewNodeArgs, NewSystemArgs, NewWhat};
-pub use of_reports::{ExportArgs, ExportFormat, ReportArgs, ServeArgs};
-pub use verbs::{
-    CheckArgs, CompletionsArgs, DemoArgs, DiffArgs, DoctorArgs, ExplainArgs, HuntArgs, ListArgs, ListWhat, ManArgs,
-    PlanArgs, ProgramArgs, ReplayArgs, RunArgs, SchemaArgs, SchemaWhat, ShrinkArgs,
-};
 
 /// Test distributed systems by injecting faults and checking their guarantees
 #[derive(Debug, Parser)]
@@ -141,7 +128,7 @@ pub enum Verb {
 #[derive(Debug, Default)]
 struct Flags {
     search: SearchArgs,
-    system: of_nodes::SystemFlags,
+    system: args::new::SystemFlags,
     /// `regressions verify --close --force`
     closes_unverified: bool,
     /// `campaign --verbose` and `merge --verbose`
@@ -169,7 +156,7 @@ const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrin
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
     let has_many = |verb: &clap::Command| ["run", "plan"].contains(&verb.get_name());
-    ordered(extended().mut_subcommands(|verb| if has_many(&verb) { headings::grouped(verb) } else { verb }))
+    ordered(extended().mut_subcommands(|verb| if has_many(&verb) { args::headings::grouped(verb) } else { verb }))
 }
 
 /// The command line with the verbs and flags that [`Cli`] lacks.
@@ -181,17 +168,17 @@ fn extended() -> clap::Command {
     let command = Cli::command();
     let about = command.get_about().cloned().unwrap_or_default();
     ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
-        name if of_searches::VERBS.contains(&name) => extend(verb),
-        "explain" => of_logs::with_more_paths(verb),
-        "new" => verb.mut_subcommands(of_nodes::extended),
-        "export" => of_reports::with_markdown(verb),
+        name if args::search::VERBS.contains(&name) => extend(verb),
+        "explain" => args::log_files::with_more_paths(verb),
+        "new" => verb.mut_subcommands(args::new::extended),
+        "export" => args::report::with_markdown(verb),
         "schema" => {
-            let names = added_values::released::<SchemaWhat>().chain(Output::names());
-            added_values::accept(verb, "what", names, SchemaWhat::History)
+            let names = args::added_values::released::<SchemaWhat>().chain(Output::names());
+            args::added_values::accept(verb, "what", names, SchemaWhat::History)
         }
-        "regressions" => verb.mut_subcommand("verify", of_campaigns::with_force),
-        "campaign" | "merge" => of_searches::with_verbose(verb),
-        "prune" => of_campaigns::with_images(verb),
+        "regressions" => verb.mut_subcommand("verify", args::campaign::with_force),
+        "campaign" | "merge" => args::search::with_verbose(verb),
+        "prune" => args::campaign::with_images(verb),
         _ => verb,
     })
 }
@@ -277,21 +264,22 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
         wishes.rate = described_rate(system, wishes.workload.as_deref()).unwrap_or(wishes.rate);
     }
     if let (Verb::Explain(args), Some((_, flags))) = (&mut cli.verb, matches.subcommand()) {
-        args.foreign.logs.more = of_logs::more_paths(flags);
+        args.foreign.logs.more = args::log_files::more_paths(flags);
     }
     let is_searchable = |name: &str| {
         command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
     };
     let Some((verb, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
         let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
-        let system = system.map(of_nodes::SystemFlags::of).unwrap_or_default();
-        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| of_nodes::is_set(flags, "images"));
-        let exports_markdown = matches.subcommand_matches("export").is_some_and(of_reports::is_markdown);
-        let creates_election = matches.subcommand_matches("new").is_some_and(of_nodes::is_election);
-        let schema = matches.subcommand_matches("schema").and_then(|of| Output::find(added_values::typed(of, "what")?));
-        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| of_nodes::is_set(flags, "verbose"));
+        let system = system.map(args::new::SystemFlags::of).unwrap_or_default();
+        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| args::new::is_set(flags, "images"));
+        let exports_markdown = matches.subcommand_matches("export").is_some_and(args::report::is_markdown);
+        let creates_election = matches.subcommand_matches("new").is_some_and(args::new::is_election);
+        let schema =
+            matches.subcommand_matches("schema").and_then(|of| Output::find(args::added_values::typed(of, "what")?));
+        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| args::new::is_set(flags, "verbose"));
         let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
-        let closes_unverified = verify.is_some_and(|flags| of_nodes::is_set(flags, "force"));
+        let closes_unverified = verify.is_some_and(|flags| args::new::is_set(flags, "force"));
         let flags = Flags {
             system,
             closes_unverified,

@@ -89,7 +89,7 @@ pub(crate) enum Input {
     /// A daemon has exited under its restart policy, or runs again.
     DaemonExited {
         node: usize,
-        exit: super::restarts::DaemonExit,
+        exit: super::nodes::restarts::DaemonExit,
     },
     DaemonRestarted {
         node: usize,

@@ -22,7 +22,7 @@ use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
 use crate::run::MOSTLY_FAILED;
-use crate::run::behaviours::OBSERVED;
+use crate::run::coverage::behaviours::OBSERVED;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;

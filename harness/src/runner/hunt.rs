@@ -19,11 +19,11 @@ use temblor_workloads::plan::Plan;
 use self::clock::SearchClock;
 use crate::config::options::Executor;
 use crate::executor::virtual_time::RunIo;
-use crate::run::behaviours::Sequences;
+use crate::run::coverage::behaviours::Sequences;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
-use crate::runner::feedback::{Memory, Planner};
-use crate::runner::generator::varied;
+use crate::runner::sources::feedback::{Memory, Planner};
+use crate::runner::sources::generator::varied;
 use crate::runner::trial::{Failure, Trial, Trials};
 
 /// The smallest number of broadcasts for a run to count ...

@@ -18,7 +18,7 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use temblor_workloads::plan::{Anchor, Bite, Fault, Kind, Link, Operation, Plan, PlannedFate, Seen, When};
 use temblor_workloads::shrink::Moments as Timetable;
 
-use crate::run::fault_ids;
+use crate::run::nemesis::fault_ids;
 
 /// The longest line of a trace that temblor writes, in bytes.
 const LINE_MAX: u64 = 1 << 20;

@@ -19,7 +19,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::executor::virtual_time::{LATENCY_MAX_NS, Lockstep, RunIo, VirtualReport, run_with_facts};
 use crate::host::exit::usage;
-use crate::run::behaviours::Sequences;
+use crate::run::coverage::behaviours::Sequences;
 use crate::runner::engine::cause::{Cause, Likeness};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::INIT_TIMEOUT_US;

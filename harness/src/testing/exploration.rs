@@ -11,7 +11,7 @@ use crate::campaign::reached::Reached;
 use crate::campaign::report::{closing, commands, data_directory};
 use crate::campaign::summary::Summary;
 use crate::host::files::read_within;
-use crate::runner::explore::ACCOUNT;
+use crate::runner::sources::explore::ACCOUNT;
 use crate::store::folder::create_group;
 
 /// The longest exploration, unless the test says otherwise.

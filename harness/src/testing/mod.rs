@@ -54,7 +54,7 @@ use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
 use crate::runner::engine::tally::{Tally, Tolerance};
 use crate::runner::execution::{Execution, INIT_TIMEOUT_US};
-use crate::runner::generator::draw_for;
+use crate::runner::sources::generator::draw_for;
 use crate::runner::trial::first_failure;
 use crate::systems::launch::Launch;
 use crate::systems::{Layers, System, upgrade};

@@ -35,7 +35,7 @@ const MEMORY_MAX: u64 = 2 << 20;
 fn whatever_is_in_a_file_it_is_read_or_refused_with_the_place() {
     let asked = std::env::var("TEMBLOR_MUTATE_S").ok().map(|text| text.parse().expect("a number of seconds"));
     let (length, seed) = match asked {
-        Some(seconds) => (Duration::from_secs(seconds), crate::runner::generator::fresh_seed()),
+        Some(seconds) => (Duration::from_secs(seconds), crate::runner::sources::generator::fresh_seed()),
         None => (USUAL, 0),
     };
     let folder = tempfile::tempdir().expect("a folder can be made");

@@ -9,14 +9,14 @@ use temblor_workloads::plan::{Anchor, Fault, Kind, Plan, Seen, When};
 
 use crate::campaign::records::identity::Symptom;
 use crate::config::options::Executor;
-use crate::run::behaviours::Observed;
+use crate::run::coverage::behaviours::Observed;
 use crate::runner::engine::cause::{Cause, causes, without_suite};
 use crate::runner::engine::effects::{Effects, miss_in_words};
 use crate::runner::engine::outcome::{RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::Execution;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
-use crate::runner::feedback::observed_in;
+use crate::runner::sources::feedback::observed_in;
 use crate::store::ranking::violations;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;

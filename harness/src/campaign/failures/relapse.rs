@@ -20,7 +20,7 @@ use crate::host::paths::seen_from;
 use crate::host::text::{quoted, seconds};
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
-use crate::runner::generator::drawn;
+use crate::runner::sources::generator::drawn;
 use crate::store::ranking::violations;
 use crate::systems::System;
 use crate::systems::launch::Launch;

@@ -9,7 +9,7 @@ use temblor_workloads::draw::items::RemoteCall;
 
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::explore::{Explored, add_all};
+use crate::runner::sources::explore::{Explored, add_all};
 use crate::store::load_failures::LoadFailures;
 
 /// Why runs with assertions prove nothing.

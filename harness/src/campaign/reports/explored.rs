@@ -7,8 +7,8 @@ use crate::campaign::records::reached::Reached;
 use crate::host::pattern::folded;
 use crate::host::size::shown;
 use crate::host::text::{counted, harmless, wrap};
-use crate::runner::explore::{Explored, Items};
-use crate::runner::worklist::{Counts, Table};
+use crate::runner::sources::explore::{Explored, Items};
+use crate::runner::sources::worklist::{Counts, Table};
 
 /// The most kinds of file in the text.
 const FILES: usize = 16;

@@ -19,7 +19,7 @@ use crate::host::files::read_within;
 use crate::host::text::{clipped, columns, counted, harmless, quoted, quoted_path, wrap};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
-use crate::runner::explore::{ACCOUNT, DATA};
+use crate::runner::sources::explore::{ACCOUNT, DATA};
 use crate::store::history::History;
 
 /// The greatest width of the systems' names, in columns.

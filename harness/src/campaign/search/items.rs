@@ -15,9 +15,9 @@ use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
 use crate::host::info;
 use crate::host::sort::SortCold;
-use crate::run::behaviours::Observed;
-use crate::runner::feedback::Choice;
-use crate::runner::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::feedback::Choice;
+use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
 
 /// Items get so many times the time of random plans, until all have been tried. Then both get the same.

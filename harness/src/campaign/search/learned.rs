@@ -13,8 +13,8 @@ use temblor_workloads::plan::Plan;
 
 use crate::host::exit::usage;
 use crate::host::files::{read_text, replace};
-use crate::runner::feedback::Memory;
-use crate::runner::worklist::Results;
+use crate::runner::sources::feedback::Memory;
+use crate::runner::sources::worklist::Results;
 
 /// The format of the file.
 const FORMAT: u32 = 1;

@@ -27,8 +27,8 @@ use crate::campaign::settings::definition::Definition;
 use crate::config::options::Executor;
 
 use crate::campaign::settings::shard::Shard;
-use crate::run::behaviours::Observed;
-use crate::runner::generator;
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::generator;
 use items::Worklist;
 pub(crate) use learned::read;
 pub(super) use source::{Chosen, Turn};

@@ -11,10 +11,10 @@ use super::source::{Chosen, Knowledge, Source, Turn, finished};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::config::options::Executor;
-use crate::run::behaviours::Observed;
+use crate::run::coverage::behaviours::Observed;
 
-use crate::runner::feedback::{Choice, Planner};
-use crate::runner::generator::{draw_as_guided, draw_for};
+use crate::runner::sources::feedback::{Choice, Planner};
+use crate::runner::sources::generator::{draw_as_guided, draw_for};
 use crate::systems::needs::can_serve_disks;
 
 /// Sets these draws apart from all others.

@@ -22,7 +22,7 @@ use crate::host::files::{read_text, read_within};
 use crate::host::sort::SortCold;
 use crate::host::text::{capitalised, clipped, counted, harmless, wrap};
 use crate::report::html::safe_text;
-use crate::runner::worklist::{Counts, Outcome, Row, Table};
+use crate::runner::sources::worklist::{Counts, Outcome, Row, Table};
 
 const FILE: &str = "search.json";
 /// The file with a line for each item.

@@ -13,9 +13,9 @@ use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::shard::Shard;
-use crate::run::behaviours::Observed;
-use crate::runner::feedback::{Choice, Memory};
-use crate::runner::worklist::Row;
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::feedback::{Choice, Memory};
+use crate::runner::sources::worklist::Row;
 
 /// Where the plans of one combination come from. Each source hears of all its runs.
 pub(super) trait Source: Send {

@@ -7,7 +7,7 @@ use crate::campaign::records::record::RunLine;
 use crate::host::terminal::{can_show_status, progress, status};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::explore::Explored;
+use crate::runner::sources::explore::Explored;
 
 /// The interval between two lines, if they go to a file.
 const TELLING: Duration = Duration::from_secs(60);

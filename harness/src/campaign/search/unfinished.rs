@@ -13,9 +13,9 @@ use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_na
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::shard::Shard;
-use crate::run::behaviours::Observed;
-use crate::runner::feedback::Choice;
-use crate::runner::worklist::{Context, Outcome};
+use crate::run::coverage::behaviours::Observed;
+use crate::runner::sources::feedback::Choice;
+use crate::runner::sources::worklist::{Context, Outcome};
 use crate::systems::upgrade::upgrades;
 
 /// The most plans that are kept for the next search, and the most requests of all of them.

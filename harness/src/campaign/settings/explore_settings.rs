@@ -6,7 +6,7 @@ use super::cells::Cell;
 use super::file::Mistake;
 use crate::config::options::Executor;
 use crate::config::search::ExploreTable;
-use crate::runner::explore::Store;
+use crate::runner::sources::explore::Store;
 
 impl Cell {
     /// What is explored, if it is.

@@ -6,7 +6,7 @@ use super::cells::Cell;
 use super::file::{LaterKeys, Mistake, Scenario};
 use crate::config::options::parse_concurrency;
 use crate::config::search::Search;
-use crate::runner::generator;
+use crate::runner::sources::generator;
 
 /// Gives a combination what the later keys of its file say.
 pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) -> Result<(), Mistake> {

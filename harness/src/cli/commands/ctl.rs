@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
 use super::{answer, answer_json, complain};
-use crate::cli::of_clusters::CtlArgs;
+use crate::cli::args::up::CtlArgs;
 use crate::config::durations::parse_us;
 use crate::host::exit::{Exit, UsageError, usage};
 use crate::host::files::by_short_path;

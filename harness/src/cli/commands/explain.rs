@@ -15,7 +15,7 @@ use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::roster;
 use crate::report::violations::{Violation, in_full, is_broken, violations};
 use crate::report::{explanation, reading, summary};
-use crate::runner::explore::ACCOUNT;
+use crate::runner::sources::explore::ACCOUNT;
 use crate::store::history::History;
 use crate::systems::trust::{Consent, admit_checker};
 

@@ -29,8 +29,8 @@ mod shrink;
 mod test;
 
 use self::campaign::Detail;
-use crate::cli::of_clusters::ClusterVerb;
-use crate::cli::runs::choose_failure;
+use crate::cli::args::run_path::choose_failure;
+use crate::cli::args::up::ClusterVerb;
 use crate::cli::{Cli, Flags, Verb};
 use crate::host::containment::{ContainmentMode, contain};
 use crate::host::exit::{Exit, UsageError};

@@ -7,7 +7,7 @@ use crate::cli::PlanArgs;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::WishArgs;
 use crate::host::exit::{Exit, usage};
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::systems::{System, upgrade};
 
 /// Creates a plan and prints it. If the user gave no seed, it is on stderr.

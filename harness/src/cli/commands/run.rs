@@ -30,7 +30,7 @@ use crate::report::html::run::REPORT;
 use crate::report::{outages, roster, summary, violations};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::execution::{Execution, block_on, die_of_panics, open};
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::{History, options};

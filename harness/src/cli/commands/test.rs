@@ -21,7 +21,7 @@ use crate::config::transactions::TransactionArgs;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{PLAN_MAX, read_named};
 use crate::host::text::{suggested, wrap};
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::systems::System;
 
 /// Maelstrom's default for transactions.

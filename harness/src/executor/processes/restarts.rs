@@ -2,7 +2,7 @@
 
 use super::Machine;
 use crate::run::inputs::Input;
-use crate::run::restarts::DaemonExit;
+use crate::run::nodes::restarts::DaemonExit;
 use crate::store::logs::last_words;
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::control::Request;

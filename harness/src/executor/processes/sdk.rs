@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use super::Machine;
 use crate::host::files::open_regular;
-use crate::run::assertions::parse;
 use crate::run::inputs::Input;
+use crate::run::own_tests::assertions::parse;
 use crate::systems::daemons::{Extent, sdk_folder};
 
 /// The file of the SDKs, and that of programs without one.

@@ -11,7 +11,7 @@ use super::{AWAITED_NS, Active, What};
 use crate::host::pattern::folded;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
-use crate::run::fault_ids;
+use crate::run::nemesis::fault_ids;
 use crate::run::order::Places;
 use crate::run::schedule::{ScheduleEntry, position};
 use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit, Route};

@@ -7,11 +7,11 @@ use temblor_workloads::plan::{Fault, Kind};
 
 use super::{Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::MemberState;
+use crate::run::nodes::state::MemberState;
 use crate::run::order::{Admin, Order, Outcome};
+use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::recorder::Type;
 use crate::run::schedule::ScheduleEntry;
-use crate::run::setup::{RETRY_NS, failure};
 use crate::testbed::machines::control::DaemonOrder;
 
 /// Such a fault in force.

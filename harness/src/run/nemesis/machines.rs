@@ -10,7 +10,7 @@ use temblor_workloads::plan::Kind;
 
 use super::{AWAITED_MAX_NS, AWAITED_NS, Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::Stage;
+use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
 use crate::run::phases::Phase;
 use crate::run::recorder::Type;

@@ -12,11 +12,11 @@ use temblor_workloads::plan::{Fault, Kind};
 use super::actions::LIMIT_NS;
 use super::{Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::{MemberState, Stage};
+use crate::run::nodes::state::{MemberState, Stage};
 use crate::run::order::{Admin, Order, Outcome, Synced};
+use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::recorder::Type;
 use crate::run::schedule::{ScheduleEntry, position};
-use crate::run::setup::{RETRY_NS, failure};
 
 /// The interval at which a change checks what it waits for, in ns.
 const LOOK_NS: u64 = 20_000_000;

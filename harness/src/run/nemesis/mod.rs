@@ -7,6 +7,7 @@
 mod actions;
 mod calls;
 mod daemons;
+pub(crate) mod fault_ids;
 mod links;
 mod machines;
 mod membership;
@@ -23,7 +24,7 @@ use temblor_workloads::plan::{Aim, Fault, Kind, LEADER, When};
 
 use super::commands::Command;
 use super::conductor::Conductor;
-use super::node::MemberState;
+use super::nodes::state::MemberState;
 use super::order::Outcome;
 use super::recorder::Type;
 use super::schedule::ScheduleEntry;

@@ -8,7 +8,7 @@ use temblor_checkers::header::Crashes;
 
 use super::{AWAITED_NS, Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::Stage;
+use crate::run::nodes::state::Stage;
 use crate::run::schedule::ScheduleEntry;
 
 /// How long a node has to show that, in ns.

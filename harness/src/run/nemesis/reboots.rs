@@ -16,7 +16,7 @@ use temblor_workloads::reboot::{RebootStep, steps};
 use super::machines::merge;
 use super::{Active, What};
 use crate::run::conductor::Conductor;
-use crate::run::node::{ClusterNode, MemberState, Stage};
+use crate::run::nodes::state::{ClusterNode, MemberState, Stage};
 use crate::run::order::{Admin, Order, Outcome, Synced};
 use crate::run::recorder::Type;
 use crate::run::schedule::{ScheduleEntry, position};

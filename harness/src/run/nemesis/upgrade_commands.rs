@@ -8,10 +8,10 @@ use temblor_workloads::plan::Kind;
 use super::AWAITED_NS;
 use crate::host::text::seconds;
 use crate::run::conductor::Conductor;
-use crate::run::node::Stage;
+use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Outcome};
+use crate::run::phases::setup::{RETRY_NS, failure};
 use crate::run::recorder::Type;
-use crate::run::setup::{RETRY_NS, failure};
 use crate::systems::daemons::Upgrade;
 use crate::testbed::machines::control::JobId;
 

@@ -7,7 +7,7 @@ use temblor_workloads::plan::Kind;
 use super::upgrade_commands::UpgradeCommand;
 use crate::host::text::{and_listed, counted};
 use crate::run::conductor::Conductor;
-use crate::run::node::Stage;
+use crate::run::nodes::state::Stage;
 use crate::run::order::Order;
 use crate::run::phases::Phase;
 

@@ -9,9 +9,9 @@ use super::store::Store;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::inputs::Input;
-use crate::run::large_values::wire_body;
 use crate::run::order::{Event, Lateness, Order, Outcome, OutgoingRequest};
 use crate::run::recorder::Recorder;
+use crate::run::requests::large_values::wire_body;
 use crate::run::said::{Answer, Reply, Said};
 use crate::systems::System;
 

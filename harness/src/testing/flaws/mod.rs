@@ -12,7 +12,7 @@ use temblor_workloads::workloads::WORKLOADS;
 
 use crate::config::options::{Executor, SystemArgs, WishArgs};
 use crate::host::exit::Exit;
-use crate::runner::generator::drawn;
+use crate::runner::sources::generator::drawn;
 use crate::systems::System;
 use store::Store;
 

@@ -16,7 +16,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::executor::processes::Interrupts;
 use crate::runner::engine::cause::Cause;
-use crate::runner::explore::{Explorer, Kept, Part};
+use crate::runner::sources::explore::{Explorer, Kept, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.
 const PART_TIME: Duration = Duration::from_secs(10);

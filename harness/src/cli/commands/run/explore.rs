@@ -8,11 +8,11 @@ use toml::{Table, Value};
 use super::super::campaign::{Detail, Written, absolute, begun, conduct};
 use super::search::{named, of_shard, scenario_of, set, time};
 use crate::cli::CampaignArgs;
-use crate::cli::of_explorations::ExploreArgs;
+use crate::cli::args::explore::ExploreArgs;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::SystemArgs;
 use crate::host::exit::Exit;
-use crate::runner::explore::Store;
+use crate::runner::sources::explore::Store;
 use crate::systems::System;
 
 /// Explores the crash states of a system.

@@ -11,7 +11,7 @@ use super::super::campaign::{Detail, Written, absolute, begun, campaign, conduct
 use crate::cli::{CampaignArgs, RunArgs, SearchArgs, WishArgs};
 use crate::host::exit::Exit;
 use crate::host::terminal::note;
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::systems::System;
 use tables::Tables;
 

@@ -9,7 +9,7 @@ use temblor_workloads::workloads::TESTS;
 
 use super::{FinishedRun, finish, report, runner};
 use crate::cli::RunArgs;
-use crate::cli::of_clusters::UpArgs;
+use crate::cli::args::up::UpArgs;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
 use crate::executor::processes::{Interrupts, SCRIPTED_FAULTS, control_folder};
 use crate::host::exit::{Exit, usage};
@@ -17,7 +17,7 @@ use crate::host::relay::Relay;
 use crate::host::terminal::{follow_runs, is_interactive, note};
 use crate::report::html::{self, run::REPORT};
 use crate::runner::execution::{block_on, die_of_panics, execute, open};
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::store::history::History;
 use crate::systems::System;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test, When};

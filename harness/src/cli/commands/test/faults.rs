@@ -8,7 +8,7 @@ use crate::config::options::WishArgs;
 use crate::host::exit::Exit;
 use crate::host::terminal::{answer, note};
 use crate::host::text::seconds;
-use crate::runner::generator;
+use crate::runner::sources::generator;
 use crate::systems::System;
 
 /// The most intervals in a run.

@@ -1,0 +1,74 @@
+//! The arguments of `explore`, which [`crate::cli::Verb`] lacks.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use temblor_workloads::plan::Profile;
+
+use crate::config::durations::parse_some_us;
+use crate::config::options::parse_profile;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ExploreArgs {
+    /// A bundled system (see `temblor list systems`) or your own description, NAME.toml
+    #[arg(value_name = "SYSTEM")]
+    pub system: String,
+    /// The variant of the system to run
+    #[arg(long, value_name = "NAME")]
+    pub variant: Option<String>,
+    /// The workload to run [default: the adapter's first workload]
+    #[arg(short, long, value_name = "NAME")]
+    pub workload: Option<String>,
+    /// Faults to explore: kill, power-failure, disk-full, fsync-error. `all` means kill plus the
+    /// faults that the description lists under `survives`
+    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "all")]
+    pub nemesis: Vec<String>,
+    /// File system guarantees to assume: ext4 or posix [default: from the description]
+    #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
+    pub disk: Option<Profile>,
+    /// Explore for this long
+    #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = parse_some_us)]
+    pub time: u64,
+    /// Stop early after this many distinct crash states
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub states: Option<u32>,
+    /// Stop at the first unexpected failure
+    #[arg(long)]
+    pub fail_fast: bool,
+    /// Start a library on a fresh machine for each crash state (slower)
+    #[arg(long)]
+    pub no_shortcuts: bool,
+    /// Number of crash states to check in parallel [default: based on free CPU and memory]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=256))]
+    pub jobs: Option<u64>,
+    /// Run only shard I of N, or use `auto` in a CI job. Combine the results with `temblor merge`
+    #[arg(long, value_name = "I/N")]
+    pub shard: Option<String>,
+    /// Test a different build of the system's program: PATH or NAME=PATH
+    #[arg(long, value_name = "FILE")]
+    pub bin: Option<PathBuf>,
+    /// How long to wait for the store to open. A longer timeout in the description takes precedence
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_some_us)]
+    pub init_timeout: u64,
+    /// Seed for generating requests and sampling crash states [default: random]
+    #[arg(long, value_name = "N")]
+    pub seed: Option<u64>,
+    /// Directory for results and the `latest` symlink
+    #[arg(long, value_name = "DIR", default_value = "results")]
+    pub out: PathBuf,
+    /// Print the summary as JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub(in crate::cli) const EXAMPLES: &str = "\
+Examples:
+  temblor explore sqlite
+  temblor explore sqlite --variant normal          # loses commits
+  temblor explore my-store.toml --for 10m --nemesis power-failure,disk-full
+  temblor explore etcd --disk posix --fail-fast
+
+temblor records short runs of one node, then reopens the store in states that a
+crash could have left on disk. It samples these states rather than trying every
+one, and saves the data directory of each failure it reports. To test your own
+library, start with `temblor new system my-store --library`.";

@@ -1,0 +1,81 @@
+//! The arguments that say how to read one log file for each node.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{Arg, ArgMatches, Args, value_parser};
+use temblor_checkers::options::Options;
+
+use crate::host::exit::usage;
+use crate::store::event_logs::files::{Settings, are_of_course};
+use crate::store::event_logs::texts::Key;
+use crate::store::history::History;
+use crate::systems::daemons::Real;
+
+/// The id of the further paths of `explain`, whose released arguments have room for only one.
+const MORE: &str = "more_logs";
+
+#[derive(Debug, Clone, Default, Args)]
+#[command(next_help_heading = "Log files (one per node)", about = None, long_about = None)]
+pub(crate) struct LogArgs {
+    /// Treat the paths as log files, or a directory of log files. This is automatic if a file
+    /// starts with a line like `b 7` or `d 2 7`
+    #[arg(long)]
+    logs: bool,
+    /// The part of a log line that marks an event, such as 'deliver=got <id>' (repeatable)
+    #[arg(long, value_name = "KEY=TEXT", value_parser = text)]
+    text: Vec<(Key, String)>,
+    /// Use the log strings and promises from this description
+    #[arg(long, value_name = "SYSTEM")]
+    texts_from: Option<String>,
+    /// Nodes that crashed, whose logs may be missing their last lines
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    crashed: Vec<String>,
+    /// Assume that the system had time to settle, and check liveness too
+    #[arg(long)]
+    settled: bool,
+    /// The paths after the first.
+    #[arg(skip)]
+    pub more: Vec<PathBuf>,
+}
+
+impl LogArgs {
+    /// Whether these paths are the logs of one run.
+    pub fn are_meant(&self, paths: &[PathBuf]) -> bool {
+        let Self { logs, text, texts_from, crashed, settled, more: _ } = self;
+        *logs || !text.is_empty() || texts_from.is_some() || !crashed.is_empty() || *settled || are_of_course(paths)
+    }
+
+    pub fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
+        let (texts, crashed, options) = (self.text.clone(), self.crashed.clone(), options.clone());
+        let mut settings = Settings { texts, promises: Vec::new(), crashed, is_settled: self.settled, options };
+        if let Some(name) = &self.texts_from {
+            let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
+            let description =
+                real.ok_or_else(|| usage(format!("{name} is not a description that defines log strings")))?.description;
+            settings.texts.extend(description.texts().into_iter().map(|(key, text)| (key, text.to_owned())));
+            settings.promises = description.promises_of_logs().map(str::to_owned).collect();
+            settings.options.fifo_gaps = settings.options.fifo_gaps.or(description.gaps);
+        }
+        History::of_logs(paths, &settings)
+    }
+}
+
+/// Lets `explain` take several files.
+pub(in crate::cli) fn with_more_paths(verb: clap::Command) -> clap::Command {
+    let more = Arg::new(MORE).value_name("LOG").num_args(0..).value_parser(value_parser!(PathBuf));
+    verb.arg(more.help("The other nodes' log files, if PATH is a log file").help_heading(None))
+}
+
+pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {
+    flags.try_get_many(MORE).into_iter().flatten().flatten().cloned().collect()
+}
+
+fn text(argument: &str) -> Result<(Key, String), String> {
+    let (name, text) = argument.split_once('=').unwrap_or_default();
+    let key = Key::ALL.into_iter().find(|key| key.name() == name && !text.is_empty());
+    Ok((
+        key.ok_or_else(|| format!("write KEY=TEXT; the keys are {}", Key::ALL.map(Key::name).join(", ")))?,
+        text.to_owned(),
+    ))
+}

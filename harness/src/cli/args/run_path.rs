@@ -1,0 +1,73 @@
+//! The run that an argument names. `results/latest` is a link, and the next run moves it; a command that reads a run several times,
+//! or makes new ones, has to keep to the one that was named.
+
+use std::ffi::OsString;
+use std::path::{Component, Path, PathBuf};
+
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use serde_json::Value;
+
+use crate::host::files::read_within;
+use crate::host::terminal::note;
+use crate::host::text::{clipped, counted, harmless, quoted_path};
+
+/// The most other failures of a campaign to name.
+const NAMED: usize = 10;
+
+/// Reads the path of a run. A link is followed once, here.
+pub fn run_path() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(followed)
+}
+
+fn followed(path: OsString) -> PathBuf {
+    let path = PathBuf::from(path);
+    let target = path.read_link().ok().filter(|target| !target.as_os_str().is_empty());
+    target.and_then(|target| Some(path.parent()?.join(target))).unwrap_or(path)
+}
+
+/// If a path is that of a search or campaign, replaces it with the run of its first failure, and names the others.
+pub(in crate::cli) fn choose_failure(path: &mut PathBuf) {
+    let summary: Value =
+        serde_json::from_str(&read_within(path, "campaign.json").unwrap_or_default()).unwrap_or_default();
+    let failures = summary["failures"].as_array().map_or(&[][..], Vec::as_slice);
+    let run_of = |failure: &Value| {
+        let below = Path::new(failure["folder"].as_str()?);
+        // The campaign may come from a stranger.
+        let is_inside = below.components().all(|part| matches!(part, Component::Normal(_)));
+        let run = path.join(below);
+        (is_inside && run.is_dir()).then_some(run)
+    };
+    let Some((first, run)) = failures.iter().enumerate().find_map(|(at, failure)| Some((at, run_of(failure)?))) else {
+        return;
+    };
+    note(&format!("failure {} of {}: {}", first + 1, failures.len(), quoted_path(&run)));
+    for (at, other) in failures.iter().enumerate().filter(|(at, _)| *at != first).take(NAMED) {
+        let sentence = harmless(other["sentence"].as_str().unwrap_or_default());
+        note(&clipped(&format!("also, failure {}: {sentence}", at + 1), 80));
+        run_of(other).iter().for_each(|run| note(&format!("  {}", quoted_path(run))));
+    }
+    if let more @ 1.. = failures.len().saturating_sub(1 + NAMED) {
+        note(&format!("FAILURES.md has {}", counted(more, "more failure", "more failures")));
+    }
+    *path = run;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_link_is_followed_when_it_is_named_and_other_paths_stay() {
+        let results = tempfile::tempdir().unwrap();
+        let latest = results.path().join("latest");
+        symlink("one", &latest).unwrap();
+        assert_eq!(followed(latest.clone().into()), results.path().join("one"));
+        symlink("/somewhere/else", results.path().join("far")).unwrap();
+        assert_eq!(followed(results.path().join("far").into()), PathBuf::from("/somewhere/else"));
+        for other in ["-", "results/none", "/", ""] {
+            assert_eq!(followed(other.into()), PathBuf::from(other));
+        }
+    }
+}

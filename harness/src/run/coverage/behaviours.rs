@@ -1,0 +1,315 @@
+//! Behaviours: what the nodes did, in a form that is the same from run to run. A search looks for new ones, and tries faults at them.
+//!
+//! A real system shows the templates of its log lines, and its calls on the disk with the patterns of their files. Any other node
+//! shows the last three kinds of message, start or crash that it met.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use temblor_workloads::draw::{Spot, Stage};
+use temblor_workloads::plan::{Behaviour, Call};
+
+use crate::host::pattern::{contains, folded, is_stack_frame, template};
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state;
+use crate::run::phases::awaited::Awaited;
+use crate::systems::daemons::test_commands::When;
+use crate::testbed::disk::served::is_meant;
+
+/// The most behaviours of a run. A log of random words has no end of them.
+const BEHAVIOURS_MAX: usize = 3_000;
+const STEPS_MAX: usize = 12_000;
+/// After so much time without packets, the next one begins a burst, in ns.
+const SILENCE_NS: u64 = 10_000_000;
+/// The fewest letters of a template that says something.
+const LETTERS_MIN: usize = 4;
+/// The most kinds of message, and the longest name of one, in bytes.
+const KINDS_MAX: usize = 200;
+const KIND_MAX: usize = 40;
+
+/// The key of [`Observed`] in the facts of a run. Only a search needs it, so `run.json` has none.
+pub(crate) const OBSERVED: &str = "observed";
+
+/// What a run has shown to a search.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Observed {
+    pub sightings: Vec<Sighting>,
+    /// The ids of the faults that had an effect.
+    pub effective: Vec<u32>,
+    /// How long the first start took, in us, if no fault disturbed it.
+    pub start_us: Option<u64>,
+    /// Whether faults kept the first start from being completed.
+    pub is_unstarted: bool,
+    /// Whether a test has failed before any fault, and had never passed.
+    pub has_mistake: bool,
+    /// The ids of the crashes that killed a node, even if it had no data to lose.
+    pub crashes: Vec<u64>,
+    /// The tests that ran to an end, each with its cases that passed.
+    pub tests: BTreeMap<String, BTreeSet<String>>,
+    /// The messages of the assertions that were checked.
+    pub assertions: BTreeSet<String>,
+
+    /// The steps of each node in each scene, and how many scenes have begun, if the plan waits for conditions.
+    pub steps: Vec<SeenStep>,
+    pub scenes: usize,
+    /// The remote calls of a run that records them: the scene, the step and its count.
+    pub calls: Vec<(usize, String, u32)>,
+    pub awaited: Option<Awaited>,
+}
+
+/// What a node did during one scene.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SeenStep {
+    /// How many scenes had begun.
+    pub scene: usize,
+    /// The name of the node in the plan.
+    pub node: String,
+    pub event: String,
+    /// When it came first, in us, and how often.
+    pub at_us: u64,
+    pub times: u32,
+}
+
+/// The first time that a run showed a behaviour.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Sighting {
+    pub spot: Spot,
+    /// The beginning of its scene in the plan, in us; `None` outside all scenes.
+    pub scene_us: Option<u64>,
+}
+
+/// Those of a real system so far.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Sightings {
+    first: BTreeMap<(Stage, String), Sighting>,
+    /// By scene, node and event: the first time, in us, and the count.
+    steps: BTreeMap<(usize, usize, String), (u64, u64)>,
+    /// The time of each node's latest packet, in ns.
+    packets_ns: BTreeMap<usize, u64>,
+    /// The faults of which only a part came about.
+    pub incomplete: Vec<u32>,
+    pub crashes: Vec<u64>,
+    pub awaited: Option<Awaited>,
+}
+
+impl Conductor<'_> {
+    /// Takes a line of a node's logs.
+    pub(in crate::run) fn wrote_line(&mut self, now_ns: u64, node: usize, line: &str) {
+        self.set_time(now_ns);
+        let template = template(line);
+        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Logs(text)) if text == template || contains(line, text)));
+        if template.chars().filter(|c| c.is_alphabetic()).count() >= LETTERS_MIN && !is_stack_frame(line) {
+            self.saw(node, Behaviour::Logs(&template).to_string(), 1);
+        }
+    }
+
+    /// Takes so many calls on a file.
+    pub(in crate::run) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
+        self.set_time(now_ns);
+        // The files of a test that has servers are only its notes.
+        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.executions.is_degraded(node) {
+            self.used(node, now_ns, now_ns);
+        }
+        self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && is_meant(file, path)));
+        self.count_for_stalls(node, (call, path), times);
+        let behaviour = Behaviour::Calls(call, &file_pattern(path)).to_string();
+        if Behaviour::parse(&behaviour).is_some() {
+            self.saw(node, behaviour, times);
+        }
+    }
+
+    /// Whether the steps of the nodes are recorded.
+    fn records_steps(&self) -> bool {
+        self.task.is_real && !self.heals && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
+    }
+
+    /// Whether the ground has to report packets for that, or for an entry of the plan.
+    pub(crate) fn follows_bursts(&self) -> bool {
+        self.records_steps() || self.triggers.await_packets()
+    }
+
+    /// Takes the packets that a node has sent or got in this time.
+    pub(in crate::run) fn had_packets(&mut self, node: usize, first_ns: u64, last_ns: u64) {
+        let latest_ns = self.sightings.packets_ns.entry(node).or_default();
+        if first_ns > std::mem::replace(latest_ns, last_ns.max(*latest_ns)) + SILENCE_NS {
+            self.took_step(node, &Behaviour::Burst(1).to_string(), 1);
+            self.count_burst(node);
+        }
+    }
+
+    /// Records a step.
+    pub(in crate::run) fn took_step(&mut self, node: usize, event: &str, times: u64) {
+        // A talkative log must leave room for the calls.
+        let most = if event.starts_with("log:") { STEPS_MAX / 2 } else { STEPS_MAX };
+        if self.records_steps() && self.sightings.steps.len() < most {
+            let key = (self.scenes.begun, self.meant(self.name(node)), event.to_owned());
+            self.sightings.steps.entry(key).or_insert((self.now_ns / 1_000, 0)).1 += times;
+        }
+    }
+
+    fn saw(&mut self, node: usize, behaviour: String, times: u64) {
+        self.took_step(node, &behaviour, times);
+        let state = &self.nodes[node];
+        let stage = match (state.stage, state.incarnation) {
+            (state::Stage::Ready, _) => Stage::Service,
+            (_, 1) if self.is_member(node) => Stage::FirstStart,
+            _ => Stage::Recovery,
+        };
+        let (key, scene) = ((stage, behaviour), self.present_scene());
+        if let Some(known) = self.sightings.first.get_mut(&key) {
+            known.spot.times += times;
+        } else if self.sightings.first.len() < BEHAVIOURS_MAX {
+            let mut spot = Spot::default();
+            // Two names that have changed places stand for each other.
+            (spot.behaviour, spot.stage, spot.node) =
+                (key.1.clone(), stage, self.name(self.meant(self.name(node))).to_owned());
+            (spot.after_us, spot.times) = (scene.map_or(0, |(_, after_us)| after_us), times);
+            spot.after_start_us = (self.now_ns - state.started_ns) / 1_000;
+            self.sightings.first.insert(key, Sighting { spot, scene_us: scene.map(|(at_us, _)| at_us) });
+        }
+    }
+
+    /// Each behaviour with a `*` for a word that varies in an otherwise fixed line or path.
+    fn folded_names(&self) -> BTreeMap<&str, String> {
+        let mut names = BTreeMap::new();
+        for (kind, separator) in [("log:", ':'), ("disk:", ' ')] {
+            let all = self.sightings.first.keys().map(|(_, name)| name.as_str()).filter(|name| name.starts_with(kind));
+            let parts = Vec::from_iter(all.filter_map(|name| Some((name, name.split_once(separator)?))));
+            let texts = folded(&Vec::from_iter(parts.iter().map(|(_, (_, text))| *text)));
+            names.extend(
+                parts.iter().zip(texts).map(|((name, (head, _)), text)| (*name, format!("{head}{separator}{text}"))),
+            );
+        }
+        names
+    }
+
+    /// What a real system has shown, for [`OBSERVED`].
+    pub(crate) fn observed(&self) -> serde_json::Value {
+        // Without the time of a start, a search puts no faults into it. Tests have to come before them.
+        let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
+        let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
+        let names = self.folded_names();
+        let fold = |behaviour: &str| names.get(behaviour).map_or(behaviour, String::as_str).to_owned();
+        let mut sightings: BTreeMap<(Stage, String), Sighting> = BTreeMap::new();
+        for ((stage, behaviour), sighting) in &self.sightings.first {
+            let known =
+                sightings.entry((*stage, fold(behaviour))).and_modify(|known| known.spot.times += sighting.spot.times);
+            known.or_insert_with(|| sighting.clone()).spot.behaviour = fold(behaviour);
+        }
+        let step = |((scene, node, event), (at_us, times)): (&(usize, usize, String), &(u64, u64))| SeenStep {
+            scene: *scene,
+            node: self.name(*node).to_owned(),
+            event: fold(event),
+            at_us: *at_us,
+            times: u32::try_from(*times).unwrap_or(u32::MAX),
+        };
+        json!(Observed {
+            sightings: sightings.into_values().collect(),
+            effective: self
+                .recorder
+                .effective
+                .iter()
+                .flatten()
+                .copied()
+                .filter(|id| !self.sightings.incomplete.contains(id))
+                .collect(),
+            start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
+            is_unstarted: self.is_in_first_start(),
+            has_mistake: self.turns.has_mistake,
+            crashes: self.sightings.crashes.clone(),
+            tests: self.executions.results.passed_cases.clone(),
+            assertions: self.assertions.checked.clone(),
+            steps: self.sightings.steps.iter().map(step).collect(),
+            scenes: self.scenes.begun,
+            calls: self.calls.steps(),
+            awaited: self.sightings.awaited.clone(),
+        })
+    }
+}
+
+/// The template of a path. A name like `tmp123` keeps its letters, or a fault at it would hit any file beside it.
+fn file_pattern(path: &str) -> String {
+    let (pattern, stem) =
+        (template(path), path.rsplit('/').next().unwrap_or(path).trim_end_matches(|c: char| c.is_ascii_digit()));
+    let is_word = (3..8).contains(&stem.len())
+        && stem.bytes().all(|byte| byte.is_ascii_lowercase())
+        && stem.bytes().any(|byte| byte > b'f');
+    match pattern.strip_suffix('*').filter(|folder| is_word && (folder.is_empty() || folder.ends_with('/'))) {
+        Some(folder) => format!("{folder}{stem}*"),
+        None => pattern,
+    }
+}
+
+/// The behaviours of nodes that exchange messages.
+#[derive(Debug, Default)]
+pub(crate) struct Sequences {
+    kinds: Vec<String>,
+    /// The last three kinds of each node, by their positions from 1.
+    recent: Vec<u32>,
+    /// When each sequence came first, in ns, and how often.
+    seen: BTreeMap<u32, (u64, u64)>,
+}
+
+impl Sequences {
+    /// Takes what a node has met.
+    pub fn met(&mut self, now_ns: u64, node: usize, kind: &str) {
+        let at = self.kinds.iter().position(|known| known == kind).or_else(|| {
+            let has_room = self.kinds.len() < KINDS_MAX && kind.len() <= KIND_MAX;
+            has_room.then(|| (self.kinds.len(), self.kinds.push(kind.to_owned())).0)
+        });
+        let Some(at) = at else { return };
+        self.recent.resize(self.recent.len().max(node + 1), 0);
+        self.recent[node] = (self.recent[node] << 8 | (at as u32 + 1)) & 0xff_ffff;
+        if self.seen.len() < BEHAVIOURS_MAX || self.seen.contains_key(&self.recent[node]) {
+            self.seen.entry(self.recent[node]).or_insert((now_ns, 0)).1 += 1;
+        }
+    }
+
+    /// Takes a message. Its kind is the beginning of its key or, if that is a hash, its type.
+    pub fn received(&mut self, now_ns: u64, node: usize, key: &str, body: &[u8]) {
+        if !crate::testbed::proxy::frames::is_hash(key.as_bytes()) {
+            return self.met(
+                now_ns,
+                node,
+                key.split('/').next().unwrap_or(key).trim_end_matches(|c: char| c.is_ascii_digit()),
+            );
+        }
+        let after =
+            memchr::memmem::find(body, b"\"type\"").and_then(|at| body[at + 6..].split(|byte| *byte == b'"').nth(1));
+        self.met(now_ns, node, after.and_then(|kind| str::from_utf8(kind).ok()).unwrap_or("message"));
+    }
+
+    /// All of them, for a main phase that began at this time.
+    pub fn observed(&self, main_phase_ns: u64) -> Observed {
+        let sighting = |(sequence, (at_ns, times)): (&u32, &(u64, u64))| {
+            let kinds =
+                sequence.to_be_bytes().into_iter().filter(|at| *at > 0).map(|at| &*self.kinds[usize::from(at) - 1]);
+            let mut spot = Spot::default();
+            spot.behaviour = kinds.collect::<Vec<_>>().join(", ");
+            (spot.after_us, spot.times) = (at_ns.saturating_sub(main_phase_ns) / 1_000, *times);
+            Sighting { spot, scene_us: None }
+        };
+        Observed { sightings: self.seen.iter().map(sighting).collect(), ..Observed::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Sequences;
+
+    #[test]
+    fn a_behaviour_is_the_last_three_kinds_that_one_node_met() {
+        let mut sequences = Sequences::default();
+        sequences.met(0, 0, "start");
+        sequences.met(0, 1, "start");
+        sequences.received(1_000, 0, "vote/17", b"");
+        sequences.received(2_000, 0, "00ff00ff00ff00ff", br#"{"n":1,"type": "append","x":2}"#);
+        sequences.met(3_000, 0, "crash");
+        let seen =
+            sequences.observed(0).sightings.into_iter().map(|of| (of.spot.behaviour, of.spot.after_us, of.spot.times));
+        let expected =
+            [("start", 0, 2), ("start, vote", 1, 1), ("start, vote, append", 2, 1), ("vote, append, crash", 3, 1)];
+        assert_eq!(Vec::from_iter(seen), expected.map(|(text, us, times)| (text.to_owned(), us, times)));
+    }
+}

@@ -1,0 +1,4 @@
+//! What a run reached, for `run.json` and for the search. None of it affects the verdict.
+
+pub(crate) mod behaviours;
+pub(super) mod reached;

@@ -1,0 +1,98 @@
+//! What a run reached: elections, restarts, actions and named events. A fault that never leads to them tests little.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use temblor_workloads::setting::Features;
+
+use crate::host::text::clipped;
+use crate::run::conductor::Conductor;
+
+/// The most names of events to count; a user's node may report any.
+const EVENTS_MAX: usize = 100;
+/// An action that failed so often, and never succeeded, probably has a wrong command.
+const OFTEN: u64 = 3;
+/// How much to show of an action's error, in columns.
+const ERROR_MAX: usize = 200;
+
+/// The counts so far.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Reached {
+    /// The changes of the leader after the start.
+    pub elections: u64,
+    /// The restarted nodes that got ready.
+    pub restarts: u64,
+    actions: BTreeMap<String, Attempts>,
+    events: BTreeMap<String, u64>,
+}
+
+/// What became of one action.
+#[derive(Debug, Default)]
+struct Attempts {
+    succeeded: u64,
+    failed: u64,
+    latest_failure: String,
+}
+
+impl Reached {
+    /// Counts an action that has ended.
+    pub fn acted(&mut self, name: &str, outcome: Result<(), String>) {
+        let attempts = self.actions.entry(name.to_owned()).or_default();
+        match outcome {
+            Ok(()) => attempts.succeeded += 1,
+            Err(why) => (attempts.failed, attempts.latest_failure) = (attempts.failed + 1, why),
+        }
+    }
+
+    /// Counts a named event.
+    pub fn logged(&mut self, name: &str) {
+        if self.events.len() < EVENTS_MAX || self.events.contains_key(name) {
+            *self.events.entry(name.to_owned()).or_default() += 1;
+        }
+    }
+
+    /// Notes about the actions that never succeeded. Another fault can make any attempt fail, so a single one says little.
+    pub fn notes(&self, requested: &[String]) -> impl Iterator<Item = String> {
+        let is_requested =
+            |name: &str| requested.iter().any(|wanted| [name, "action", "admin"].contains(&wanted.as_str()));
+        let is_suspect =
+            move |(name, of): &(&String, &Attempts)| of.succeeded == 0 && (of.failed >= OFTEN || is_requested(name));
+        self.actions.iter().filter(is_suspect).map(|(name, Attempts { latest_failure, .. })| {
+            let why = latest_failure.lines().next_back().unwrap_or_default();
+            format!("the action {name} never succeeded: {}", clipped(why, ERROR_MAX))
+        })
+    }
+}
+
+impl Conductor<'_> {
+    /// Adds `reached`, `unsent_requests` and `skipped_faults` to the facts of `run.json`. What the system declares is listed even if it never happened.
+    pub(crate) fn add_reached(&self, declared: &Features, facts: &mut Value) {
+        let Reached { elections, restarts, actions, events } = &self.reached;
+        let succeeded = |name: &String| actions.get(name).map_or(0, |attempts| attempts.succeeded);
+        let actions: BTreeMap<&String, u64> =
+            declared.actions.iter().map(|of| (&of.name, succeeded(&of.name))).collect();
+        let events: BTreeMap<&String, &u64> = declared.events.iter().map(|name| (name, &0)).chain(events).collect();
+        facts["reached"] = json!({ "restarts": restarts, "actions": actions, "events": events });
+        if !self.assertions.reached.is_empty() {
+            facts["reached"]["assertions"] = json!(self.assertions.reached);
+        }
+        if let Some(evaluated) = self.assertions.evaluated() {
+            facts["reached"]["always_evaluated"] = evaluated.into();
+        }
+        if !self.executions.results.load.is_empty() {
+            facts["reached"]["load_failures"] = json!(self.executions.results.load);
+        }
+        if let exits @ 1.. = self.exit_count() {
+            facts["reached"]["exits"] = json!(exits);
+        }
+        if !self.leaders.is_empty() {
+            facts["reached"]["elections"] = json!(elections);
+        }
+        let off_target = Vec::from_iter(self.triggers.untriggered.iter().chain(&self.sightings.incomplete));
+        if !off_target.is_empty() {
+            facts["off_target_faults"] = json!(off_target);
+        }
+        facts["unsent_requests"] = json!(self.waiting.shed);
+        facts["skipped_faults"] = json!(self.skipped.values().sum::<u64>());
+    }
+}

@@ -1,0 +1,102 @@
+//! The nodes as a cluster: their roles, their leaders, and which of them take requests.
+
+use serde_json::{Value, json};
+use temblor_checkers::guarantees::Guarantees;
+
+use super::state::MemberState;
+use crate::run::conductor::Conductor;
+use crate::store::event_logs::judges;
+use crate::systems::daemons::{Layout, MemberView};
+
+impl Conductor<'_> {
+    /// The same run in a cluster with roles and set-up steps.
+    pub(crate) fn with_layout(self, layout: Layout) -> Self {
+        Self { layout, ..self }
+    }
+
+    /// The same run of a system with these guarantees.
+    pub(crate) fn with_guarantees(self, guarantees: Guarantees) -> Self {
+        Self { guarantees, ..self }
+    }
+
+    /// What changes of the members have done so far.
+    pub(crate) fn view(&self) -> &MemberView {
+        &self.view
+    }
+
+    /// Whether a node has the new version.
+    pub(crate) fn is_upgraded(&self, node: usize) -> bool {
+        self.nodes[node].is_upgraded
+    }
+
+    /// Marks the nodes that owe nothing at first: the spares, and those without an adapter.
+    pub(in crate::run) fn set_aside(&mut self) {
+        for node in 0..self.nodes.len() {
+            if self.task.header.spares.iter().any(|name| name == self.name(node)) {
+                self.nodes[node].membership = MemberState::Out;
+                self.view.absent.insert(node);
+            }
+            if !self.serves(node) {
+                self.obligations.crashed(node);
+            }
+        }
+    }
+
+    pub(in crate::run) fn is_member(&self, node: usize) -> bool {
+        self.nodes[node].membership == MemberState::Member
+    }
+
+    /// The members with the same role as this node.
+    pub(in crate::run) fn members_beside(&self, node: usize) -> Vec<usize> {
+        let nodes = self.layout.roles[self.layout.role_of(node)].nodes.iter().copied();
+        nodes.filter(|other| self.is_member(*other)).collect()
+    }
+
+    /// Whether a node is a member, and has an adapter.
+    pub(in crate::run) fn serves(&self, node: usize) -> bool {
+        self.is_member(node) && self.layout.roles[self.layout.role_of(node)].serves
+    }
+
+    /// Whether tests make all the load.
+    pub(in crate::run) fn has_only_tests(&self) -> bool {
+        self.layout.roles.iter().all(|role| !role.serves)
+    }
+
+    /// Whether only the passing of time shows that messages have arrived, or that nodes agree on one leader.
+    pub(in crate::run) fn settles_unseen(&self) -> bool {
+        let is_unseen = self.layout.has_event_logs
+            || self.scripts.has_messages()
+            || judges(self.task.header, "one-leader-in-the-end");
+        is_unseen && !self.is_interrupted
+    }
+
+    /// All such nodes.
+    pub(in crate::run) fn serving(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|node| self.serves(*node)).collect()
+    }
+
+    /// Whether a request can be sent to a node now.
+    pub(in crate::run) fn takes_requests(&self, node: usize) -> bool {
+        self.is_reached(node) && self.serves(node)
+    }
+
+    /// The node that gets the requests for a name in the plan. While that one is not a member, the next one does.
+    pub(in crate::run) fn addressee(&self, name: &str) -> usize {
+        let (node, count) = (self.meant(name), self.nodes.len());
+        (node..node + count).map(|other| other % count).find(|other| self.serves(*other)).unwrap_or(node)
+    }
+
+    /// The node that has claimed last to lead the role at this position.
+    pub(in crate::run) fn leader_of(&self, role: usize) -> Option<usize> {
+        self.leaders.get(&role).map(|(_, node)| *node)
+    }
+
+    /// A claim to lead as the history has it. The terms of each role are its own.
+    pub(crate) fn claim_of(&self, node: usize, mut claim: Value) -> Value {
+        if let role @ 1.. = self.layout.role_of(node) {
+            let name = &self.layout.roles[role].name;
+            claim["group"] = json!(claim["group"].as_str().map_or(name.clone(), |group| format!("{name}/{group}")));
+        }
+        claim
+    }
+}

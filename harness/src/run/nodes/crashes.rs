@@ -1,0 +1,95 @@
+//! What a real system's machines tell of their daemons: which one ended, and what their logs show of crashes and errors.
+
+use serde_json::json;
+use temblor_checkers::status::crash_signal;
+
+use super::state::{MemberState, Stage};
+use crate::run::conductor::Conductor;
+use crate::systems::daemons::Hit;
+
+/// How many forbidden lines of one life are recorded.
+const LINES_MAX: u32 = 10;
+
+impl Conductor<'_> {
+    /// Names the daemon whose end is the node's next exit, if it is one.
+    pub(in crate::run) fn blame_daemon(&mut self, node: usize, daemon: Option<String>) {
+        self.nodes[node].ended_daemon = daemon;
+    }
+
+    /// Takes a line of a log that is forbidden, or that would be if the description had the key.
+    pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
+        self.set_time(now_ns);
+        let is_crash = hit.is_crash();
+        let (name, Hit { process, text, lines, is_forbidden }) = (self.name(node), hit);
+        let is_member = self.is_member(node);
+        let is_excused = !is_member || self.nodes[node].impaired_by.is_some() || self.stopped_by(node).is_some();
+        if is_forbidden && is_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
+            self.crashed_in_join(node, &format!("{process}: {}", lines[0]));
+        } else if !is_forbidden || is_excused {
+            let advice = match is_forbidden {
+                true => "the node was allowed to exit then",
+                false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
+            };
+            let message = lines[..lines.len().min(if lines[0].ends_with(':') { 2 } else { 1 })].join(" ");
+            if !is_excused {
+                self.nodes[node].supervised.entry(process.clone()).or_default().crash = Some(message.clone());
+            }
+            let beginning = format!("the log of {process} shows a crash on ");
+            if !self.report.notes.iter().any(|note| note.starts_with(&beginning)) {
+                self.report.notes.push(format!("{beginning}{name}: {message}; {advice}"));
+            }
+        }
+        // Lines from before a join must not use up the room for those after it.
+        let count = &mut self.nodes[node].forbidden_lines[usize::from(is_excused)];
+        if is_forbidden && *count < LINES_MAX {
+            *count += 1;
+            let mut value = json!({ "process": process, "text": text, "lines": lines });
+            if is_crash {
+                value["crash"] = true.into();
+            }
+            self.recorder.node(name, "forbidden-line", &value);
+        }
+    }
+
+    /// The members that should be ready, and are not.
+    pub(crate) fn unready(&self) -> Vec<usize> {
+        let is_owed = |node: usize| self.heals && self.is_member(node) && !self.stays_faulty(node);
+        (0..self.nodes.len()).filter(|node| is_owed(*node) && self.nodes[*node].stage != Stage::Ready).collect()
+    }
+
+    /// Takes the latest error in the logs of such a node.
+    pub(in crate::run) fn set_error(&mut self, node: usize, error: Option<String>) {
+        self.nodes[node].error = self.nodes[node].refusal.clone().or(error);
+    }
+
+    /// Takes the status with which a node has exited.
+    pub(in crate::run) fn note_crash_in_join(&mut self, node: usize, status: &str, how: &str) {
+        if self.counts_crashes(node) && crash_signal(status).is_some() {
+            self.crashed_in_join(node, how);
+        }
+    }
+
+    fn counts_crashes(&self, node: usize) -> bool {
+        self.nodes[node].membership == MemberState::Joining && self.nodes[node].impaired_by.is_none()
+    }
+
+    fn crashed_in_join(&mut self, node: usize, how: &str) {
+        // A single one is no violation, so it would go unseen.
+        let note = format!("{} crashed while it was joining ({how})", self.name(node));
+        if self.nodes[node].crashes_in_join.is_empty() && !self.report.notes.contains(&note) {
+            self.report.notes.push(note);
+        }
+        let life = (self.nodes[node].incarnation, self.last_exit_ns(node));
+        self.nodes[node].crashes_in_join.insert(life);
+        if self.has_failed_to_join(node) {
+            self.cut_short_for_exit(node);
+        }
+    }
+
+    /// Whether a node has crashed twice in its join, and that decides the verdict.
+    pub(in crate::run) fn has_failed_to_join(&self, node: usize) -> bool {
+        let is_judged =
+            self.task.header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
+        is_judged && self.nodes[node].membership == MemberState::Joining && self.nodes[node].crashes_in_join.len() > 1
+    }
+}

@@ -1,0 +1,36 @@
+//! The reports that nodes have offered. What a bundled model promises about a report is only owed if they have.
+
+use std::collections::BTreeSet;
+
+use temblor_checkers::header::Header;
+use temblor_checkers::table::find;
+
+use crate::run::said::Indication;
+
+#[derive(Debug, Default)]
+pub(in crate::run) struct Offers {
+    offered: BTreeSet<String>,
+    made: BTreeSet<String>,
+}
+
+impl Offers {
+    pub fn add(&mut self, reports: Vec<String>) {
+        self.offered.extend(reports);
+    }
+
+    pub fn take(&mut self, indication: &Indication) {
+        let f = match indication {
+            Indication::Broadcast(_) => return,
+            Indication::Deliver(..) => "deliver",
+            Indication::Leader(_) => "leader",
+            Indication::Other(f, _) => f,
+        };
+        self.made.extend(self.offered.take(f));
+    }
+
+    /// Those that a promise needs, and that no node has made.
+    pub fn unkept(&self, header: &Header) -> BTreeSet<&'static str> {
+        let needed = header.promises.keys().filter_map(|name| find(name)?.report());
+        needed.filter(|f| self.offered.contains(*f) && !self.made.contains(*f)).collect()
+    }
+}

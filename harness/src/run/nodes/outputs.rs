@@ -1,0 +1,101 @@
+//! Handles a node's output: first records it, then informs everything that waits for it.
+
+use serde_json::{Value, json};
+use temblor_workloads::plan::{LEADER, WRITE};
+
+use crate::run::conductor::Conductor;
+use crate::run::phases::Phase;
+use crate::run::said::{Indication, Said};
+
+/// The most invalid lines to record for each node; all are counted.
+const NONSENSE_SHOWN: u64 = 10;
+
+impl Conductor<'_> {
+    /// Handles a message from a node.
+    pub(in crate::run) fn handle_output(&mut self, node: usize, said: Said) {
+        let name = self.name(node);
+        if let Said::Indication(indication) = &said {
+            self.offers.take(indication);
+        }
+        match said {
+            Said::Indication(Indication::Broadcast(message)) => {
+                self.recorder.broadcast(name, message);
+                self.obligations.broadcast(node, message);
+            }
+            Said::Indication(Indication::Deliver(message, position)) => {
+                self.recorder.delivery(name, message, position);
+                self.delivered(node, message);
+            }
+            Said::Indication(Indication::Leader(term)) => {
+                self.recorder.node(name, "leader", &self.claim_of(node, json!({ "term": term })));
+                self.led(node, Some(term));
+            }
+            Said::Indication(Indication::Other(kind, value)) => {
+                let is_of_election = ["leader", "follows", "vote", "term", "steps-down"].contains(&&*kind);
+                let value = if is_of_election && value.is_object() { self.claim_of(node, value) } else { value };
+                self.recorder.node(name, &kind, &value);
+                self.obligations.record_report(node, &kind, &value);
+                if kind == "leader" {
+                    self.led(node, None);
+                }
+                if let ("event", Some(event)) = (kind.as_str(), value["name"].as_str()) {
+                    self.reached.logged(event);
+                    self.happened(event, node);
+                }
+                if let ("synced", Some((file, bytes))) = (kind.as_str(), synced(&value)) {
+                    self.nodes[node].synced.insert(file.to_owned(), bytes);
+                }
+            }
+            Said::Answer(answer) => {
+                let last_write = self.recovery.last_write;
+                self.answered(node, answer);
+                if self.recovery.last_write > last_write {
+                    self.happened(WRITE, node);
+                }
+            }
+            Said::Nonsense { line, why } => self.nonsensical(node, &line, &why),
+        }
+    }
+
+    fn led(&mut self, node: usize, term: Option<u64>) {
+        let role = self.layout.role_of(node);
+        let latest = self.leaders.get(&role).copied();
+        let rank = term.unwrap_or(latest.map_or(1, |(rank, _)| rank + 1));
+        // Without terms, a leader that repeats its claim looks like one that was elected again.
+        let is_new = latest.is_none_or(|(latest, leader)| rank > latest && (term.is_some() || leader != node));
+        if is_new && !matches!(self.phase, Phase::Starting(_) | Phase::Excusing) {
+            self.reached.elections += 1;
+            self.happened(LEADER, node);
+        }
+        self.leaders.insert(role, latest.unwrap_or((rank, node)).max((rank, node)));
+        self.obligations.led(role, node, rank);
+        if role == 0 {
+            self.schedule.led(self.now_ns, rank);
+        }
+    }
+
+    fn delivered(&mut self, node: usize, message: u64) {
+        self.nodes[node].deliveries += 1;
+        let count = self.nodes[node].deliveries;
+        self.obligations.delivered(node, message);
+        self.schedule.delivered(self.now_ns, node, count, message);
+    }
+
+    fn nonsensical(&mut self, node: usize, line: &str, why: &str) {
+        self.nodes[node].nonsense += 1;
+        let count = self.nodes[node].nonsense;
+        if count <= NONSENSE_SHOWN {
+            let value = json!({ "count": count, "line": line, "why": why });
+            self.recorder.node(self.name(node), "nonsense", &value);
+        }
+        self.explain(
+            node,
+            format!("wrote a line that is neither a reply nor an indication ({why}): {}", line.escape_debug()),
+        );
+    }
+}
+
+/// The content of a sync report: the file, and its durable bytes.
+fn synced(value: &Value) -> Option<(&str, u64)> {
+    Some((value.get("file")?.as_str()?, value.get("bytes")?.as_u64()?))
+}

@@ -1,0 +1,119 @@
+//! The conductor's view of one node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One node of the cluster.
+#[derive(Debug, Default)]
+pub struct ClusterNode {
+    /// The number of its life, from 1; 0 before the first.
+    pub incarnation: u32,
+    /// The state of this life.
+    pub stage: Stage,
+    /// The beginning of this life, in ns.
+    pub started_ns: u64,
+    /// The longest of its earlier lives since it was last ready, in ns.
+    pub unready_ns: u64,
+    /// Why it refused its introduction, if it did.
+    pub refusal: Option<String>,
+    /// How its `ready` command last failed in this life, and whether the user has been told.
+    pub(in crate::run) failed_check: Option<String>,
+    pub(in crate::run) is_check_told: bool,
+    /// What its daemons have done under their restart policies, by their names.
+    pub(in crate::run) supervised: BTreeMap<String, super::restarts::Supervised>,
+    /// The fault that has ended this life, or is about to.
+    pub killed_by: Option<u32>,
+    /// The fault that stops it.
+    pub stopped_by: Option<u32>,
+    /// The latest fault that gave it a reason to stop: an error of its disk, or a damaged file.
+    pub impaired_by: Option<u32>,
+    /// The last such fault after which it stopped.
+    pub stopped_after: Option<u32>,
+    /// When the last error of its disk ended, in ns, if the system claims to recover from that.
+    pub restored_ns: Option<u64>,
+    /// The numbers of the latest write that it served, and of the latest one that it did not.
+    pub written: u64,
+    pub unwritten: u64,
+    /// The daemon whose end is ending this life.
+    pub ended_daemon: Option<String>,
+    /// The latest error in its logs, if it is not ready.
+    pub error: Option<String>,
+    /// How many forbidden lines of this life are recorded, by whether it was a member.
+    pub forbidden_lines: [u32; 2],
+    /// The lives that have crashed in its latest join: that of the node, and the last exit of one of its daemons before, in ns.
+    pub(in crate::run) crashes_in_join: BTreeSet<(u32, u64)>,
+    /// The durable bytes of each file, as the node reported them.
+    pub synced: BTreeMap<String, u64>,
+    /// Whether it reports its syncs; if so, all other data is not durable.
+    pub reports_syncs: bool,
+    /// The number of reported deliveries.
+    pub deliveries: u64,
+    /// The number of invalid lines from it.
+    pub nonsense: u64,
+    /// The requests without any reply whose time-outs passed since the node last replied in time.
+    pub ignored: BTreeSet<u64>,
+    /// All requests of this life that timed out and still have no reply.
+    pub timed_out: BTreeSet<u64>,
+    /// When it last served one of them, in ns.
+    pub served_late_ns: Option<u64>,
+    /// The number of the newest request, of any client, when the node last replied.
+    pub answered: u64,
+    /// The types of replies that it sent in the wrong form.
+    pub misfits: BTreeSet<&'static str>,
+    /// Whether it misbehaved or exited without a fault.
+    pub is_troubled: bool,
+    /// Whether the harness ended it for its misbehaviour.
+    pub is_expelled: bool,
+    /// Whether it is a member of the cluster.
+    pub membership: MemberState,
+    /// Whether its next or current life has the new version.
+    pub is_upgraded: bool,
+}
+
+/// The state of a node's life.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// It is down.
+    #[default]
+    Down,
+    /// It has started, but has not answered its introduction.
+    Starting,
+    /// It is ready.
+    Ready,
+}
+
+/// A node's place in the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MemberState {
+    /// It is a member.
+    #[default]
+    Member,
+    /// It may still run, but is being removed.
+    Leaving,
+    /// It must not run.
+    Out,
+    /// It has been started, and is being added.
+    Joining,
+}
+
+impl ClusterNode {
+    /// Begins a life, which is not blamed for the open requests of an earlier one.
+    pub fn begin(&mut self, now_ns: u64) {
+        self.incarnation += 1;
+        (self.stage, self.started_ns) = (Stage::Starting, now_ns);
+        (self.refusal, self.error, self.forbidden_lines) = (None, None, [0; 2]);
+        self.failed_check = None;
+        self.supervised.values_mut().for_each(|daemon| daemon.begin(now_ns));
+        self.ignored.clear();
+        self.timed_out.clear();
+    }
+
+    /// Whether its answer to the introduction is missing.
+    pub fn is_awaited(&self) -> bool {
+        self.stage == Stage::Starting && self.refusal.is_none()
+    }
+
+    /// Whether it is running, and no fault is about to end it.
+    pub fn is_up(&self) -> bool {
+        self.stage != Stage::Down && self.killed_by.is_none()
+    }
+}

@@ -1,0 +1,131 @@
+//! The end of a run: which nodes stayed silent, whether the machine was too busy, and the last line of the history.
+
+use serde_json::{Map, Value, json};
+use temblor_workloads::plan::Plan;
+
+use super::Phase;
+use crate::host::text::counted;
+use crate::run::conductor::Conductor;
+use crate::run::order::{Lateness, Order};
+use crate::run::recorder::Type;
+use crate::run::requests::TIMEOUT_NS;
+use crate::run::requests::clients::Pending;
+
+/// What the drain and the final reads have shown.
+#[derive(Debug)]
+pub(in crate::run) struct Conclusion {
+    /// Whether nothing is owed.
+    met: bool,
+    /// The type and the value of the last line.
+    kind: Type,
+    value: Value,
+}
+
+impl Conductor<'_> {
+    /// Ends the final reads. `of_reads` is the lateness during them.
+    pub(in crate::run) fn close(&mut self, met: bool, of_reads: Lateness) {
+        let of_restart = self.restart_lateness.filter(|_| self.awaits_restart());
+        let lateness = of_restart.unwrap_or(self.report.lateness);
+        // A node that still works through old requests is overloaded, not silent.
+        let is_behind = |node: &usize| self.nodes[*node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS);
+        let owes_replies = |node: &usize| !self.nodes[*node].ignored.is_empty() || self.is_asked_since(*node, 0);
+        let overloaded = (0..self.nodes.len()).filter(is_behind).find(owes_replies);
+        let is_late = of_restart.is_some()
+            || overloaded.is_some()
+            || lateness.excuses(self.task.bound_ms * 1_000_000)
+            || of_reads.excuses(TIMEOUT_NS);
+        if !is_late {
+            self.report_silence();
+        }
+        self.abandon(None, ("timeout", "no answer by the end of the drain"));
+        self.note_errors();
+        let unmet = self.obligations.unmet();
+        let (kind, mut value) = match (met, is_late) {
+            (true, _) => (Type::Ok, json!({})),
+            (false, false) => (Type::Ok, json!({ "unmet": unmet })),
+            (false, true) => {
+                let late_us = lateness.worst_us().max(of_reads.worst_us());
+                let mut value = json!({ "unmet": unmet, "late_us": late_us });
+                if let Some(node) = overloaded {
+                    value["overloaded"] = json!(self.name(node));
+                }
+                (Type::Info, value)
+            }
+        };
+        self.record_overdue(&mut value);
+        let conclusion = Conclusion { met, kind, value };
+        if kind == Type::Ok && self.begin_rewrite() {
+            self.orders.push(Order::Watch);
+            self.phase = Phase::Rewriting(self.now_ns, conclusion);
+        } else {
+            self.conclude_run(conclusion);
+        }
+    }
+
+    /// Ends the run after its last tests, if it has any.
+    pub(in crate::run) fn conclude_run(&mut self, conclusion: Conclusion) {
+        if self.layout.tests.is_empty() { self.drained(conclusion) } else { self.look_at_final_tests(conclusion, None) }
+    }
+
+    /// Ends the run, with notes about everything that is still open.
+    pub(in crate::run) fn drained(&mut self, Conclusion { met, kind, mut value }: Conclusion) {
+        self.abandon(None, ("timeout", "no answer by the end of the drain"));
+        self.end_executions(None, "the run ended");
+        self.note_skipped_faults();
+        self.note_forced_scenes();
+        self.note_versions();
+        self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
+        // The others may serve without it. If they don't, that is the worse finding, which this must not hide.
+        if let Some(reason) = self.unready_daemon.take().filter(|_| met) {
+            self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
+        }
+        let error = |node: usize| Some((self.name(node).to_owned(), self.nodes[node].error.clone()?.into()));
+        let errors: Map<String, Value> = self.unready().into_iter().filter_map(error).collect();
+        if !errors.is_empty() {
+            value["errors"] = errors.into();
+        }
+        if let Some(request) = self.unanswered_final() {
+            value["unanswered"] = request.into();
+        }
+        let unkept = self.offers.unkept(self.task.header);
+        if !unkept.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
+            value["offered"] = json!(unkept);
+        }
+        if self.assertions.unread > 0 {
+            value["unread_assertions"] = self.assertions.unread.into();
+        }
+        if self.assertions.declared > 0 {
+            value["declared_assertions"] = self.assertions.declared.into();
+        }
+        if let Some(delay_us) = self.samples.delay_us() {
+            value["delayed_us"] = delay_us.into();
+        }
+        self.recorder.nemesis(kind, "drained", &value);
+        self.phase = Phase::Over;
+    }
+
+    /// The running nodes that have left requests unanswered beyond the bound.
+    fn report_silence(&mut self) {
+        for node in 0..self.nodes.len() {
+            let unanswered = self.clients.unanswered(Some(node));
+            let open = unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count()
+                + self.nodes[node].ignored.len();
+            // A node that has not answered its first `init` was judged by that.
+            let is_known = self.nodes[node].incarnation > 1 || !self.nodes[node].is_awaited();
+            if open > 0 && is_known && !self.is_restarting(node) && self.is_reached(node) {
+                let value = json!({ "reason": "requests had no reply at the end of the run", "requests": open });
+                self.recorder.node(self.name(node), "silent", &value);
+                self.explain(node, format!("left {} unanswered", counted(open, "request", "requests")));
+            }
+        }
+    }
+
+    /// Whether an unanswered request counts against its node. A user's node or an adapter may lose a request during a fault, if it
+    /// answers later ones.
+    pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
+        let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
+        let is_early = self.task.is_real && (!self.heals || pending.msg_id <= self.recovery.since);
+        let may_lose = *maelstrom || (settle_us.is_some() || is_early) && !faults.is_empty();
+        !may_lose || pending.msg_id > self.nodes[pending.node].answered
+    }
+}

@@ -1,0 +1,211 @@
+//! Reads after the heal: with growing pauses during the drain if nodes report nothing, and once more in the end.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use temblor_workloads::plan::Ask;
+use temblor_workloads::workloads::{FINALS_MAX, Finals};
+
+use super::{Phase, READ_TIMEOUT_NS};
+use crate::run::client_op::Asked;
+use crate::run::conductor::Conductor;
+use crate::run::schedule::ScheduleEntry;
+
+/// The number of keys to read on every node at the end; others are read on one.
+const READ_EVERYWHERE: usize = 16;
+/// The first time, in ns since the drain began.
+const FIRST_NS: u64 = 100_000_000;
+
+/// A series of final reads may take so many times the time to settle, in case a log has no end.
+const SERIES_MAX: u64 = 10;
+
+/// The most final requests of a description's own workload that a node gets at a time.
+const FINALS_AT_ONCE: usize = 32;
+
+/// The final requests that name a part of the system, which no other request makes up for.
+#[derive(Debug, Default)]
+pub(in crate::run) struct FinalReads {
+    /// When the final reads began, in ns.
+    begun_ns: u64,
+    /// Those that each node has yet to get.
+    waiting: BTreeMap<usize, VecDeque<Asked>>,
+    /// One request for each part.
+    asked: BTreeMap<u64, Asked>,
+    /// The parts for which some node has answered.
+    pub answered: BTreeSet<u64>,
+    /// The nodes that have answered since they last got some.
+    answering: BTreeSet<usize>,
+}
+
+impl FinalReads {
+    /// Takes a node's answer to any request.
+    pub fn answer(&mut self, node: usize, asked: Asked) {
+        self.answered.extend(asked.part_read());
+        self.answering.insert(node);
+    }
+}
+
+/// The schedule of these reads.
+#[derive(Debug)]
+pub struct ReadSchedule {
+    next_ns: u64,
+    gap_ns: u64,
+}
+
+impl ReadSchedule {
+    /// The drain begins.
+    pub fn begin(now_ns: u64) -> Self {
+        Self { next_ns: now_ns + FIRST_NS, gap_ns: FIRST_NS }
+    }
+
+    /// Whether a read is due; the next one then follows after twice the pause.
+    pub fn is_due(&mut self, now_ns: u64) -> bool {
+        let due = now_ns >= self.next_ns;
+        if due {
+            self.gap_ns *= 2;
+            self.next_ns = now_ns + self.gap_ns;
+        }
+        due
+    }
+}
+
+impl Conductor<'_> {
+    /// Reads a node's content.
+    pub(in crate::run) fn read(&mut self, node: usize, asked: Asked) {
+        if self.takes_requests(node) {
+            self.ask(node, asked);
+        }
+    }
+
+    /// Sends the workload's final requests.
+    pub(in crate::run) fn read_in_the_end(&mut self) {
+        self.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
+        match self.workload.finals {
+            Finals::Once(all) => self.read_each(all(self.task.plan)),
+            // It has just read them all.
+            Finals::Keys(_) if self.is_hasty && self.has_recovered() => {}
+            Finals::Keys(read) => self.read_keys(read),
+            _ => self.read_contents(),
+        }
+    }
+
+    fn read_each(&mut self, all: Vec<(usize, Asked)>) {
+        let mut sent = vec![0; self.nodes.len()];
+        for (node, asked) in
+            Vec::from_iter(all.into_iter().filter(|(node, asked)| self.of_its_role(*node, *asked) == *node))
+        {
+            self.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
+            sent[node] += 1;
+            match asked.part_read().is_some() && sent[node] > FINALS_AT_ONCE {
+                true => self.finals.waiting.entry(node).or_default().push_back(asked),
+                false => self.read_soon(node, asked),
+            }
+        }
+        for template in self.task.plan.requests.iter().filter(|of| of.is_final && of.combinations() > FINALS_MAX) {
+            let (name, count) = (&template.name, template.combinations());
+            let note = format!(
+                "the final {name} expands to {count} requests; each node got an evenly spaced sample of {FINALS_MAX}"
+            );
+            self.report.notes.extend((!self.report.notes.contains(&note)).then_some(note));
+        }
+    }
+
+    /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were any.
+    pub(in crate::run) fn read_next_finals(&mut self) -> bool {
+        let answering = std::mem::take(&mut self.finals.answering);
+        self.finals.waiting.retain(|node, waiting| answering.contains(node) && !waiting.is_empty());
+        let mut next = Vec::new();
+        for (node, waiting) in &mut self.finals.waiting {
+            next.extend(waiting.drain(..FINALS_AT_ONCE.min(waiting.len())).map(|asked| (*node, asked)));
+        }
+        next.iter().for_each(|(node, asked)| self.read_soon(*node, *asked));
+        !next.is_empty()
+    }
+
+    /// The first of them that no node has answered, in words.
+    pub(in crate::run) fn unanswered_final(&self) -> Option<String> {
+        let (_, asked) = self.finals.asked.iter().find(|(part, _)| !self.finals.answered.contains(part))?;
+        Some(format!("`{}` {}", asked.f(), asked.value_in(self.task.plan)))
+    }
+
+    /// Reads everything that each node has, if that is judged.
+    pub(in crate::run) fn read_contents(&mut self) {
+        match self.workload.finals {
+            Finals::Content(asked) if self.judges_contents() => {
+                (0..self.nodes.len()).for_each(|node| self.read_soon(node, asked));
+            }
+            Finals::Series(first) => self.read_series(first),
+            _ => {}
+        }
+    }
+
+    fn read_soon(&mut self, node: usize, asked: Asked) {
+        self.schedule.push(self.now_ns, ScheduleEntry::Read(node, asked));
+    }
+
+    /// Reads each key once more, the latest ones on every node, because a fault may have destroyed earlier writes.
+    fn read_keys(&mut self, read: fn(u64) -> Asked) {
+        let probed = self.is_probed_at_heal().then(|| self.probed_key());
+        let serving = self.serving();
+        for (nth, key) in self.keys().into_iter().chain(probed).rev().enumerate() {
+            let is_asked = |(at, _): &(usize, &usize)| nth < READ_EVERYWHERE || *at == nth % serving.len();
+            serving.iter().enumerate().filter(is_asked).for_each(|(_, node)| self.read_soon(*node, read(key)));
+        }
+    }
+
+    /// Reads each key from beginning to end on every node.
+    fn read_series(&mut self, first: fn(u64) -> Asked) {
+        for key in self.keys() {
+            for node in (0..self.nodes.len()).filter(|node| self.takes_requests(*node)).collect::<Vec<_>>() {
+                let client = self.take_client(node);
+                self.workload_clients().begin_series(client);
+                self.ask_as(client, node, first(key));
+            }
+        }
+    }
+
+    /// The read of a key, if the system owes one of each after the heal.
+    pub(in crate::run) fn key_read(&self) -> Option<fn(u64) -> Asked> {
+        match self.workload.finals {
+            Finals::Keys(read) => Some(read),
+            _ => None,
+        }
+    }
+
+    /// The keys that clients used before the heal.
+    pub(in crate::run) fn keys(&self) -> BTreeSet<u64> {
+        let of_scenes = (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
+        self.extent.keys.iter().copied().chain(of_scenes).collect()
+    }
+
+    /// Whether a promise is about all that a node has.
+    pub(in crate::run) fn judges_contents(&self) -> bool {
+        let header = self.task.header;
+        let is_of_contents =
+            |name: &String| name.starts_with("reads-") || ["counter-sums", "acknowledged-survives"].contains(&&**name);
+        let required = header.require.iter().flatten().filter(|_| self.awaits_recovery());
+        matches!(self.workload.finals, Finals::Content(_)) && header.promises.keys().chain(required).any(is_of_contents)
+    }
+
+    /// Whether the polls of logs show what is owed, so that the drain can end before its bound.
+    pub(in crate::run) fn follows_polls(&self) -> bool {
+        self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())
+    }
+
+    /// Gives the final reads of a real system their time again, because a series of them has got further.
+    pub(in crate::run) fn prolong_reading(&mut self) {
+        let most_ns = self.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
+        if let (Phase::Reading(until_ns, _), true) = (&mut self.phase, self.task.is_real) {
+            *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(most_ns).max(*until_ns);
+        }
+    }
+
+    /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node to catch up.
+    pub(in crate::run) fn may_look(&self) -> bool {
+        match self.task.plan.settle_us {
+            None => !matches!(self.workload.finals, Finals::Series(_)) || self.follows_polls(),
+            // In extra time, only a read can tell a node that is behind from one that was not asked.
+            Some(_) if self.recovery.overdue.is_some() => true,
+            Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),
+        }
+    }
+}

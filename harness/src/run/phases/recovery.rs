@@ -1,0 +1,250 @@
+//! Recovery: after the heal, clients keep asking a system that is not temblor's own until it serves them again.
+//!
+//! The system owes one write and one read, and a read of every key. An extra write could repair what a fault left behind, so
+//! it waits until the nodes have shown their data, unless the plan allows a probe anyway.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use temblor_checkers::header::Acknowledges;
+use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads::Workload;
+use temblor_workloads::workloads::clients::Turn;
+use temblor_workloads::workloads::request::Effect;
+
+use super::catch_up::Overdue;
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::Stage;
+use crate::run::requests::clients::Pending;
+
+/// The most attempts within the time to settle.
+const ROUNDS: u64 = 40;
+/// The shortest pause between two of them, in ns.
+const PAUSE_NS: u64 = 50_000_000;
+/// The most keys that a node is asked for at a time.
+const READS_AT_ONCE: usize = 32;
+/// After so many requests without a successful write, a system owes one even without faults.
+const UNWRITTEN_MAX: u64 = 20;
+
+/// What a system still has to serve.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Recovery {
+    /// The number of the last request before the heal.
+    pub since: u64,
+    owes_write: bool,
+    /// The nodes that have served a read.
+    readers: BTreeSet<usize>,
+    /// Whether each node has to serve a read of a key, because each did before the heal.
+    owes_every_node: bool,
+    /// The keys that nobody has read yet.
+    pub unread: BTreeSet<u64>,
+    /// Where the next reads begin among them, so that keys which are gone don't hide the others.
+    next_key: u64,
+    /// Whether any request has succeeded since the heal.
+    pub is_served: bool,
+    /// Whether clients had to ask again.
+    is_repeated: bool,
+    /// The number of the latest write that succeeded, also before the heal.
+    pub last_write: u64,
+    /// The same for each node.
+    pub writes: BTreeMap<usize, u64>,
+    next_ns: u64,
+    /// When a further write succeeded or a backlog shrank, in ns. The time to settle begins again then.
+    pub written_ns: u64,
+    /// What was owed when a busy machine first gave it more time.
+    pub overdue: Option<Overdue>,
+}
+
+/// The numbers and keys that a plan uses.
+#[derive(Debug)]
+pub(in crate::run) struct Extent {
+    pub last_number: u64,
+    pub keys: BTreeSet<u64>,
+}
+
+impl Extent {
+    /// Those of this plan.
+    pub fn of(plan: &Plan, workload: &Workload) -> Self {
+        let numbers = plan.operations.iter().map(|operation| operation.number);
+        let last_number = numbers.chain(plan.rules.iter().map(|rule| rule.broadcast)).max().unwrap_or(0);
+        Self {
+            last_number,
+            keys: plan.operations.iter().flat_map(|operation| workload.keys(plan, operation)).collect(),
+        }
+    }
+}
+
+impl Recovery {
+    /// Records a request that succeeded.
+    pub fn served(&mut self, now_ns: u64, pending: Pending) {
+        self.is_served |= pending.msg_id > self.since && pending.asked.request_type().effect != Effect::Stream;
+        match (pending.asked.request_type().effect, pending.asked.key_read()) {
+            _ if pending.msg_id <= self.since => {}
+            (_, Some(key)) => {
+                // A system that serves need not wait for the next round to get the next keys.
+                if self.unread.remove(&key) && self.unread.len() >= READS_AT_ONCE && !self.owes_write {
+                    self.next_ns = now_ns;
+                }
+                self.readers.insert(pending.node);
+            }
+            _ if pending.asked.is_read() => drop(self.readers.insert(pending.node)),
+            (Effect::Other, _) => {}
+            _ => {
+                self.last_write = self.last_write.max(pending.msg_id);
+                self.writes
+                    .entry(pending.node)
+                    .and_modify(|last| *last = pending.msg_id.max(*last))
+                    .or_insert(pending.msg_id);
+                if std::mem::take(&mut self.owes_write) && self.is_repeated {
+                    self.written_ns = now_ns;
+                }
+            }
+        }
+    }
+}
+
+impl Conductor<'_> {
+    /// Whether clients keep asking after the heal.
+    pub(in crate::run) fn awaits_recovery(&self) -> bool {
+        self.task.header.settle_us.is_some()
+    }
+
+    /// Begins to wait for service.
+    pub(in crate::run) fn begin_recovery(&mut self) {
+        self.readiness.drain_ns = self.now_ns;
+        let plan = self.task.plan;
+        if plan.operations.is_empty() {
+            return;
+        }
+        self.begin_final_tasks();
+        if !self.awaits_recovery() {
+            return;
+        }
+        if self.judges_contents() || self.task.is_real && self.follows_polls() {
+            self.obligations.reopen();
+        }
+        let is_in_doubt = !plan.faults.is_empty() || self.recovery.last_write + UNWRITTEN_MAX < self.clients.latest();
+        let is_symmetric = self.serving().iter().all(|node| self.recovery.readers.contains(node));
+        self.recovery = Recovery {
+            since: self.clients.latest(),
+            owes_write: self.is_probed_at_heal() || is_in_doubt && self.may_look(),
+            owes_every_node: self.task.is_real && self.key_read().is_some() && is_symmetric,
+            unread: if self.key_read().is_some() { self.keys() } else { BTreeSet::new() },
+            next_ns: self.now_ns + if self.is_hasty { 0 } else { PAUSE_NS },
+            ..Recovery::default()
+        };
+    }
+
+    /// Whether the system has served all that it owes, and every restarted node is ready.
+    pub(in crate::run) fn has_recovered(&self) -> bool {
+        !self.recovery.owes_write && !self.owes_read() && !self.awaits_restart() && self.are_tasks_served()
+    }
+
+    /// Whether a key or a node has yet to be read.
+    pub(in crate::run) fn owes_read(&self) -> bool {
+        !self.recovery.unread.is_empty() || self.recovery.owes_every_node && !self.is_every_node_read()
+    }
+
+    fn is_every_node_read(&self) -> bool {
+        (0..self.nodes.len()).all(|node| self.recovery.readers.contains(&node) || !self.takes_requests(node))
+    }
+
+    /// Whether a restarted node still has to get ready.
+    pub(in crate::run) fn awaits_restart(&self) -> bool {
+        (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.is_reached(node))
+    }
+
+    /// Whether a node's silence is a matter of recovery.
+    pub(in crate::run) fn is_restarting(&self, node: usize) -> bool {
+        self.awaits_recovery() && self.nodes[node].stage == Stage::Starting && self.nodes[node].incarnation > 1
+    }
+
+    /// Whether nodes get one more request right after the heal.
+    pub(in crate::run) fn is_probed_at_heal(&self) -> bool {
+        // With `test --rate 0`, that request alone must not earn an OK.
+        let is_idle = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
+        self.task.header.ok == Acknowledges::Delivered && !is_idle
+    }
+
+    /// Asks again for what is owed, if it is time. The drain began `waited_ns` ago.
+    pub(in crate::run) fn ask_again(&mut self, waited_ns: u64) {
+        if self.now_ns < self.recovery.next_ns || self.has_recovered() {
+            return;
+        }
+        let bound_ns = self.task.bound_ms * 1_000_000;
+        self.recovery.is_repeated = true;
+        self.probe_rounds += 1;
+        self.recovery.next_ns = self.now_ns + self.pause_ns();
+        let hides_nothing = self.obligations.met() || !self.is_every_node_read() && waited_ns > bound_ns / 2;
+        let Recovery { unread, next_key, .. } = &self.recovery;
+        let keys =
+            Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
+        let has_more = unread.len() > READS_AT_ONCE;
+        for node in 0..self.nodes.len() {
+            if self.is_asked_since(node, self.recovery.since) {
+                continue;
+            }
+            if has_more && self.takes_requests(node) {
+                self.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
+            }
+            let mut unread = keys.clone();
+            if unread.is_empty() && self.recovery.owes_every_node && !self.recovery.readers.contains(&node) {
+                unread.extend(self.keys().last());
+            }
+            if let Some(read) = self.key_read() {
+                unread.into_iter().for_each(|key| self.read(node, read(key)));
+            }
+            if self.recovery.owes_write && (hides_nothing || self.is_probed_at_heal() && self.may_probe(node)) {
+                self.probe(node);
+            }
+        }
+    }
+
+    /// The pause between two rounds of attempts, in ns.
+    pub(in crate::run) fn pause_ns(&self) -> u64 {
+        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.is_hasty { 0 } else { PAUSE_NS })
+    }
+
+    /// Whether a node has an open request that is newer than the one with this number.
+    pub(in crate::run) fn is_asked_since(&self, node: usize, since: u64) -> bool {
+        self.clients.awaited().any(|pending| pending.node == node && pending.msg_id > since)
+    }
+
+    /// Whether the plan lets a node have a request right after the heal.
+    pub(in crate::run) fn may_probe(&self, node: usize) -> bool {
+        !self.task.plan.unprobed.iter().any(|name| name == self.name(node))
+    }
+
+    /// Sends a node one more request that changes something, and that is not in the plan.
+    pub(in crate::run) fn probe(&mut self, node: usize) {
+        self.probe_key(node, self.probed_key());
+    }
+
+    /// The same for the first key of the plan, so that it can conflict with an open request.
+    pub(in crate::run) fn write_beside(&mut self, node: usize) {
+        self.probe_key(node, self.extent.keys.first().copied().unwrap_or(0));
+        self.probe_rounds += 1;
+    }
+
+    fn probe_key(&mut self, node: usize, key: u64) {
+        if !self.takes_requests(node) {
+            return;
+        }
+        let number = self.extent.last_number + 1 + node as u64 + self.probe_rounds * self.nodes.len() as u64;
+        let client = self.take_client(node);
+        let (plan, turn) = (self.task.plan, Turn::probe(client, node, self.workload.asks, number, key));
+        let asked = self.workload_clients().request(plan, turn);
+        self.ask_as(client, node, asked);
+    }
+
+    /// The key of probes. A write would cover what the faults left under a key, so those before scenes share a key of their
+    /// own, and those after the heal another.
+    pub(in crate::run) fn probed_key(&self) -> u64 {
+        let last = self.extent.keys.last().copied().unwrap_or(0);
+        // A lock of the plan, or of an earlier probe, may be taken for longer than the time to settle.
+        if self.awaits_recovery() && self.lease_ns() > 0 {
+            return last.saturating_add(1 + self.probe_rounds);
+        }
+        let is_second = self.heals && !self.task.plan.scenes.is_empty();
+        last.saturating_add(if self.key_read().is_some() { 1 + u64::from(is_second) } else { 0 })
+    }
+}

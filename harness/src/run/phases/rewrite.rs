@@ -1,0 +1,167 @@
+//! The last phase of a system that has to come back: every key, lock and log is written once more.
+//!
+//! A write could repair what a fault left behind, so this follows all final reads. Before it, logs that no final poll has reached
+//! are polled again. Each key has one request at a time, which goes to node after node until one serves it.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde_json::{Value, json};
+use temblor_workloads::plan::Ask;
+use temblor_workloads::workloads::Finals;
+use temblor_workloads::workloads::clients::{Outcome, Turn};
+
+use crate::run::conductor::Conductor;
+use crate::run::recorder::Type;
+
+/// The most keys that are written again; of more, so many are taken, evenly spread.
+const KEYS_MAX: usize = 1_000;
+/// How many are tried at a time.
+const AT_ONCE: usize = 32;
+
+/// The state of that phase.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Rewrite {
+    /// When it began, in ns.
+    pub begun_ns: u64,
+    /// Whether the polls are over.
+    pub is_writing: bool,
+    /// Whether some key stayed without service.
+    pub has_given_up: bool,
+    waiting: VecDeque<u64>,
+    tried: Vec<Attempts>,
+    /// The node that served last. In many systems only one does.
+    server: usize,
+    /// The number of the latest write.
+    number: u64,
+}
+
+/// The attempts for one key.
+#[derive(Debug, Default)]
+struct Attempts {
+    key: u64,
+    /// The client whose request is open.
+    client: Option<u32>,
+    /// The nodes that have failed in this round.
+    refusers: BTreeSet<usize>,
+    /// The beginning of this round, and the time of the next request, in ns.
+    round_ns: u64,
+    due_ns: u64,
+    /// From when on no lease can explain a failure, in ns.
+    owed_ns: u64,
+}
+
+impl Conductor<'_> {
+    /// Begins that phase, if the run has one. Returns whether it did.
+    pub(in crate::run) fn begin_rewrite(&mut self) -> bool {
+        let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
+        if !self.awaits_recovery() || !has_keys || !self.recovery.is_served || self.is_hasty {
+            return false;
+        }
+        let is_series = matches!(self.workload.finals, Finals::Series(_));
+        let unpolled = self.keys().into_iter().filter(|key| is_series && !self.finals.answered.contains(key));
+        let used = self.extent.last_number + 1 + (self.probe_rounds + 1) * self.nodes.len() as u64;
+        // Transactions count their own values.
+        let number = self.task.plan.bodies.values().map(largest).fold(used, u64::max);
+        self.rewrite = Rewrite { begun_ns: self.now_ns, waiting: unpolled.collect(), number, ..Rewrite::default() };
+        true
+    }
+
+    /// Sends the requests that are due. Returns whether the phase is over.
+    pub(in crate::run) fn look_at_rewrite(&mut self) -> bool {
+        let is_idle = |this: &Self| this.clients.awaited().next().is_none();
+        if self.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.takes_requests(node)) {
+            return is_idle(self);
+        }
+        if self.rewrite.waiting.is_empty() && self.rewrite.tried.is_empty() && is_idle(self) {
+            if self.rewrite.is_writing {
+                return true;
+            }
+            self.begin_writes();
+        }
+        while self.rewrite.tried.len() < AT_ONCE
+            && let Some(key) = self.rewrite.waiting.pop_front()
+        {
+            let owed_ns = self.now_ns.max(self.rewrite.begun_ns + self.lease_ns());
+            self.rewrite.tried.push(Attempts { key, owed_ns, round_ns: self.now_ns, ..Attempts::default() });
+        }
+        let is_due = |of: &&Attempts| of.client.is_none() && of.due_ns <= self.now_ns;
+        let due: Vec<u64> = self.rewrite.tried.iter().filter(is_due).map(|of| of.key).collect();
+        due.into_iter().for_each(|key| self.try_key(key));
+        false
+    }
+
+    /// Takes the end of any request.
+    pub(in crate::run) fn rewritten(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
+        let lease_ns = self.lease_ns();
+        let Some(at) = self.rewrite.tried.iter().position(|of| of.client == Some(client)) else { return };
+        if matches!(outcome, Outcome::Done(_)) {
+            self.rewrite.server = node;
+            self.rewrite.tried.remove(at);
+            return;
+        }
+        let attempts = &mut self.rewrite.tried[at];
+        attempts.client = None;
+        attempts.refusers.insert(node);
+        // It may have been granted.
+        if !outcome.is_known() {
+            attempts.due_ns = self.now_ns + lease_ns;
+        }
+    }
+
+    fn begin_writes(&mut self) {
+        // A key that can't be read is a finding already.
+        let keys = Vec::from_iter(self.keys().into_iter().filter(|key| !self.recovery.unread.contains(key)));
+        let count = keys.len().min(KEYS_MAX);
+        if count < keys.len() {
+            self.report.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
+        }
+        self.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
+        self.rewrite.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
+        self.rewrite.is_writing = true;
+    }
+
+    /// Asks the next node for a key, or ends a round in which all have failed.
+    fn try_key(&mut self, key: u64) {
+        let (now_ns, count, server) = (self.now_ns, self.nodes.len(), self.rewrite.server);
+        let (settle_ns, pause_ns) = (self.task.bound_ms * 1_000_000, self.pause_ns());
+        let nodes = (server..server + count).map(|node| node % count).filter(|node| self.takes_requests(*node));
+        let nodes = Vec::from_iter(nodes);
+        let attempts = self.rewrite.tried.iter_mut().find(|of| of.key == key).expect("it is being tried");
+        let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) else {
+            self.rewrite.has_given_up |=
+                attempts.round_ns >= attempts.owed_ns && now_ns >= attempts.owed_ns + settle_ns;
+            attempts.refusers.clear();
+            (attempts.round_ns, attempts.due_ns) = (now_ns + pause_ns, now_ns + pause_ns);
+            return;
+        };
+        let client = self.take_client(node);
+        self.rewrite.tried.iter_mut().filter(|of| of.key == key).for_each(|of| of.client = Some(client));
+        let asked = match self.workload.finals {
+            Finals::Series(first) if !self.rewrite.is_writing => {
+                self.workload_clients().begin_series(client);
+                first(key)
+            }
+            _ => {
+                self.rewrite.number += 1;
+                let (plan, turn) =
+                    (self.task.plan, Turn::probe(client, node, self.workload.asks, self.rewrite.number, key));
+                self.workload_clients().request(plan, turn)
+            }
+        };
+        self.ask_as(client, node, asked);
+    }
+
+    /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.
+    pub(in crate::run) fn lease_ns(&self) -> u64 {
+        if self.workload.asks == Ask::Acquire { self.task.plan.surroundings.lease_ms() * 1_000_000 } else { 0 }
+    }
+}
+
+/// The largest number in a body that leaves room for more.
+fn largest(body: &Value) -> u64 {
+    match body {
+        Value::Array(items) => items.iter().map(largest).max().unwrap_or(0),
+        Value::Object(fields) => fields.values().map(largest).max().unwrap_or(0),
+        number => number.as_u64().filter(|number| *number <= u32::MAX.into()).unwrap_or(0),
+    }
+}

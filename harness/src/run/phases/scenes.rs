@@ -1,0 +1,247 @@
+//! Scenes: the plan waits until the system works, and then one of its names stands for the leader.
+
+use std::collections::BTreeMap;
+
+use temblor_workloads::plan::Condition;
+
+use super::Phase;
+use super::conditions::Progress;
+use crate::host::text::counted;
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::Stage;
+use crate::run::schedule::position;
+
+/// The interval at which the wait checks its condition, in ns.
+const LOOK_NS: u64 = 10_000_000;
+/// A scene with conditions makes at most so many attempts to write at a node.
+const PROBES_MAX: u64 = 16;
+/// The interval between attempts to write, in ns.
+const PROBE_NS: u64 = 250_000_000;
+
+/// The progress through the scenes of a plan.
+#[derive(Debug, Default)]
+pub(in crate::run) struct Scenes {
+    /// How many have begun.
+    pub begun: usize,
+    pub faults: Progress,
+    /// The number of the last request before the latest one.
+    pub first_request: u64,
+    /// How many of them began although the system did not work.
+    forced: usize,
+    /// Whether the last one did, and whether the others are left out.
+    was_forced: bool,
+    pub is_cut_short: bool,
+    /// How long the plan's clock has stood still before them, in ns.
+    waited_ns: u64,
+    /// For each role, the two nodes whose names have changed places.
+    swapped: BTreeMap<usize, (usize, usize)>,
+}
+
+/// The wait before a scene.
+#[derive(Debug)]
+pub(in crate::run) struct Wait {
+    until_ns: u64,
+    /// The time of the next check, in ns.
+    pub look_ns: u64,
+    probe_ns: u64,
+    begun_ns: u64,
+    /// The number of the last request before all nodes were ready.
+    since: u64,
+    /// Whether they were from its beginning on.
+    was_ready: bool,
+}
+
+impl Conductor<'_> {
+    /// The node that a name in an operation or a fault means now.
+    pub(in crate::run) fn meant(&self, name: &str) -> usize {
+        let node = position(self.task.plan, name);
+        let pairs = self.scenes.swapped.values().filter(|_| !self.heals);
+        let mut partners = pairs.flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
+        partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
+    }
+
+    /// The time of the run, in ns, for a time of the plan in the current scene.
+    pub(in crate::run) fn due_ns(&self, at_us: u64) -> u64 {
+        self.report.main_phase_ns + self.scenes.waited_ns + at_us * 1_000
+    }
+
+    /// Lets the plan's clock run from this time of the plan until the next scene, or until its end.
+    pub(in crate::run) fn play_from(&mut self, from_us: u64) {
+        let plan = self.task.plan;
+        let until_us = plan.scenes.get(self.scenes.begun).map_or(plan.length_us, |next| next.at_us.min(plan.length_us));
+        self.phase = Phase::Main(self.now_ns + (until_us - from_us) * 1_000);
+    }
+
+    /// The wait for the next scene, if there is one.
+    pub(in crate::run) fn next_scene(&self) -> Option<Wait> {
+        let scene = self
+            .task
+            .plan
+            .scenes
+            .get(self.scenes.begun)
+            .filter(|scene| scene.at_us < self.task.plan.length_us && !self.scenes.is_cut_short)?;
+        let start_ns =
+            if self.is_in_first_start() && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready)) {
+                self.ready_ns()
+            } else {
+                0
+            };
+        let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.clients.latest());
+        Some(Wait {
+            until_ns,
+            look_ns: self.now_ns,
+            probe_ns: self.now_ns,
+            begun_ns: self.now_ns,
+            since,
+            was_ready: true,
+        })
+    }
+
+    /// When the present scene begins in the plan, and for how long it has lasted, in us.
+    pub(in crate::run) fn present_scene(&self) -> Option<(u64, u64)> {
+        let at_us = self.task.plan.scenes.get(self.scenes.begun.checked_sub(1)?).filter(|_| !self.heals)?.at_us;
+        Some((at_us, self.now_ns.saturating_sub(self.due_ns(at_us)) / 1_000))
+    }
+
+    /// Leaves out the rest of a real system's scenes, because they could show nothing more.
+    pub(in crate::run) fn cut_short(&mut self, why: &str) {
+        self.scenes.is_cut_short = true;
+        self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
+        self.phase = Phase::Main(self.now_ns);
+    }
+
+    /// Does so for a node that has exited without an excuse, if that decides the verdict.
+    pub(in crate::run) fn cut_short_for_exit(&mut self, node: usize) {
+        let header = self.task.header;
+        let is_promised = header.beyond.is_empty()
+            && header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
+        let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.scenes.is_cut_short;
+        if is_promised
+            && has_scenes
+            && self.stopped_by(node).is_none()
+            && matches!(self.phase, Phase::Main(_) | Phase::Waiting(_))
+        {
+            self.cut_short(&format!("{} exited by itself", self.name(node)));
+        }
+    }
+
+    /// Begins the next scene if the system works, or has had its time.
+    pub(in crate::run) fn look_at_scene(&mut self, mut wait: Wait) {
+        let plan = self.task.plan;
+        if let Some(until) = &plan.scenes[self.scenes.begun].until {
+            return self.look_at_conditions(wait, until);
+        }
+        let awaits_contact = !plan.faults.is_empty() && self.awaits_contact(wait.begun_ns);
+        if self.is_quiet() || awaits_contact {
+            wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.scenes.begun].wait_us * 1_000);
+        }
+        let is_calm = !self.is_quiet()
+            && !self.is_rebooting()
+            && !self.is_acting()
+            && !self.is_changing()
+// The next change begins a moment after the one before it.
+&& self.queued.iter().all(|at| !plan.faults[*at].fault.changes_members())
+            && self.triggers.are_over(self.now_ns);
+        let is_ready =
+            is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.is_in_first_start();
+        if !is_ready {
+            (wait.since, wait.was_ready) = (self.clients.latest(), false);
+        }
+        let works = is_ready
+            && !awaits_contact
+            && match self.has_only_tests() {
+                true => self.are_all_ready(),
+                false => self.recovery.last_write > wait.since || plan.operations.is_empty(),
+            };
+        if works || !is_ready || self.now_ns >= wait.until_ns {
+            self.forget_readiness();
+        }
+        let is_gone = is_calm && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
+        if works || is_gone || self.now_ns >= wait.until_ns {
+            let scene = &plan.scenes[self.scenes.begun];
+            // A plan by hand may wait for less than the system may take, or be about one that never serves.
+            let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.scenes.begun > 0;
+            let has_had_its_time = is_fair && (wait.was_ready || self.scenes.was_forced) || self.is_in_first_start();
+            if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
+                return self.cut_short("the system was unavailable although no fault was active");
+            }
+            self.scenes.was_forced = !works;
+            self.scenes.forced += usize::from(!works);
+            return self.begin_scene();
+        }
+        if is_ready && self.now_ns >= wait.probe_ns {
+            wait.probe_ns = self.now_ns + PROBE_NS;
+            for node in 0..self.nodes.len() {
+                if !self.is_asked_since(node, wait.since) {
+                    self.probe(node);
+                }
+            }
+            self.probe_rounds += 1;
+        }
+        wait.look_ns = self.now_ns + LOOK_NS;
+        self.phase = Phase::Waiting(wait);
+    }
+
+    /// Begins the next scene if one of its conditions holds, or its wait is over.
+    fn look_at_conditions(&mut self, mut wait: Wait, until: &[Condition]) {
+        let (scene, is_due) = (&self.task.plan.scenes[self.scenes.begun], self.now_ns >= wait.until_ns);
+        // Any fault can be removed from a plan.
+        let is_void = |condition: &Condition| matches!(condition, Condition::Fault(id) if self.planned(*id).is_none());
+        if until.iter().any(|condition| self.holds(condition, wait.since))
+            || !until.is_empty() && until.iter().all(is_void)
+        {
+            if until.contains(&Condition::Tested)
+                && !scene.lifts.is_empty()
+                && let Some(test) = self.overdue_test()
+            {
+                let note = format!(
+                    "{test} was still waiting at its limit, so the fault was lifted; its client may have no timeout"
+                );
+                self.report.notes.push(note);
+            }
+            return self.begin_scene();
+        }
+        // The heal gives a node that hangs the rest of its time, once.
+        if is_due
+            && self.task.is_real
+            && until.contains(&Condition::Ready)
+            && scene.wait_us / 1_000 >= self.task.bound_ms
+            && self.is_undisturbed()
+        {
+            return self.cut_short("a node did not become ready although no fault was active");
+        }
+        if is_due {
+            return self.begin_scene();
+        }
+        if self.now_ns >= wait.probe_ns {
+            wait.probe_ns = self.now_ns + (scene.wait_us * 1_000 / PROBES_MAX).max(LOOK_NS);
+            self.probe_for(until);
+        }
+        wait.look_ns = (self.now_ns + LOOK_NS).min(wait.until_ns);
+        self.phase = Phase::Waiting(wait);
+    }
+
+    fn begin_scene(&mut self) {
+        let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.scenes.begun]);
+        if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
+            let role = self.layout.role_of(node);
+            self.scenes.swapped.extend(self.leader_of(role).map(|leader| (role, (node, leader))));
+        }
+        (self.scenes.begun, self.scenes.first_request) = (self.scenes.begun + 1, self.clients.latest());
+        self.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
+        self.schedule.begin_scene(self.now_ns);
+        self.lift_with_scene(scene);
+        self.play_from(scene.at_us);
+    }
+
+    /// Notes the scenes that did not begin with a working system.
+    pub(in crate::run) fn note_forced_scenes(&mut self) {
+        let Scenes { begun, forced, .. } = self.scenes;
+        if forced > 0 {
+            self.report.notes.push(format!(
+                "the plan continued before the system had recovered, in {forced} of {}",
+                counted(begun, "wait", "waits")
+            ));
+        }
+    }
+}

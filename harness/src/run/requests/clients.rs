@@ -1,0 +1,233 @@
+//! Clients and their open requests.
+//!
+//! A client has at most one open request, so each request gets a free client, or a new one if all are busy. A client whose
+//! request ended with an unknown outcome is never used again (Jepsen's rule).
+
+use std::collections::BTreeMap;
+
+use temblor_workloads::workloads::request::Effect;
+
+use crate::run::client_op::Asked;
+
+/// An open request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pending {
+    /// Its node.
+    pub node: usize,
+    /// Its kind.
+    pub asked: Asked,
+    /// Its number.
+    pub msg_id: u64,
+}
+
+/// All clients of a run.
+#[derive(Debug, Default)]
+pub struct Clients {
+    made: u32,
+    /// Free clients, each with the node of its last request.
+    free: Vec<(u32, usize)>,
+    requests: u64,
+    pending: BTreeMap<u32, Pending>,
+    /// The clients whose open request is not overdue, each with its node. Only they count towards the plan's limit.
+    busy: BTreeMap<u32, usize>,
+    /// The number of these at each node.
+    busy_at: BTreeMap<usize, usize>,
+    /// The number of clients that wait a moment before their next request.
+    resting: usize,
+    /// For clients that count their own requests: the last one's number on the wire, and in the run.
+    counted: BTreeMap<u32, (u64, u64)>,
+}
+
+impl Clients {
+    /// Takes any free client, or one that only sends requests to this node; `best` if it is one of them.
+    pub fn take(&mut self, only: Option<usize>, best: Option<u32>) -> u32 {
+        let fits = |(_, node): &(u32, usize)| only.is_none_or(|only| only == *node);
+        let is_best = |free: &(u32, usize)| fits(free) && Some(free.0) == best;
+        if let Some(at) = self.free.iter().rposition(is_best).or_else(|| self.free.iter().rposition(fits)) {
+            return self.free.remove(at).0;
+        }
+        self.make()
+    }
+
+    /// Takes the client of this node that has been free for longest, or a new one until the node has its share.
+    pub fn take_in_turn(&mut self, node: usize, share: usize) -> u32 {
+        let fits = |free: &(u32, usize)| free.1 == node;
+        let has = self.free.iter().filter(|free| fits(free)).count() + self.asked(node);
+        match self.free.iter().position(fits) {
+            Some(at) if has >= share => self.free.remove(at).0,
+            _ => self.make(),
+        }
+    }
+
+    /// A client that has never been used.
+    pub(in crate::run) fn make(&mut self) -> u32 {
+        self.made += 1;
+        self.made
+    }
+
+    /// Gives a request the next of its client's own numbers, which begin at 1.
+    pub fn count(&mut self, client: u32, msg_id: u64) -> u64 {
+        let last = self.counted.entry(client).or_default();
+        *last = (last.0 + 1, msg_id);
+        last.0
+    }
+
+    /// The number in the run of the request that a reply names; `None` if its client has sent another one since.
+    pub fn replied_to(&self, client: u32, in_reply_to: u64) -> Option<u64> {
+        match self.counted.get(&client) {
+            Some((own, msg_id)) => (*own == in_reply_to).then_some(*msg_id),
+            None => Some(in_reply_to),
+        }
+    }
+
+    /// Records the request of a taken client to `node`.
+    pub fn ask(&mut self, client: u32, node: usize, asked: Asked) -> Pending {
+        // 1 is the number of `init`.
+        self.requests += 1;
+        let pending = Pending { node, asked, msg_id: self.requests + 1 };
+        self.pending.insert(client, pending);
+        self.exempt(client);
+        self.busy.insert(client, node);
+        *self.busy_at.entry(node).or_default() += 1;
+        pending
+    }
+
+    /// The number of the latest request of all clients.
+    pub fn latest(&self) -> u64 {
+        self.requests + 1
+    }
+
+    /// The request of `client` with this number, if it is still open.
+    pub fn open(&self, client: u32, msg_id: u64) -> Option<Pending> {
+        self.open_of(client).filter(|pending| pending.msg_id == msg_id)
+    }
+
+    /// The open request of `client`, if any.
+    pub fn open_of(&self, client: u32) -> Option<Pending> {
+        self.pending.get(&client).copied()
+    }
+
+    /// Ends the client's request with a known result, which makes the client free again.
+    pub fn settle(&mut self, client: u32) {
+        if let Some(pending) = self.close(client) {
+            self.free.push((client, pending.node));
+        }
+    }
+
+    /// A client that found no running node waits a moment before its next request.
+    pub fn rest(&mut self) {
+        self.resting += 1;
+    }
+
+    /// Ends such a wait.
+    pub fn wake(&mut self) {
+        self.resting = self.resting.saturating_sub(1);
+    }
+
+    /// Ends the client's request with a known result, but keeps the client for its next request.
+    pub fn keep(&mut self, client: u32) {
+        self.close(client);
+    }
+
+    /// Ends the client's request with an unknown outcome; the client is never used again.
+    pub fn abandon(&mut self, client: u32) {
+        self.close(client);
+    }
+
+    fn close(&mut self, client: u32) -> Option<Pending> {
+        self.exempt(client);
+        self.pending.remove(&client)
+    }
+
+    /// Lets another client step in if this request is still open. It stays open.
+    pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
+        if self.open(client, msg_id).is_some() {
+            self.exempt(client);
+        }
+    }
+
+    /// The client's open request does not count towards the plan's limit.
+    pub fn exempt(&mut self, client: u32) {
+        if let Some(node) = self.busy.remove(&client) {
+            *self.busy_at.entry(node).or_default() -= 1;
+        }
+    }
+
+    /// The number of open requests to this node that are not overdue.
+    pub fn busy_at(&self, node: usize) -> usize {
+        self.busy_at.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Whether one more request is allowed, if this is the most at a time.
+    pub fn has_room(&self, clients_max: Option<u32>) -> bool {
+        clients_max.is_none_or(|most| self.busy.len() + self.resting < most as usize)
+    }
+
+    /// The number of open requests to this node.
+    pub fn asked(&self, node: usize) -> usize {
+        self.pending.values().filter(|pending| pending.node == node).count()
+    }
+
+    /// Whether a node's content is being read.
+    pub fn are_reading(&self) -> bool {
+        self.pending.values().any(|pending| pending.asked.is_read())
+    }
+
+    /// The open requests, except for those of watchers, which always have one.
+    pub fn awaited(&self) -> impl Iterator<Item = &Pending> {
+        self.pending.values().filter(|pending| pending.asked.request_type().effect != Effect::Stream)
+    }
+
+    /// All open requests, to one node or to all.
+    pub fn unanswered(&self, node: Option<usize>) -> Vec<(u32, Pending)> {
+        let of_node = |pending: &Pending| node.is_none_or(|node| pending.node == node);
+        self.pending.iter().filter(|(_, pending)| of_node(pending)).map(|(c, p)| (*c, *p)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Clients;
+    use crate::run::client_op::Asked::Broadcast;
+
+    #[test]
+    fn a_client_has_one_request_outstanding_and_is_used_again_after_it() {
+        let mut clients = Clients::default();
+        let (first, second) = (clients.take(None, None), clients.take(None, None));
+        assert_ne!(first, second);
+        clients.ask(first, 0, Broadcast(10));
+        clients.settle(first);
+        assert_eq!(clients.take(None, None), first);
+    }
+
+    #[test]
+    fn a_client_that_keeps_to_its_node_is_not_used_for_another() {
+        let mut clients = Clients::default();
+        let first = clients.take(Some(0), None);
+        clients.ask(first, 0, Broadcast(10));
+        clients.settle(first);
+        let second = clients.take(Some(1), None);
+        assert_ne!(second, first);
+        assert_eq!(clients.take(Some(0), None), first);
+    }
+
+    #[test]
+    fn a_client_without_a_known_result_is_never_used_again() {
+        let mut clients = Clients::default();
+        let first = clients.take(None, None);
+        clients.ask(first, 0, Broadcast(10));
+        clients.abandon(first);
+        assert_ne!(clients.take(None, None), first);
+    }
+
+    #[test]
+    fn a_late_reply_matches_nothing() {
+        let mut clients = Clients::default();
+        let client = clients.take(None, None);
+        let old = clients.ask(client, 0, Broadcast(10));
+        clients.settle(client);
+        assert_eq!(clients.take(None, None), client);
+        clients.ask(client, 0, Broadcast(11));
+        assert_eq!(clients.open(client, old.msg_id), None);
+    }
+}

@@ -1,0 +1,85 @@
+//! A closed loop: the operations of a plan follow each other as fast as their nodes serve them.
+//!
+//! Nothing in such a run waits for the clock. So a store gets the same requests between the same calls on its disk each time.
+
+use temblor_workloads::plan::OPERATIONS_DONE;
+
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::{ClusterNode, Stage};
+use crate::run::phases::Phase;
+use crate::testbed::disk::served::{Period, Progress};
+
+/// How long faults may wait for their calls after the last operation, in ns.
+const IDLE_NS: u64 = 2_000_000_000;
+
+/// The progress of such a loop.
+#[derive(Debug, Default)]
+pub(in crate::run) struct ClosedLoop {
+    /// How many operations and faults of the plan have begun.
+    sent: usize,
+    pub faults: usize,
+    /// When the last operation ended, or a fault that waits for no call began, in ns.
+    pub done_ns: Option<u64>,
+}
+
+impl Conductor<'_> {
+    /// Sends the operations that can be sent, and decides when the main phase ends.
+    pub(in crate::run) fn advance_loop(&mut self) {
+        let plan = self.task.plan;
+        if !plan.surroundings.closed_loop || !self.is_in_main_phase() || self.is_in_a_hurry() {
+            return;
+        }
+        let is_ready = |node: &ClusterNode| node.stage == Stage::Ready && node.is_up();
+        let serves = self.nodes.iter().all(is_ready) && !self.is_in_first_start() && !self.is_handling_a_fault();
+        while serves
+            && self.closed_loop.sent < plan.operations.len()
+            && self.clients.has_room(plan.clients_max.or(Some(1)))
+        {
+            self.closed_loop.sent += 1;
+            self.operate(self.closed_loop.sent - 1);
+        }
+        let is_idle = self.closed_loop.sent == plan.operations.len() && self.clients.awaited().next().is_none();
+        if is_idle && serves && !plan.operations.is_empty() && self.closed_loop.done_ns.is_none() {
+            self.closed_loop.done_ns = Some(self.now_ns);
+            self.happened(OPERATIONS_DONE, 0);
+        }
+        let is_gone = self.nodes.iter().any(|node| node.stage == Stage::Down && node.incarnation > 0);
+        let is_over = is_idle && self.closed_loop.faults >= plan.faults.len() && self.is_undisturbed();
+        if is_over && !(plan.operations.is_empty() && plan.faults.is_empty()) || is_gone && !self.is_handling_a_fault()
+        {
+            self.turns.is_closed = true;
+            return self.phase = Phase::Main(self.now_ns);
+        }
+        let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
+        let bounds = starting.map(|node| node.started_ns.saturating_add(self.ready_ns()));
+        // A shutdown has its own limit.
+        let is_closing = (0..self.nodes.len()).any(|node| self.stopped_by(node).is_some());
+        let bounds = bounds.chain(self.closed_loop.done_ns.filter(|_| !is_closing).map(|done_ns| done_ns + IDLE_NS));
+        self.phase = Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min));
+    }
+
+    /// How far it has got for the disk of this node.
+    pub(crate) fn progress(&self, node: usize) -> Progress {
+        let (state, sent) = (&self.nodes[node], self.closed_loop.sent);
+        let period = match (state.incarnation, state.stage) {
+            _ if self.stopped_by(node).is_some() => Period::Closing,
+            _ if state.impaired_by.is_some() => Period::AfterError,
+            (..=1, _) if self.is_in_first_start() => Period::FirstStart,
+            (..=1, _) => Period::Service,
+            (_, Stage::Ready) => Period::AfterRecovery,
+            _ => Period::Recovery,
+        };
+        let is_open = self.is_in_main_phase()
+            && state.is_up()
+            && (self.closed_loop.done_ns.is_none() || period == Period::Closing);
+        let period = (is_open && !self.is_handling_a_fault()).then_some(period);
+        let at_us = self.now_ns.saturating_sub(self.due_ns(0)) / 1_000;
+        Progress {
+            inputs: self.input_count(),
+            at_us,
+            sent,
+            ended: sent.saturating_sub(self.clients.awaited().count()),
+            period,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Large values: on the wire, the number 17 becomes a text such as `17:kqzm...` with the size that the plan gives it.
+//!
+//! The text is a pure function of number and size, so every byte can be checked when it returns. Histories keep the number. In
+//! place of a damaged value they get a short description, which no client wrote, so the judge reports it.
+
+use serde_json::Value;
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::Plan;
+
+use crate::run::client_op::Asked;
+
+/// The longest text of no number that a history keeps, in bytes.
+const UNKNOWN_MAX: usize = 1_000;
+
+/// The body of a request in a run of this plan, with large values in place of their numbers.
+pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
+    if asked.message().is_some() {
+        return asked.body(msg_id);
+    }
+    let mut body = asked.message_in(plan, msg_id);
+    let of = asked.request_type();
+    let pad = |value: &mut Value| {
+        if let Some((number, size)) = value.as_u64().and_then(|number| Some((number, (of.size)(plan, number)?))) {
+            *value = padded(number, size).into();
+        }
+    };
+    of.large.iter().for_each(|name| pad(&mut body[*name]));
+    (of.sent)(&mut body).into_iter().for_each(pad);
+    Value::Object(body).to_string()
+}
+
+/// Turns the large values in the result of a request back into numbers.
+pub(in crate::run) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
+    let of = asked.request_type();
+    if !plan.sizes.is_empty() || matches!(asked, Asked::Body(_)) {
+        (of.returned)(result).into_iter().for_each(|value| restore_one(value, |number| (of.size)(plan, number)));
+    }
+}
+
+fn restore_one(value: &mut Value, size_of: impl Fn(u64) -> Option<u32>) {
+    let text = match &*value {
+        Value::String(text) => text,
+        Value::Number(number) => &number.to_string(),
+        _ => return,
+    };
+    let number = text.split(':').next().and_then(|digits| digits.parse::<u64>().ok());
+    let Some((number, size)) = number.and_then(|number| Some((number, size_of(number)?))) else {
+        if text.len() > UNKNOWN_MAX {
+            *value =
+                format!("{} bytes that begin with {}", text.len(), String::from_iter(text.chars().take(20))).into();
+        }
+        return;
+    };
+    let sent = padded(number, size);
+    if *text == sent {
+        return *value = number.into();
+    }
+    let same = text.bytes().zip(sent.bytes()).take_while(|(got, sent)| got == sent).count();
+    *value = match (same == text.len(), same == sent.len()) {
+        (true, _) => format!("{number} cut to {same} of {} bytes", sent.len()).into(),
+        (false, true) => format!("{number} with {} extra bytes", text.len() - same).into(),
+        (false, false) => format!("{number} damaged at byte {same}").into(),
+    };
+}
+
+/// Turns each byte into one of `a` to `z` and `2` to `7`, by its low five bits. All eight at once is several times faster.
+fn letters(bits: u64) -> u64 {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    let positions = bits & (31 * EACH);
+    let are_digits = ((positions + 6 * EACH) >> 5) & EACH;
+    positions + u64::from(b'a') * EACH - are_digits * u64::from(b'a' + 26 - b'2')
+}
+
+/// The text of a number: at least the number and a colon.
+fn padded(number: u64, size: u32) -> String {
+    let mut text = format!("{number}:").into_bytes();
+    let size = text.len().max(size as usize);
+    let begin = text.len();
+    text.resize(size + 8, 0);
+    for (block, at) in text[begin..].chunks_exact_mut(8).zip((begin as u64..).step_by(8)) {
+        block.copy_from_slice(&letters(mix(number, &[at])).to_le_bytes());
+    }
+    text.truncate(size);
+    String::from_utf8(text).expect("it is ASCII")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::{Asked, Plan, padded, restore, wire_body};
+
+    #[test]
+    fn only_the_exact_text_becomes_its_number_again() {
+        let plan = Plan { sizes: [(17, 70_000), (18, 9)].into(), ..Plan::default() };
+        let body = wire_body(Asked::Cas { key: 17, from: 17, to: 19 }, &plan, 2);
+        let body: Value = serde_json::from_str(&body).unwrap();
+        let text = body["from"].as_str().unwrap();
+        assert_eq!((text.len(), &body["key"], &body["to"]), (70_000, &json!(17), &json!(19)));
+        for (returned, recorded) in [
+            (json!(text), json!(17)),
+            (json!(19), json!(19)),
+            (json!(text[..65_536]), json!("17 cut to 65536 of 70000 bytes")),
+            (json!(17), json!("17 cut to 2 of 70000 bytes")),
+            (json!(format!("{}-", &text[..69_999])), json!("17 damaged at byte 69999")),
+            (json!(padded(18, 12)), json!("18 with 3 extra bytes")),
+            (json!("other"), json!("other")),
+            (json!("ab".repeat(600)), json!("1200 bytes that begin with abababababababababab")),
+        ] {
+            let mut changes = json!({ "events": [[17, 17, returned]] });
+            restore(Asked::Watch { watcher: 1, from: 1, open: true }, &mut changes, &plan);
+            assert_eq!(changes, json!({ "events": [[17, 17, recorded]] }));
+        }
+    }
+}

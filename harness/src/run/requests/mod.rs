@@ -1,0 +1,284 @@
+//! Clients' requests: their beginning, and all ways in which they end.
+
+pub(super) mod clients;
+pub(super) mod closed_loop;
+pub(crate) mod large_values;
+pub(super) mod replies;
+pub(super) mod tasks;
+pub(super) mod waiting;
+
+use serde_json::{Value, json};
+use temblor_workloads::workloads::clients::{Outcome, Turn};
+use temblor_workloads::workloads::request::{Effect, Record};
+
+use self::clients::Pending;
+use self::replies::{result_in, server};
+use super::conductor::Conductor;
+use super::envelope::is_definite;
+use super::order::{Order, OutgoingRequest};
+use super::recorder::{self, Type};
+use super::said::{Answer, Reply};
+use super::schedule::ScheduleEntry;
+use super::truncate;
+use crate::host::text::seconds;
+use crate::run::client_op::Asked;
+
+/// The time-out of a request, in ns; then it ends as `info`.
+pub(super) const TIMEOUT_NS: u64 = 5_000_000_000;
+/// The pause of a client whose node is down, if clients are few, in ns. Without it, all waiting operations would fail at once.
+const REST_NS: u64 = 50_000_000;
+
+/// How the note about a run with many errors begins.
+pub(crate) const MOSTLY_FAILED: &str = "most requests were not acknowledged";
+
+/// The error of a node that doesn't know a kind of request.
+const NOT_SUPPORTED: &str = "code 10";
+/// The error for a key that does not exist.
+const NO_SUCH_KEY: &str = "code 20";
+/// The errors that a node gives because of its data.
+const OF_DATA: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
+
+/// How many different errors are counted, and how much of each, in characters.
+const ERRORS_MAX: usize = 1_000;
+const ERROR_MAX: usize = 200;
+
+impl Conductor<'_> {
+    /// Sends a request to `node` from any client.
+    pub(super) fn ask(&mut self, node: usize, asked: Asked) {
+        let client = self.take_client(node);
+        self.ask_as(client, node, asked);
+    }
+
+    /// A free client for this node. Users' nodes may use a client's name for a connection, as Maelstrom's do, so there each client
+    /// stays with one node.
+    pub(super) fn take_client(&mut self, node: usize) -> u32 {
+        self.take_client_for(node, None)
+    }
+
+    /// The same, and `best` if that one is free.
+    fn take_client_for(&mut self, node: usize, best: Option<u32>) -> u32 {
+        let plan = self.task.plan;
+        match plan.clients_max.filter(|_| plan.surroundings.strict) {
+            Some(most) => self.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len())),
+            None => self.clients.take(plan.maelstrom.then_some(node), best),
+        }
+    }
+
+    /// Sends the request at this position in the plan.
+    pub(super) fn operate(&mut self, at: usize) {
+        let (plan, operation) = (self.task.plan, &self.task.plan.operations[at]);
+        let node = self.addressee(&operation.node);
+        if let Some(task) = self.workload_clients().spawn(operation, node) {
+            return self.wake_task(task);
+        }
+        let best = self.workload_clients().preferred(operation);
+        let client = self.take_client_for(node, best);
+        let asked = self.workload_clients().request(plan, Turn::planned(client, node, operation));
+        self.ask_as(client, node, asked);
+    }
+
+    /// Sends a request of a taken client to `node`.
+    pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
+        let (node, timeout_ns) = (self.of_its_role(node, asked), self.timeout_ns(asked));
+        let pending = self.clients.ask(client, node, asked);
+        let request = recorder::ClientOp { client, node: self.name(node), asked };
+        self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
+        if !self.nodes[node].is_up() {
+            return self.unsent(client, "the node is down");
+        }
+        let msg_id = pending.msg_id;
+        self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
+        if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
+            self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
+        }
+        let msg_id = if self.task.plan.surroundings.strict { self.clients.count(client, msg_id) } else { msg_id };
+        self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
+    }
+
+    /// The node that gets a request that was meant for this one, if the description names a role for it.
+    pub(super) fn of_its_role(&self, node: usize, asked: Asked) -> usize {
+        let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
+        let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
+        let members = self.members_beside(self.layout.roles[role].nodes[0]);
+        members.get(self.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
+    }
+
+    fn timeout_ns(&self, asked: Asked) -> u64 {
+        self.layout.requests.get(asked.f()).and_then(|request| request.timeout_us).map_or(TIMEOUT_NS, |us| us * 1_000)
+    }
+
+    /// The longest time that any request may take, in ns.
+    pub(super) fn longest_timeout_ns(&self) -> u64 {
+        self.layout.requests.values().filter_map(|request| Some(request.timeout_us? * 1_000)).fold(TIMEOUT_NS, u64::max)
+    }
+
+    /// Handles a reply to a client. Only the fact that a late reply came matters, and a duplicate does not matter at all.
+    pub(super) fn answered(&mut self, node: usize, answer: Answer) {
+        let Answer { client, in_reply_to, reply } = answer;
+        let (server, reply) = match reply {
+            Reply::Told(kind, body) => (server(&body, &self.task.plan.nodes), Reply::of(kind, body)),
+            reply => (None, reply),
+        };
+        let Some(in_reply_to) = self.clients.replied_to(client, in_reply_to) else { return };
+        let Some(pending) = self.clients.open(client, in_reply_to) else {
+            self.nodes[node].ignored.remove(&in_reply_to);
+            if self.nodes[node].timed_out.remove(&in_reply_to) && !matches!(reply, Reply::Refused(..)) {
+                self.nodes[node].served_late_ns = Some(self.now_ns);
+            }
+            return;
+        };
+        let node = &mut self.nodes[pending.node];
+        node.ignored.clear();
+        node.answered = self.clients.latest();
+        self.recorder.set_server(server);
+        let of = pending.asked.request_type();
+        match reply {
+            Reply::Done => self.done(client, pending),
+            Reply::Told(kind, _) if kind == of.reply && of.result.is_none() && of.record != Record::Reply => {
+                self.done(client, pending);
+            }
+            Reply::Told(kind, body) => self.complete_with_value(client, pending, &kind, body),
+            Reply::Refused(code, text) => {
+                // It may quote a large value.
+                let text = if self.task.plan.sizes.is_empty() { text } else { text.chars().take(ERROR_MAX).collect() };
+                let (kind, outcome) =
+                    if is_definite(code) { (Type::Fail, Outcome::Refused) } else { (Type::Info, Outcome::Unknown) };
+                self.complete(client, pending, kind, Some((&format!("code {code}"), &text)));
+                self.after_request(client, pending, outcome);
+            }
+        }
+    }
+
+    /// Ends every open request to `node` (or to all nodes) as `info`, because its outcome is unknown.
+    pub(super) fn abandon(&mut self, node: Option<usize>, error: (&str, &str)) {
+        for (client, pending) in self.clients.unanswered(node) {
+            self.complete(client, pending, Type::Info, Some(error));
+            self.after_request(client, pending, Outcome::Unknown);
+        }
+    }
+
+    /// Ends a request that never left, and so had no effect.
+    pub(super) fn unsent(&mut self, client: u32, why: &str) {
+        if let Some(pending) = self.clients.open_of(client) {
+            self.complete(client, pending, Type::Fail, Some(("unsent", why)));
+            self.after_request(client, pending, Outcome::Unsent);
+            if self.task.plan.clients_max.is_some() {
+                self.clients.rest();
+                self.schedule.push(self.now_ns + REST_NS, ScheduleEntry::Rested);
+            }
+        }
+    }
+
+    /// Handles the time-out of a request.
+    pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
+        if let Some(pending) = self.clients.open(client, msg_id) {
+            if self.task.is_real {
+                self.nodes[pending.node].timed_out.insert(msg_id);
+            }
+            if self.is_missed(&pending) {
+                self.nodes[pending.node].ignored.insert(msg_id);
+            }
+            let text = format!("no answer within {} s", seconds(self.timeout_ns(pending.asked) / 1_000));
+            self.complete(client, pending, Type::Info, Some(("timeout", &text)));
+            self.after_request(client, pending, Outcome::Unanswered);
+        }
+    }
+
+    fn done(&mut self, client: u32, pending: Pending) {
+        self.complete(client, pending, Type::Ok, None);
+        self.after_request(client, pending, Outcome::Done(&Value::Null));
+    }
+
+    /// Handles a reply with a value, unless its type does not fit the request.
+    fn complete_with_value(&mut self, client: u32, pending: Pending, kind: &str, mut body: Value) {
+        let of = pending.asked.request_type();
+        let Some(value) = result_in(of, kind, &mut body) else {
+            let text = pending.asked.misfit(kind, &body);
+            self.complete(client, pending, Type::Info, Some(("unexpected", &text)));
+            self.misfit(pending, text);
+            return self.after_request(client, pending, Outcome::Unknown);
+        };
+        large_values::restore(pending.asked, value, self.task.plan);
+        // Also if it is too large: that limit is ours, and the system has answered.
+        self.recovery.served(self.now_ns, pending);
+        if let Some(why) = truncate::excess(value).filter(|_| matches!(of.record, Record::Exact | Record::Reply)) {
+            // A checker would misjudge a shortened reply.
+            self.recorder.nemesis(
+                Type::Info,
+                "interrupted",
+                &json!({ "reason": format!("a {kind} {why}"), "harness": true }),
+            );
+            self.complete(client, pending, Type::Info, Some(("too-large", &why)));
+            return self.after_request(client, pending, Outcome::Unknown);
+        }
+        self.count(pending, None);
+        let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
+        self.recorder.returned_in(self.task.plan, request, of.result, value);
+        self.after_request(client, pending, Outcome::Done(value));
+    }
+
+    /// Records that a node's reply does not fit the request, once for each kind of request.
+    fn misfit(&mut self, pending: Pending, what: String) {
+        let node = pending.node;
+        if self.nodes[node].misfits.insert(pending.asked.reply()) {
+            self.recorder.node(self.name(node), "breach", &json!({ "reason": what }));
+            self.explain(node, what);
+        }
+    }
+
+    /// Notes about requests that nodes never support, and about the most frequent error, if most requests had no success:
+    /// probably the adapter or the rate is wrong.
+    pub(super) fn note_errors(&mut self) {
+        // An election serves no clients.
+        if self.task.plan.algorithm == "election" {
+            return;
+        }
+        // The judge does not miss what an adapter lacks, so the user has to learn of it.
+        let is_lacking = |ended: u64, refused: u64| ended == refused || self.task.is_real && refused > 0;
+        for (f, (ended, refused, error)) in self.unsupported.iter().filter(|(_, of)| is_lacking(of.0, of.1)) {
+            self.report.notes.push(match ended == refused {
+                true => format!("the nodes refused every {f} ({refused} in all): {error}"),
+                false => format!("the nodes refused {refused} of {ended} {f} requests: {error}"),
+            });
+        }
+        let failed: u64 = self.errors.values().map(|(count, _)| count).sum();
+        let most = self.errors.values().max_by_key(|(count, _)| *count);
+        let ended: u64 = self.unsupported.values().map(|(ended, ..)| ended).sum();
+        if let Some((_, error)) = most.filter(|_| 2 * failed > ended) {
+            self.report.notes.push(format!("{MOSTLY_FAILED}; the most frequent error was: {error}"));
+        }
+    }
+
+    fn complete(&mut self, client: u32, pending: Pending, kind: Type, error: Option<(&str, &str)>) {
+        if let Some((code, text)) = error.filter(|_| self.task.is_real && self.errors.len() < ERRORS_MAX) {
+            let text: String = if text.is_empty() { code } else { text }.chars().take(ERROR_MAX).collect();
+            let kind = text.chars().filter(|c| !c.is_ascii_digit()).collect();
+            self.errors.entry(kind).or_insert((0, text)).0 += 1;
+        }
+        self.count(pending, error);
+        if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
+            self.recovery.served(self.now_ns, pending);
+        }
+        let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
+        self.recorder.client_in(self.task.plan, kind, request, error);
+    }
+
+    /// Counts a request that ended, by its name and by its node.
+    fn count(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
+        let is_answer = error.is_none_or(|(code, _)| OF_DATA.contains(&code));
+        if is_answer {
+            self.finals.answer(node, asked);
+        }
+        if asked.request_type().effect == Effect::Write {
+            let state = &mut self.nodes[node];
+            state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
+            state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
+        }
+        let (ended, refused, latest) = self.unsupported.entry(asked.f()).or_default();
+        *ended += 1;
+        if let Some((_, text)) = error.filter(|(code, _)| *code == NOT_SUPPORTED) {
+            *refused += 1;
+            *latest = text.chars().take(ERROR_MAX).collect();
+        }
+    }
+}

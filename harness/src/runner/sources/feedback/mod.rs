@@ -1,0 +1,219 @@
+//! Feedback: what a search learns from its runs, and how that shapes its next plans. It learns between runs, never within one.
+//!
+//! A real system gets scenes with the pairs of the grammar that were tried least, and scenes like those that reached rare behaviours
+//! (`guide`). Other nodes get variants of the plans that reached rare behaviours (`variants`).
+
+mod guide;
+mod trace;
+mod variants;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use temblor_workloads::draw::{DrawnScene, Spot, Stage};
+use temblor_workloads::generator::Generator;
+use temblor_workloads::plan::{Behaviour, Plan, TIME_MAX_US};
+
+use crate::run::coverage::behaviours::{Observed, Sighting};
+pub(crate) use trace::observed_in;
+pub(crate) use variants::Planner;
+use variants::Recipe;
+
+/// The most behaviours and kinds of file that are remembered. Those that were not seen for longest go first.
+const BEHAVIOURS_MAX: usize = 10_000;
+const FILES_MAX: usize = 200;
+
+/// What is known of one system. Nothing in it depends on the system's version: what is no longer seen loses its weight.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Memory {
+    /// The runs of all searches.
+    pub runs: u64,
+    /// The latest search, and the runs before it.
+    pub search: (String, u64),
+    /// The runs of each search or shard, so that none counts twice when memories are united.
+    pub shares: BTreeMap<String, u64>,
+    /// How long a first start takes, in us.
+    start_us: Option<u64>,
+    /// How many scenes have had each pair of the grammar.
+    pub pairs: BTreeMap<String, u32>,
+    /// By their texts, after the state of their node unless it is in service.
+    pub behaviours: BTreeMap<String, Known>,
+    /// For each kind of file, how many faults were aimed at it and how many had an effect.
+    pub files: BTreeMap<String, (u32, u32)>,
+}
+
+/// What is known of a behaviour.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Known {
+    /// How many runs have had it, and the number of the latest one.
+    runs: u64,
+    pub last_run: u64,
+    /// Where it was seen last.
+    pub spot: Spot,
+    /// What led to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scene: Option<DrawnScene>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recipe: Option<Recipe>,
+    /// The plan of that recipe, once it has been drawn.
+    #[serde(skip)]
+    plan: Option<Arc<Plan>>,
+}
+
+/// A plan, with how it was chosen.
+#[derive(Debug)]
+pub(crate) struct Choice {
+    pub plan: Arc<Plan>,
+    pub scenes: Vec<DrawnScene>,
+    recipe: Option<Recipe>,
+}
+
+impl Choice {
+    /// A plan with these scenes.
+    pub fn new(plan: Plan, scenes: Vec<DrawnScene>) -> Self {
+        Self { plan: Arc::new(plan), scenes, recipe: None }
+    }
+
+    /// Whether the plan is that of its seed alone.
+    pub fn is_of_seed(&self) -> bool {
+        self.recipe.as_ref().is_none_or(Recipe::is_original)
+    }
+}
+
+impl Memory {
+    /// Whether its times and counts are ones that a search can have written.
+    pub fn is_plausible(&self) -> bool {
+        let is_count = |count: u32| count < u32::MAX / 2;
+        let is_known = |Known { runs, spot, .. }: &Known| {
+            (1..=self.runs).contains(runs) && is_count(spot.tries) && spot.after_us <= TIME_MAX_US
+        };
+        self.runs < u64::from(u32::MAX) << 8
+            && self.shared_runs() <= self.runs
+            && self.start_us.is_none_or(|us| us <= TIME_MAX_US)
+            && self
+                .pairs
+                .values()
+                .chain(self.files.values().flat_map(|(aimed, hit)| [aimed, hit]))
+                .all(|of| is_count(*of))
+            && self.behaviours.values().all(is_known)
+    }
+
+    /// Takes what the run of a plan has shown. Returns how many behaviours were new.
+    pub fn learn(&mut self, choice: &Choice, observed: Observed) -> u64 {
+        self.runs += 1;
+        *self.shares.entry(self.search.0.clone()).or_default() += 1;
+        self.start_us = observed.start_us.map(|us| (us + self.start_us.unwrap_or(us)) / 2).or(self.start_us);
+        for scene in &choice.scenes {
+            scene.pairs().into_iter().for_each(|pair| *self.pairs.entry(pair).or_default() += 1);
+
+            for (id, file) in &scene.files {
+                let is_hit = observed.effective.contains(id);
+                self.files.get_mut(file).into_iter().for_each(|of| *of = (of.0 + 1, of.1 + u32::from(is_hit)));
+            }
+        }
+        let before = self.behaviours.len();
+        observed.sightings.into_iter().for_each(|sighting| self.saw(choice, sighting));
+        let new = self.behaviours.len() - before;
+        self.forget_oldest();
+        new as u64
+    }
+
+    fn shared_runs(&self) -> u64 {
+        self.shares.values().fold(0, |sum, runs| sum.saturating_add(*runs))
+    }
+
+    /// Counts a fault of the worklist at this behaviour.
+    pub fn count_aim(&mut self, behaviour: &str, is_hit: bool) {
+        let known = ["", "recovery: ", "first start: "]
+            .map(|stage| format!("{stage}{behaviour}"))
+            .into_iter()
+            .find(|key| self.behaviours.contains_key(key));
+        if let Some(known) = known.and_then(|key| self.behaviours.get_mut(&key)) {
+            known.spot.tries += 1;
+        }
+        if let Some((aimed, hit)) = file_of(behaviour).and_then(|file| self.files.get_mut(file)) {
+            (*aimed, *hit) = (*aimed + 1, *hit + u32::from(is_hit));
+        }
+    }
+
+    /// Adds what another shard or search knows. Both may have begun with the same knowledge, so of two counts the greater one stays.
+    pub fn unite(&mut self, other: Self) {
+        let unshared = (self.runs - self.shared_runs()).max(other.runs - other.shared_runs());
+        keep_greater(&mut self.shares, other.shares);
+        keep_greater(&mut self.pairs, other.pairs);
+        keep_greater(&mut self.files, other.files);
+        (self.runs, self.start_us) = (unshared.saturating_add(self.shared_runs()), self.start_us.or(other.start_us));
+        if self.search.0.is_empty() {
+            self.search = other.search;
+        }
+        for (key, known) in other.behaviours {
+            if self.behaviours.get(&key).is_none_or(|own| own.runs < known.runs) {
+                self.behaviours.insert(key, known);
+            }
+        }
+        self.forget_oldest();
+    }
+
+    fn forget_oldest(&mut self) {
+        if self.behaviours.len() > BEHAVIOURS_MAX {
+            let mut ages: Vec<u64> = self.behaviours.values().map(|known| known.last_run).collect();
+            let (_, oldest, _) = ages.select_nth_unstable(BEHAVIOURS_MAX / 10);
+            self.behaviours.retain(|_, known| known.last_run > *oldest);
+        }
+    }
+
+    fn saw(&mut self, choice: &Choice, Sighting { spot, scene_us }: Sighting) {
+        if let Some(file) = file_of(&spot.behaviour).filter(|_| self.files.len() < FILES_MAX) {
+            // Directories are only synced.
+            let is_written = spot.behaviour.starts_with("disk:write");
+            self.files.extend((is_written && !self.files.contains_key(file)).then(|| (file.to_owned(), (0, 0))));
+        }
+        let known = self.behaviours.entry(key(&spot)).or_default();
+        (known.runs, known.last_run) = (known.runs + 1, self.runs);
+        let scene = scene_us.and_then(|at_us| choice.scenes.iter().rfind(|scene| scene.at_us <= at_us));
+
+        if known.scene.is_none() || scene.is_some() {
+            let tries = known.spot.tries;
+            (known.spot, known.scene) = (spot, scene.cloned());
+            known.spot.tries = tries;
+        }
+        let is_rare = choice.recipe.is_some() && variants::is_rare(known.runs, self.runs);
+        (known.recipe, known.plan) =
+            if is_rare { (choice.recipe.clone(), Some(Arc::clone(&choice.plan))) } else { (None, None) };
+    }
+
+    /// The key of one behaviour, by these weights; `None` if none has any.
+    fn pick(&self, chance: &mut Generator, weight: impl Fn(&Known) -> f64) -> Option<String> {
+        let sum: f64 = self.behaviours.values().map(&weight).sum();
+        let mut left = sum * f64::from(chance.random_range(1..u32::MAX)) / f64::from(u32::MAX);
+        let mut weighed =
+            self.behaviours.iter().map(|(key, known)| (key, weight(known))).filter(|(_, weight)| *weight > 0.0);
+        let (key, _) = weighed.find(|(_, weight)| {
+            left -= weight;
+            left <= 0.0
+        })?;
+        Some(key.clone())
+    }
+}
+
+fn keep_greater<T: Copy + Default + Ord>(counts: &mut BTreeMap<String, T>, others: BTreeMap<String, T>) {
+    for (name, other) in others {
+        let count = counts.entry(name).or_default();
+        *count = other.max(*count);
+    }
+}
+
+fn key(spot: &Spot) -> String {
+    match spot.stage {
+        Stage::FirstStart => format!("first start: {}", spot.behaviour),
+        Stage::Recovery => format!("recovery: {}", spot.behaviour),
+        _ => spot.behaviour.clone(),
+    }
+}
+
+fn file_of(behaviour: &str) -> Option<&str> {
+    if let Behaviour::Calls(_, file) = Behaviour::parse(behaviour)? { Some(file) } else { None }
+}

@@ -1,0 +1,97 @@
+//! The next plan for nodes that exchange messages: that of a seed, or a variant of one that reached a rare behaviour.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+use temblor_workloads::chance::mix;
+use temblor_workloads::draw::{Wishes, mutate};
+use temblor_workloads::generator::Generator;
+use temblor_workloads::plan::Plan;
+
+use super::{Choice, Known, Memory};
+use crate::config::options::Executor;
+use crate::runner::sources::generator::draw_for;
+use crate::systems::System;
+
+/// Until so many runs, everything is rare.
+const WARM_UP: u64 = 20;
+/// The runs before the first variant, and one run in how many is one. Plans of seeds find most mistakes sooner than variants do.
+const BLIND: u64 = 200;
+const VARIED: u32 = 3;
+/// A behaviour is rare if at most one run in so many has it.
+const RARE: u64 = 8;
+/// The most variants of variants.
+const STEPS_MAX: usize = 24;
+/// Sets these draws apart from all others.
+const PURPOSE: u64 = 0x56_41_52_59;
+
+/// How a plan came about: its seed, and for each variation the promising moment, in us, and a seed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Recipe {
+    seed: u64,
+    steps: Vec<(u64, u64)>,
+}
+
+/// Draws the plans of one system.
+pub(crate) struct Planner<'a> {
+    pub system: &'a System,
+    pub executor: Executor,
+    /// The faults that a variant may get.
+    pub wishes: Wishes,
+    /// The plan of a seed.
+    pub original: &'a dyn Fn(u64) -> Result<Plan>,
+}
+
+impl Recipe {
+    pub(super) fn is_original(&self) -> bool {
+        self.steps.is_empty()
+    }
+}
+
+pub(super) fn is_rare(runs: u64, of: u64) -> bool {
+    runs.saturating_mul(RARE) <= of.max(WARM_UP)
+}
+
+impl Planner<'_> {
+    /// The plan of a seed.
+    pub fn blind(&self, seed: u64) -> Result<Choice> {
+        Ok(Choice {
+            recipe: Some(Recipe { seed, steps: Vec::new() }),
+            ..Choice::new((self.original)(seed)?, Vec::new())
+        })
+    }
+
+    /// The next plan.
+    pub fn next(&self, memory: &Memory, seed: u64) -> Result<Choice> {
+        let mut chance = Generator::new(mix(seed, &[PURPOSE]));
+        let is_usable = |known: &Known| known.recipe.as_ref().is_some_and(|recipe| recipe.steps.len() < STEPS_MAX);
+        let weight = |known: &Known| if is_usable(known) { (known.runs as f64).powi(-2) } else { 0.0 };
+        let varies = memory.runs >= BLIND && chance.random_range(0..VARIED) == 0;
+        let Some(known) =
+            varies.then(|| memory.pick(&mut chance, weight)).flatten().map(|key| &memory.behaviours[&key])
+        else {
+            return self.blind(seed);
+        };
+        let mut recipe = known.recipe.clone().expect("it is usable");
+        let parent = known.plan.clone().map_or_else(|| self.plan_of(&recipe).map(Arc::new), Ok)?;
+        recipe.steps.push((known.spot.after_us, seed));
+        match self.variant(&parent, known.spot.after_us, seed)? {
+            Some(plan) => Ok(Choice { recipe: Some(recipe), ..Choice::new(plan, Vec::new()) }),
+            None => self.blind(seed),
+        }
+    }
+
+    fn plan_of(&self, Recipe { seed, steps }: &Recipe) -> Result<Plan> {
+        let step =
+            |plan: Plan, (since_us, seed): &(u64, u64)| Ok(self.variant(&plan, *since_us, *seed)?.unwrap_or(plan));
+        steps.iter().take(STEPS_MAX).try_fold((self.original)(*seed)?, step)
+    }
+
+    fn variant(&self, plan: &Plan, since_us: u64, seed: u64) -> Result<Option<Plan>> {
+        let wishes =
+            Wishes { workload: plan.workload.clone(), length_us: plan.length_us, rate: 5, ..self.wishes.clone() };
+        let donor = draw_for(self.executor, self.system, plan.nodes.clone(), &wishes, seed)?;
+        Ok(mutate(plan, &donor, &self.system.setting(plan.nodes.clone()), since_us, seed))
+    }
+}

@@ -1,0 +1,6 @@
+//! Where plans come from: seeds, the feedback of earlier runs, a worklist, or the crash states of a recording.
+
+pub(crate) mod explore;
+pub(crate) mod feedback;
+pub mod generator;
+pub(crate) mod worklist;
