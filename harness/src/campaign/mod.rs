@@ -9,6 +9,7 @@
 //! failures  causes, triage and regressions
 //! pool      the threads that make the runs
 //! reports   the summary, in all its forms
+//! session   the sequence of all this
 //! ```
 //!
 //! All reports are computed from `runs.jsonl` and the campaign's outline alone. So to join shards, temblor only has to join their lines.
@@ -18,6 +19,7 @@ mod pool;
 mod records;
 mod reports;
 pub(crate) mod search;
+pub(crate) mod session;
 mod settings;
 #[cfg(test)]
 mod tests;

@@ -2,12 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, anyhow};
-use flate2::read::MultiGzDecoder;
 use temblor_checkers::check::{CheckError, check_with};
 use temblor_checkers::foreign::{Reading, Settings, Utf8};
 use temblor_checkers::header::Header;
@@ -36,20 +34,14 @@ use crate::store::shrunk::Shrunk;
 mod dissent;
 mod foreign;
 mod lines;
-mod packed;
 
+pub use super::decompression::{FromStart, is_packed, unpacked, unzipped};
+pub(crate) use super::decompression::{is_archive, unpacked_from, unzipped_in};
 use foreign::Converted;
 use lines::Lines;
-use packed::Unpacked;
 
-/// The first bytes of an archive.
-const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
 /// The usual compression of a history by zstd.
 const PACKED_TO: u64 = 12;
-/// The first bytes of gzip.
-const GZIP_MAGIC: [u8; 2] = [0x1F, 0x8B];
-/// Compressions that temblor can't read, with their first bytes.
-const OTHER_MAGIC: [(&str, &[u8]); 3] = [("xz", b"\xFD7zX"), ("bzip2", b"BZh"), ("7z", b"7z\xBC\xAF")];
 
 /// A history that can be read repeatedly from its beginning.
 pub struct History {
@@ -321,78 +313,6 @@ pub fn as_then(args: &JudgeArgs, run: &Path) -> Result<JudgeArgs> {
     let require = args.require.clone().or(then.require);
     let availability_ppm = then.availability_ppm;
     Ok(JudgeArgs { require, fifo_gaps: args.fifo_gaps.or(fifo_gaps), json: args.json, availability_ppm })
-}
-
-/// The content of a file from its beginning. Its first bytes show whether it is compressed, not its name.
-pub fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {
-    unpacked_from(FromStart { file, at: 0 })
-}
-
-/// The same for any bytes.
-pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut head = Vec::with_capacity(4);
-    bytes.by_ref().take(4).read_to_end(&mut head)?;
-    let from_start = io::Cursor::new(head.clone()).chain(bytes);
-    if let Some((name, _)) = OTHER_MAGIC.iter().find(|(_, magic)| head.starts_with(magic)) {
-        let why = format!("it is compressed with {name}; temblor only supports gzip and zstd");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-    }
-    Ok(match head {
-        _ if head == packed::MAGIC => Box::new(Unpacked::new(from_start)),
-        _ if head.starts_with(&GZIP_MAGIC) => Box::new(packed::Gunzipped(MultiGzDecoder::new(from_start))),
-        _ => Box::new(from_start),
-    })
-}
-
-/// Whether a file is compressed.
-pub fn is_packed(file: &File) -> io::Result<bool> {
-    magic(file).map(|head| head == packed::MAGIC || head.starts_with(&GZIP_MAGIC))
-}
-
-fn magic(file: &File) -> io::Result<Vec<u8>> {
-    let mut head = Vec::with_capacity(4);
-    FromStart { file, at: 0 }.take(4).read_to_end(&mut head)?;
-    Ok(head)
-}
-
-/// A reader with its own position, so that several can read the same file.
-pub struct FromStart<'a> {
-    /// The file.
-    pub file: &'a File,
-    /// The next byte.
-    pub at: u64,
-}
-
-impl Read for FromStart<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read_at(buffer, self.at)?;
-        self.at += count as u64;
-        Ok(count)
-    }
-}
-
-/// Unpacks an archive of a run into a temporary folder; `None` for anything else.
-///
-/// # Errors
-/// It is an archive of something else, or it is damaged.
-pub fn unzipped(path: &Path) -> Result<Option<TempDir>> {
-    unzipped_in(path, &std::env::temp_dir())
-}
-
-/// Whether a file begins as an archive does.
-pub(crate) fn is_archive(path: &Path) -> bool {
-    let mut head = [0; 4];
-    open_regular(path).is_ok_and(|mut file| file.read_exact(&mut head).is_ok() && head == ZIP_MAGIC)
-}
-
-/// The same as [`unzipped`], below this folder.
-pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>> {
-    let Some(file) = is_archive(path).then(|| open_regular(path).ok()).flatten() else { return Ok(None) };
-    let folder = tempfile::Builder::new().prefix("temblor-run-").tempdir_in(parent);
-    let folder = folder.with_context(|| format!("failed to create a temporary directory in {}", parent.display()))?;
-    crate::store::export::unzip(io::BufReader::new(file), folder.path())
-        .map_err(|error| usage(format!("{} is not a run archive: {error}", path.display())))?;
-    Ok(Some(folder))
 }
 
 /// stdin can be read only once, so it is copied to a file without a name, which disappears with this process.

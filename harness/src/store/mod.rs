@@ -2,6 +2,7 @@
 
 pub(crate) mod checker;
 pub(crate) mod crashes;
+pub(crate) mod decompression;
 pub mod diff;
 pub(crate) mod error_line;
 pub(crate) mod event_logs;

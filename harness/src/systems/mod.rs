@@ -2,6 +2,7 @@
 //!
 //! Each kind of system has one file; this one has what they share.
 
+pub(crate) mod compose;
 pub mod daemons;
 pub mod launch;
 mod layers;

@@ -1,50 +1,33 @@
 //! `temblor campaign`: many runs from one file, with one result.
 
-mod earlier;
-
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 
-use self::earlier::{deadlines, tidy, try_regressions};
 use super::{answer, answer_json, complain, note};
 use crate::campaign::cells::Cell;
-use crate::campaign::crew::{Crew, Ground, SCRATCH, done};
+use crate::campaign::crew::Ground;
 use crate::campaign::definition::{Budget, Definition};
-use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation, SAVED};
-use crate::campaign::follow_up::follow_up;
-use crate::campaign::journal::{self, Journal};
+use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::outline::Outline;
-use crate::campaign::quota::Quota;
-use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::retries::Retries;
-use crate::campaign::search::Searcher;
 use crate::campaign::services::{self, Service};
+use crate::campaign::session;
 use crate::campaign::shard::Shard;
-use crate::campaign::summary::{Summary, cell_of};
-use crate::campaign::{brief, canary, junit, presets, remembered, report, schedule};
+use crate::campaign::summary::Summary;
+use crate::campaign::{brief, junit, presets, remembered, report, schedule};
 use crate::cli::CampaignArgs;
-use crate::config::options::Executor;
-use crate::executor::processes::{Interrupts, provide_descriptors};
+use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
 use crate::host::files::{RECORD_MAX, read_named};
-use crate::host::info;
-use crate::host::terminal::{control, progress};
-use crate::host::text::{counted, harmless, quoted_path, seconds, wrap};
-use crate::runner::engine::settings::Runner;
+use crate::host::terminal::control;
+use crate::host::text::{counted, harmless, seconds, wrap};
 use crate::runner::execution::die_of_panics;
-use crate::runner::pace;
 use crate::runner::sources::generator;
-use crate::store::folder::{point_latest, stamp};
+use crate::store::folder::point_latest;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_folder, remember, remember_folder};
-
-/// A search may have so many times the usual number of runs at once, up to so many.
-const GROWTH: usize = 6;
-const SEARCHES_MAX: usize = 128;
 
 /// A campaign file, or a preset.
 pub struct Written {
@@ -122,15 +105,7 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let ground = Ground { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    // If another process holds the journal, nothing in the folder may be touched.
-    let (journal, lines) = Journal::open(&folder.journal())?;
-    let searcher = Searcher::open(definition, folder, invocation.shard)?;
-    announce(&ground);
-    let failed = session(&ground, searcher.as_ref(), journal, &lines, args).err();
-    let _ = folder.remove(SCRATCH);
-    let lines = journal::read(&folder.journal())?;
-    let unsaved = searcher.and_then(|of| of.save().and_then(|()| of.report(definition, folder, &lines)).err());
-    let failed = failed.or(unsaved);
+    let (lines, failed) = session::run(&ground, || announce(&ground))?;
     failed.iter().for_each(complain);
     let mut summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
     summary.add_saved_runs(folder);
@@ -247,16 +222,6 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
-/// The usual number of simultaneous runs, and the largest one: a search fills the machine.
-fn width(definition: &Definition, args: &CampaignArgs) -> (usize, usize) {
-    let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
-    let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
-    let grows =
-        real && definition.cells.iter().any(|cell| cell.system.search.is_some() || cell.system.explore.is_some());
-    let chosen = args.jobs.map(|jobs| jobs as usize).or(definition.jobs).map(|jobs| jobs.max(1));
-    (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
-}
-
 fn announce(ground: &Ground<'_>) {
     let definition = ground.definition;
     let budget = match definition.budget {
@@ -281,122 +246,6 @@ fn announce(ground: &Ground<'_>) {
     {
         note("skipping the failures in ./regressions; to run them, add --regressions regressions");
     }
-}
-
-/// One session: the remaining part of the campaign, within its budget, until a person interrupts.
-fn session(
-    ground: &Ground<'_>,
-    searcher: Option<&Searcher>,
-    mut journal: Journal,
-    lines: &[Line],
-    args: &CampaignArgs,
-) -> Result<()> {
-    let (begun, (usual, mut width)) = (Instant::now(), width(ground.definition, args));
-    sweep(ground, &done(lines))?;
-    let largest = ground.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
-    if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
-        width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
-        provide_descriptors(nodes, width)?;
-    }
-    journal.append(&Line::Began(Began {
-        date: stamp(SystemTime::now()),
-        shard: ground.shard.to_string(),
-        machine: info::describe(),
-    }))?;
-    let canaries = look_for_canaries(ground, &mut journal, lines);
-    if !ground.is_interrupted() {
-        canaries?;
-    }
-    let time = match ground.definition.budget {
-        Budget::Runs(_) => None,
-        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(lines))),
-    };
-    let until = time.map(|time| begun + time);
-    let share = time.map(|time| time * u32::from(ground.definition.regressions_share) / 100);
-    let fails_fast = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
-    let scratch = ground.scratch()?;
-    let retries = Retries::unlimited(&Runner::run, scratch.path(), &ground.interrupts);
-    // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
-    let at_once = if searcher.is_some() { usual } else { 1 };
-    let retries = Retries { width: at_once, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
-    let has_returned = try_regressions(ground, &mut journal, lines, &retries)?;
-    let lines = journal::read(&ground.folder.journal())?;
-    // Whatever earlier failures took, the rest belongs to the runs.
-    let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let crew = Crew::new(ground, journal, &lines, width, time.zip(until))
-        .within(Quota::open(ground.folder, &lines)?)
-        .searching(searcher, usual)
-        .exploring()?;
-    for line in &lines {
-        if let Line::Run(run) = line {
-            crew.look_into_run(run, cell_of(ground.definition, run.k), &lines)?;
-        }
-    }
-    crew.end_if(has_returned && fails_fast);
-    let mut outcome = crew.work(width)?;
-    let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
-    follow_up(ground, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
-    let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
-    outcome.journal.append(&Line::Ended(Ended {
-        took_ms: begun.elapsed().as_millis() as u64,
-        interrupted: interrupted.clone(),
-        at_once: outcome.at_once,
-    }))?;
-    tidy(ground, lines.len())?;
-    if let Some(signal) = interrupted {
-        let path = quoted_path(ground.folder.path());
-        note(&format!("interrupted by {signal}; continue with\n  temblor campaign --resume {path}"));
-    }
-    Ok(())
-}
-
-/// The time of earlier sessions; for a killed one, until its last run.
-fn used(lines: &[Line]) -> Duration {
-    let (mut sum, mut session) = (0_u64, 0_u64);
-    for line in lines {
-        match line {
-            Line::Began(_) => {
-                sum = sum.saturating_add(session);
-                session = 0;
-            }
-            Line::Run(run) => session = session.max(run.at_ms),
-            Line::Ended(ended) => session = ended.took_ms,
-            _ => {}
-        }
-    }
-    Duration::from_millis(sum.saturating_add(session))
-}
-
-/// Deletes the files of unfinished runs from a killed session.
-fn sweep(ground: &Ground<'_>, done: &BTreeSet<u64>) -> Result<()> {
-    ground.folder.remove(SCRATCH)?;
-    let runs = ground.folder.make("runs")?;
-    let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;
-    for entry in entries {
-        let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
-        let name = name.to_string_lossy();
-        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(&k)) {
-            ground.folder.remove(&format!("runs/{name}"))?;
-        }
-    }
-    Ok(())
-}
-
-fn look_for_canaries(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
-    if !ground.definition.canary {
-        return Ok(());
-    }
-    for (executor, entry) in canary::canaries(ground) {
-        let known = |line: &Line| matches!(line, Line::Canary(known) if known.executor == executor.name());
-        if lines.iter().any(known) {
-            continue;
-        }
-        let line = canary::look(ground, executor, entry)?;
-        let found = if line.found { "found" } else { "MISSED: temblor may miss other bugs too" };
-        progress(&format!("canary in {}: the planted bug {} was {found}", line.executor, line.bug));
-        journal.append(&Line::Canary(line))?;
-    }
-    Ok(())
 }
 
 /// Writes and prints the result of a campaign. If writing fails, that is the result.
@@ -439,6 +288,3 @@ fn append(path: &Path, text: &str) -> Result<()> {
     let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
     written.with_context(|| format!("failed to write the step summary {}", path.display()))
 }
-
-#[cfg(test)]
-mod tests;

@@ -16,7 +16,7 @@ mod new;
 mod next;
 mod plan;
 mod prune;
-mod regressions;
+pub(crate) mod regressions;
 pub(crate) mod replay;
 pub(crate) mod report;
 mod run;

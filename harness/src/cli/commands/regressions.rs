@@ -206,7 +206,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
 }
 
 /// Verifies the regressions in a folder.
-pub(super) struct Verifier<'a> {
+pub(crate) struct Verifier<'a> {
     pub folder: &'a Path,
     pub retries: &'a Retries<'a>,
     pub new_plans: Option<u64>,
@@ -214,7 +214,7 @@ pub(super) struct Verifier<'a> {
 }
 
 /// What became of one.
-pub(super) struct Verified {
+pub(crate) struct Verified {
     name: String,
     pub exit: Exit,
     word: &'static str,

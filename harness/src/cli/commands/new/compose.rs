@@ -1,35 +1,12 @@
 //! `temblor new system --from`: the description of a system, from its compose file (`harness/docs/compose.md`).
 //!
-//! Compose itself resolves the file to JSON. Its services are sorted into daemons, one-time jobs and the test. The daemons are grouped
-//! into roles, and the jobs are placed among those. Nothing is written until the result has been parsed as a description.
-
-mod antithesis;
-mod checks;
-mod container;
-mod description;
-mod jobs;
-mod kinds;
-mod life;
-mod limits;
-mod mounts;
-mod ports;
-mod project;
-mod remarks;
-mod resolve;
-mod roles;
-mod sources;
-mod texts;
+//! Nothing is written until the result has been parsed as a description.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 
-use self::checks::Workload;
-use self::description::Outline;
-use self::project::Project;
-use self::remarks::Remarks;
-use self::sources::{COPIES, Sources};
 use super::system::{argument, filled, list, test_keys};
 use super::write_all;
 use crate::cli::NewSystemArgs;
@@ -37,17 +14,14 @@ use crate::cli::commands::{answer, schema};
 use crate::host::exit::{Exit, usage};
 use crate::host::paths::seen_from;
 use crate::host::text::{counted, suggested};
+use crate::systems::compose::checks::Workload;
+use crate::systems::compose::project::Project;
+use crate::systems::compose::remarks::Remarks;
+use crate::systems::compose::sources::{COPIES, Sources};
+use crate::systems::compose::{Translation, project, resolve, texts, translate};
 use crate::systems::daemons::Description;
 
 const CAMPAIGN: &str = include_str!("../../templates/system/campaign.toml");
-
-/// A description, and what its reader has to know.
-struct Translation {
-    text: String,
-    /// The number of nodes of each role.
-    sizes: Vec<(String, usize)>,
-    remarks: Remarks,
-}
 
 /// Creates the files, and prints what was guessed or dropped. Each of the `variables` is `NAME` or `NAME=VALUE`.
 pub(crate) fn system(args: &NewSystemArgs, from: &Path, test: Option<&str>, variables: &[String]) -> Result<Exit> {
@@ -86,27 +60,6 @@ fn check_command(test: &str, project: &Project) -> Result<(), String> {
     }
     let meant = suggested(test, project.services.iter().map(|service| &*service.name));
     Err(texts::one_line(&format!("--test {test} is neither a service in this file nor a program in PATH{meant}")))
-}
-
-fn translate(
-    name: &str,
-    mut project: Project,
-    workload: &Workload,
-    sources: &mut Sources,
-    mut remarks: Remarks,
-) -> Result<Translation, String> {
-    antithesis::find(&mut project, workload.service(), sources);
-    kinds::sort(&mut project, workload.service(), &mut remarks)?;
-    mounts::locate(&mut project, sources);
-    ports::read_settings(&mut project, sources);
-    jobs::share_volumes(&mut project, sources, &mut remarks);
-    project.check(&mut remarks)?;
-    let mut roles = roles::grouped(&project, &mut remarks)?;
-    let jobs = jobs::placed(&project, &mut roles, &mut remarks);
-    let outline = Outline { name, project: &project, roles: &roles, jobs: &jobs, workload };
-    let text = description::written(outline, sources, &mut remarks)?;
-    let sizes = roles.iter().map(|role| (role.name.clone(), role.nodes.len())).collect();
-    Ok(Translation { text, sizes, remarks })
 }
 
 /// Writes all files, or none.

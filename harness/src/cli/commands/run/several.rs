@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
-use super::{FinishedRun, Plans, advise, announce, brief, finish, note_reached, report};
+use super::output::{advise, announce, brief, note_reached, report};
+use super::{FinishedRun, Plans, finish};
 use crate::campaign::reached::{self, Reached};
 use crate::cli::RunArgs;
 use crate::config::options::Executor;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::Plan;
 use tempfile::TempDir;
 
-use super::earlier::{deadlines, tidy, try_regressions};
+use super::saved_failures::{deadlines, tidy, try_regressions};
 use crate::campaign::crew::Ground;
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};

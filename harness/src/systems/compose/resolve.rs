@@ -25,7 +25,7 @@ const AS_JSON: [&str; 3] = ["config", "--format", "json"];
 
 /// A compose file without anchors, includes and variables.
 #[derive(Debug, Default)]
-pub(super) struct Resolved {
+pub(crate) struct Resolved {
     pub json: Value,
     /// The services whose profiles are off.
     pub inactive: BTreeSet<String>,
@@ -51,7 +51,7 @@ struct Output {
 }
 
 /// Resolves a file, unless it is JSON. Each of the `variables` is `NAME` or `NAME=VALUE`.
-pub(super) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks) -> Result<Resolved> {
+pub(crate) fn resolved(from: &Path, variables: &[String], remarks: &mut Remarks) -> Result<Resolved> {
     let variables = variables.iter().map(|given| variable(given)).collect::<Result<_, _>>().map_err(usage)?;
     let refused = |why: String| usage(one_line(&format!("{}: {why}", from.display())));
     let text = read(from).map_err(refused)?;

@@ -17,11 +17,11 @@ use super::texts::mentions;
 /// The most services of a file.
 const SERVICES_MAX: usize = 200;
 /// The label by which a user corrects what a service is taken for.
-pub(super) const LABEL: &str = "temblor.as";
+pub(crate) const LABEL: &str = "temblor.as";
 
 /// A compose file.
 #[derive(Debug)]
-pub(super) struct Project {
+pub(crate) struct Project {
     pub name: String,
     /// In the order of their names, with numbers by their values.
     pub services: Vec<Service>,
@@ -35,9 +35,9 @@ pub(super) struct Project {
 
 /// A service. Its texts are as its container would get them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Service {
+pub(crate) struct Service {
     pub name: String,
-    pub kind: Kind,
+    pub(super) kind: Kind,
     pub image: String,
     /// What its image is built from, as JSON.
     pub build: Option<String>,
@@ -47,18 +47,18 @@ pub(super) struct Service {
     pub folder: Option<String>,
     pub stop_signal: Option<String>,
     pub environment: BTreeMap<String, String>,
-    pub mounts: Vec<Mount>,
+    pub(super) mounts: Vec<Mount>,
     /// Its folders in memory.
     pub tmpfs: Vec<String>,
     /// The volumes of daemons that it reads.
-    pub borrowed: Vec<mounts::Borrowed>,
+    pub(super) borrowed: Vec<mounts::Borrowed>,
     pub has_init: bool,
     /// Its restart policy, in TOML.
     pub restart: Option<String>,
     /// Whether its image has test commands for Antithesis.
     pub has_commands: bool,
     pub needs: BTreeMap<String, Condition>,
-    pub health: Option<Health>,
+    pub(super) health: Option<Health>,
     /// Whether it turns off the health check of its image.
     pub is_unchecked: bool,
     pub hostname: Option<String>,
@@ -68,7 +68,7 @@ pub(super) struct Service {
     pub addresses: Vec<String>,
     /// Its TCP ports in the container.
     pub ports: Vec<u16>,
-    pub published: Vec<Published>,
+    pub(super) published: Vec<Published>,
     /// The port that one of its mounted files sets.
     pub configured_port: Option<u16>,
     pub replicas: usize,
@@ -91,21 +91,21 @@ pub(super) struct Service {
 
 /// What a service waits for in another, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Condition {
+pub(crate) enum Condition {
     Started,
     Healthy,
     Completed,
 }
 
 /// The keys of an object that have not been read yet.
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// The path to the object, for errors.
     pub place: String,
     rest: Map<String, Value>,
 }
 
 /// Reads a resolved file.
-pub(super) fn read(mut resolved: Resolved) -> Result<Project, String> {
+pub(crate) fn read(mut resolved: Resolved) -> Result<Project, String> {
     undouble(&mut resolved.json);
     let services = resolved.json["services"].as_object().filter(|services| !services.is_empty());
     let services = services.ok_or("it has no services")?;

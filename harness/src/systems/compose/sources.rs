@@ -12,7 +12,7 @@ use crate::host::paths::seen_from;
 use crate::testbed::images::Image;
 
 /// The folder of the copies, beside the description.
-pub(super) const COPIES: &str = "files";
+pub(crate) const COPIES: &str = "files";
 /// The most bytes and entries of all copies, and the deepest folder.
 const BYTES_MAX: u64 = 64 << 20;
 const ENTRIES_MAX: usize = 10_000;
@@ -22,7 +22,7 @@ const TEXT_MAX: u64 = 256 << 10;
 
 /// The folder of the compose file, and what is to be copied from it.
 #[derive(Debug)]
-pub(super) struct Sources {
+pub(crate) struct Sources {
     /// That folder without links, and as it was named.
     base: PathBuf,
     named: PathBuf,
@@ -34,7 +34,7 @@ pub(super) struct Sources {
 
 /// What is at a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(crate) enum Found {
     Nothing,
     /// A folder with nothing but placeholders for git.
     Empty,

@@ -10,7 +10,7 @@ const LIST_WIDTH: usize = 96;
 
 /// Parts of texts, each with what takes its place: a fixed address and its word, for example.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Replacements(pub Vec<(String, String)>);
+pub(crate) struct Replacements(pub Vec<(String, String)>);
 
 impl Replacements {
     /// The same with one more.
@@ -50,39 +50,39 @@ impl Replacements {
 }
 
 /// A path from the folder of the description, as a TOML string.
-pub(super) fn from_here(path: &Path) -> String {
+pub(crate) fn from_here(path: &Path) -> String {
     let path = Replacements::default().applied(path.to_string_lossy().trim_end_matches('/'));
     string(&format!("{{here}}/{path}"))
 }
 
 /// A text for a comment or a terminal.
-pub(super) fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     harmless(text).replace('\n', "\\n")
 }
 
 /// Whether a text has a host name, and not as a part of a longer name or of a path.
-pub(super) fn mentions(text: &str, name: &str) -> bool {
+pub(crate) fn mentions(text: &str, name: &str) -> bool {
     text.match_indices(name).any(|(at, _)| stands_alone(text, at, name))
 }
 
 /// The lower-case words of a name, without digits and punctuation.
-pub(super) fn words_of(name: &str) -> Vec<String> {
+pub(crate) fn words_of(name: &str) -> Vec<String> {
     let words = name.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
     words.map(str::to_ascii_lowercase).collect()
 }
 
 /// Whether any word of a name is in a list, which has spaces between its entries.
-pub(super) fn has_word(name: &str, list: &str) -> bool {
+pub(crate) fn has_word(name: &str, list: &str) -> bool {
     words_of(name).iter().any(|word| is_in(word, list))
 }
 
 /// Whether a word is in such a list.
-pub(super) fn is_in(word: &str, list: &str) -> bool {
+pub(crate) fn is_in(word: &str, list: &str) -> bool {
     list.split_whitespace().any(|entry| entry == word)
 }
 
 /// A TOML string. It has no character that a terminal would obey.
-pub(super) fn string(text: &str) -> String {
+pub(crate) fn string(text: &str) -> String {
     let is_long = text.trim_end().contains('\n');
     if text.contains(['"', '\\']) && !text.contains(|c| c == '\'' || is_harmful(c)) {
         return format!("'{text}'");
@@ -103,13 +103,13 @@ pub(super) fn string(text: &str) -> String {
 }
 
 /// A TOML key.
-pub(super) fn key(name: &str) -> String {
+pub(crate) fn key(name: &str) -> String {
     let is_bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
     if is_bare { name.to_owned() } else { string(&one_line(name)) }
 }
 
 /// A TOML array of values that are TOML already.
-pub(super) fn array(values: &[String]) -> String {
+pub(crate) fn array(values: &[String]) -> String {
     let line = values.join(", ");
     if line.len() <= LIST_WIDTH || values.len() == 1 {
         format!("[{line}]")

@@ -1,15 +1,101 @@
-//! Files compressed by zstd (RFC 8878): reads all frames in turn, and verifies their checksums if they have any. And files
-//! compressed by gzip.
+//! Reads compressed files and archives: gzip, zip, and zstd (RFC 8878), whose frames are read in turn and verified.
 
+use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 
+use anyhow::{Context, Result};
+use flate2::read::MultiGzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use tempfile::TempDir;
+
+use crate::host::exit::usage;
+use crate::host::files::open_regular;
 
 /// The first bytes of a frame.
 pub const MAGIC: [u8; 4] = [0x28, 0xB5, 0x2F, 0xFD];
+/// The first bytes of an archive.
+const ZIP_MAGIC: [u8; 4] = *b"PK\x03\x04";
+/// The first bytes of gzip.
+const GZIP_MAGIC: [u8; 2] = [0x1F, 0x8B];
+/// Compressions that temblor can't read, with their first bytes.
+const OTHER_MAGIC: [(&str, &[u8]); 3] = [("xz", b"\xFD7zX"), ("bzip2", b"BZh"), ("7z", b"7z\xBC\xAF")];
 
-/// The content of a compressed file.
+/// The content of a file from its beginning. Its first bytes show whether it is compressed, not its name.
+pub fn unpacked(file: &File) -> io::Result<Box<dyn Read + '_>> {
+    unpacked_from(FromStart { file, at: 0 })
+}
+
+/// The content of bytes that may be compressed.
+pub(crate) fn unpacked_from<'a>(mut bytes: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let mut head = Vec::with_capacity(4);
+    bytes.by_ref().take(4).read_to_end(&mut head)?;
+    let from_start = io::Cursor::new(head.clone()).chain(bytes);
+    if let Some((name, _)) = OTHER_MAGIC.iter().find(|(_, magic)| head.starts_with(magic)) {
+        let why = format!("it is compressed with {name}; temblor only supports gzip and zstd");
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    }
+    Ok(match head {
+        _ if head == MAGIC => Box::new(Unpacked::new(from_start)),
+        _ if head.starts_with(&GZIP_MAGIC) => Box::new(Gunzipped(MultiGzDecoder::new(from_start))),
+        _ => Box::new(from_start),
+    })
+}
+
+/// Whether a file is compressed.
+pub fn is_packed(file: &File) -> io::Result<bool> {
+    magic(file).map(|head| head == MAGIC || head.starts_with(&GZIP_MAGIC))
+}
+
+fn magic(file: &File) -> io::Result<Vec<u8>> {
+    let mut head = Vec::with_capacity(4);
+    FromStart { file, at: 0 }.take(4).read_to_end(&mut head)?;
+    Ok(head)
+}
+
+/// A reader with its own position, so that several can read the same file.
+pub struct FromStart<'a> {
+    /// The file.
+    pub file: &'a File,
+    /// The next byte.
+    pub at: u64,
+}
+
+impl Read for FromStart<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read_at(buffer, self.at)?;
+        self.at += count as u64;
+        Ok(count)
+    }
+}
+
+/// Unpacks an archive of a run into a temporary folder; `None` for anything else.
+///
+/// # Errors
+/// It is an archive of something else, or it is damaged.
+pub fn unzipped(path: &Path) -> Result<Option<TempDir>> {
+    unzipped_in(path, &std::env::temp_dir())
+}
+
+/// Whether a file begins as an archive does.
+pub(crate) fn is_archive(path: &Path) -> bool {
+    let mut head = [0; 4];
+    open_regular(path).is_ok_and(|mut file| file.read_exact(&mut head).is_ok() && head == ZIP_MAGIC)
+}
+
+/// Unpacks an archive of a run into a temporary folder below `parent`; `None` for anything else.
+pub(crate) fn unzipped_in(path: &Path, parent: &Path) -> Result<Option<TempDir>> {
+    let Some(file) = is_archive(path).then(|| open_regular(path).ok()).flatten() else { return Ok(None) };
+    let folder = tempfile::Builder::new().prefix("temblor-run-").tempdir_in(parent);
+    let folder = folder.with_context(|| format!("failed to create a temporary directory in {}", parent.display()))?;
+    crate::store::export::unzip(io::BufReader::new(file), folder.path())
+        .map_err(|error| usage(format!("{} is not a run archive: {error}", path.display())))?;
+    Ok(Some(folder))
+}
+
+/// The content of a file that zstd has compressed.
 pub struct Unpacked<R> {
     packed: R,
     frame: FrameDecoder,

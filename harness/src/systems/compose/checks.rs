@@ -14,7 +14,7 @@ const LIMIT: &str = "limit = \"90s\"";
 
 /// What makes the load and judges.
 #[derive(Debug)]
-pub(super) enum Workload {
+pub(crate) enum Workload {
     /// The service with this name.
     Service(String),
     /// A command on the host, as the keys of a test.

@@ -10,7 +10,7 @@ const LENGTH_MAX: usize = 600;
 
 /// How much attention a remark needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Level {
+pub(crate) enum Level {
     /// The user has to act, or the description may not run.
     Open,
     Guessed,
@@ -19,7 +19,7 @@ pub(super) enum Level {
 
 /// All remarks, in the order in which they were made.
 #[derive(Debug, Default)]
-pub(super) struct Remarks(Vec<Remark>);
+pub(crate) struct Remarks(Vec<Remark>);
 
 #[derive(Debug)]
 struct Remark {

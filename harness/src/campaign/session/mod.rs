@@ -1,0 +1,173 @@
+//! The sequence of a campaign: canaries, saved failures, new runs, the follow-up of new failures, and tidying up.
+
+mod saved_failures;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result};
+
+use self::saved_failures::{deadlines, tidy, try_regressions};
+use crate::campaign::canary;
+use crate::campaign::crew::{Crew, Ground, SCRATCH, done};
+use crate::campaign::definition::{Budget, Definition};
+use crate::campaign::folder::SAVED;
+use crate::campaign::follow_up::follow_up;
+use crate::campaign::journal::{self, Journal};
+use crate::campaign::quota::Quota;
+use crate::campaign::record::{Began, Ended, Line};
+use crate::campaign::retries::Retries;
+use crate::campaign::search::Searcher;
+use crate::campaign::summary::cell_of;
+use crate::config::options::Executor;
+use crate::executor::processes::provide_descriptors;
+use crate::host::info;
+use crate::host::terminal::note;
+use crate::host::terminal::progress;
+use crate::host::text::quoted_path;
+use crate::runner::engine::settings::Runner;
+use crate::runner::pace;
+use crate::store::folder::stamp;
+
+/// A search may have so many times the usual number of runs at once, up to so many.
+const GROWTH: usize = 6;
+const SEARCHES_MAX: usize = 128;
+
+/// Runs the rest of a campaign, within its budget, and saves what a search has learned.
+///
+/// The outer error means that nothing ran. The inner one ended a session whose finished runs are in the journal.
+pub(crate) fn run(ground: &Ground<'_>, announce: impl FnOnce()) -> Result<(Vec<Line>, Option<anyhow::Error>)> {
+    let Ground { definition, folder, shard, .. } = ground;
+    // If another process holds the journal, nothing in the folder may be touched.
+    let (journal, lines) = Journal::open(&folder.journal())?;
+    let searcher = Searcher::open(definition, folder, *shard)?;
+    announce();
+    let failed = run_steps(ground, searcher.as_ref(), journal, &lines).err();
+    let _ = folder.remove(SCRATCH);
+    let lines = journal::read(&folder.journal())?;
+    let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, &lines));
+    let unsaved = searcher.and_then(|searcher| save(searcher).err());
+    Ok((lines, failed.or(unsaved)))
+}
+
+fn run_steps(ground: &Ground<'_>, searcher: Option<&Searcher>, mut journal: Journal, lines: &[Line]) -> Result<()> {
+    let begun = Instant::now();
+    let (usual, mut width) = width(ground.definition);
+    sweep(ground, &done(lines))?;
+    let largest = ground.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
+    if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
+        width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
+        provide_descriptors(nodes, width)?;
+    }
+    journal.append(&Line::Began(Began {
+        date: stamp(SystemTime::now()),
+        shard: ground.shard.to_string(),
+        machine: info::describe(),
+    }))?;
+    let canaries = look_for_canaries(ground, &mut journal, lines);
+    if !ground.is_interrupted() {
+        canaries?;
+    }
+    let time = match ground.definition.budget {
+        Budget::Runs(_) => None,
+        Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(lines))),
+    };
+    let until = time.map(|time| begun + time);
+    let share = time.map(|time| time * u32::from(ground.definition.regressions_share) / 100);
+    let fails_fast = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
+    let scratch = ground.scratch()?;
+    let retries = Retries::unlimited(&Runner::run, scratch.path(), &ground.interrupts);
+    // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
+    let at_once = if searcher.is_some() { usual } else { 1 };
+    let retries = Retries { width: at_once, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
+    let has_returned = try_regressions(ground, &mut journal, lines, &retries)?;
+    let lines = journal::read(&ground.folder.journal())?;
+    // Whatever earlier failures took, the rest belongs to the runs.
+    let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
+    let crew = Crew::new(ground, journal, &lines, width, time.zip(until))
+        .within(Quota::open(ground.folder, &lines)?)
+        .searching(searcher, usual)
+        .exploring()?;
+    for line in &lines {
+        if let Line::Run(run) = line {
+            crew.look_into_run(run, cell_of(ground.definition, run.k), &lines)?;
+        }
+    }
+    crew.end_if(has_returned && fails_fast);
+    let mut outcome = crew.work(width)?;
+    let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
+    follow_up(ground, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
+    let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
+    outcome.journal.append(&Line::Ended(Ended {
+        took_ms: begun.elapsed().as_millis() as u64,
+        interrupted: interrupted.clone(),
+        at_once: outcome.at_once,
+    }))?;
+    tidy(ground, lines.len())?;
+    if let Some(signal) = interrupted {
+        let path = quoted_path(ground.folder.path());
+        note(&format!("interrupted by {signal}; continue with\n  temblor campaign --resume {path}"));
+    }
+    Ok(())
+}
+
+/// The usual number of simultaneous runs, and the largest one: a search fills the machine.
+fn width(definition: &Definition) -> (usize, usize) {
+    let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
+    let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
+    let grows =
+        real && definition.cells.iter().any(|cell| cell.system.search.is_some() || cell.system.explore.is_some());
+    let chosen = definition.jobs.map(|jobs| jobs.max(1));
+    (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
+}
+
+/// The time of earlier sessions; for a killed one, until its last run.
+fn used(lines: &[Line]) -> Duration {
+    let (mut sum, mut session) = (0_u64, 0_u64);
+    for line in lines {
+        match line {
+            Line::Began(_) => {
+                sum = sum.saturating_add(session);
+                session = 0;
+            }
+            Line::Run(run) => session = session.max(run.at_ms),
+            Line::Ended(ended) => session = ended.took_ms,
+            _ => {}
+        }
+    }
+    Duration::from_millis(sum.saturating_add(session))
+}
+
+/// Deletes the files of unfinished runs from a killed session.
+fn sweep(ground: &Ground<'_>, done: &BTreeSet<u64>) -> Result<()> {
+    ground.folder.remove(SCRATCH)?;
+    let runs = ground.folder.make("runs")?;
+    let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;
+    for entry in entries {
+        let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
+        let name = name.to_string_lossy();
+        if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(&k)) {
+            ground.folder.remove(&format!("runs/{name}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn look_for_canaries(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
+    if !ground.definition.canary {
+        return Ok(());
+    }
+    for (executor, entry) in canary::canaries(ground) {
+        let known = |line: &Line| matches!(line, Line::Canary(known) if known.executor == executor.name());
+        if lines.iter().any(known) {
+            continue;
+        }
+        let line = canary::look(ground, executor, entry)?;
+        let found = if line.found { "found" } else { "MISSED: temblor may miss other bugs too" };
+        progress(&format!("canary in {}: the planted bug {} was {found}", line.executor, line.bug));
+        journal.append(&Line::Canary(line))?;
+    }
+    Ok(())
+}

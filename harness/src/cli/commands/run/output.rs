@@ -1,0 +1,142 @@
+//! What `temblor run` prints before and after a run.
+
+use std::path::Path;
+
+use anyhow::Result;
+use temblor_checkers::verdict::Outcome;
+use temblor_workloads::lectures;
+use temblor_workloads::plan::Plan;
+
+use super::FinishedRun;
+use super::cost::available;
+use crate::campaign::reached::Reached;
+use crate::cli::RunArgs;
+use crate::cli::commands::explain::{in_words, show, style};
+use crate::cli::commands::next::next;
+use crate::cli::commands::{answer, answer_json, note, scene};
+use crate::host::exit::Exit;
+use crate::host::text::{counted, quoted_path, seconds, wrap};
+use crate::report::html::run::REPORT;
+use crate::report::{outages, roster, summary, violations};
+use crate::store::history::History;
+use crate::store::ranking::broken;
+use crate::systems::System;
+use crate::systems::daemons::test_commands::TESTS_PASS;
+
+/// The beginning run, with everything that is needed to repeat it.
+pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
+    let bug = args.bug.as_ref().map_or(String::new(), |bug| format!(", bug {bug}"));
+    let roles = system.roles(&system.setting(plan.nodes.clone()));
+    // "2 nodes (1 node, 1 client)" would contradict itself.
+    let unit = if roles.iter().any(|role| role.name == "node") { "machine" } else { "node" };
+    let roles: Vec<String> = roles.iter().map(|role| format!("{} {}", role.nodes.len(), role.name)).collect();
+    let roles = if roles.is_empty() { String::new() } else { format!(" ({})", roles.join(", ")) };
+    let text = format!(
+        "{}{bug}: {}{roles}, {}, {}, {} s, seed {}",
+        system.name(),
+        counted(plan.nodes.len(), unit, &format!("{unit}s")),
+        match system.real().filter(|real| real.description.is_of_tests(&plan.workload)) {
+            Some(real) if !real.description.has_tests() => "checked from its logs".to_owned(),
+            Some(_) => "its own tests".to_owned(),
+            None => counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
+        },
+        counted(plan.faults.len(), "fault", "faults"),
+        seconds(plan.length_us / 1_000 * 1_000),
+        plan.seed
+    );
+    note(&wrap(&text, 0));
+}
+
+/// The verdict, where its files are, and what comes next; of a scene of the lectures its picture.
+pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
+    let FinishedRun { folder, verdict, notes, cost, .. } = run;
+    notes.iter().for_each(|text| note(text));
+    if args.judge.json {
+        answer_json(&serde_json::to_string(verdict)?)?;
+    } else {
+        // The verdict matters more than these lines.
+        let history = History::open(folder.path()).ok();
+        let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
+        let shown = history.map(|history| summary::with_named_faults(verdict, &history));
+        let verdict = shown.as_ref().unwrap_or(verdict);
+        answer(&format!("{nodes}{}", summary::of_run(verdict, run.outages.as_deref(), run.promising.as_deref())))?;
+    }
+    let path: &Path = folder.path();
+    let is_violation = Exit::from(verdict) == Exit::Violation;
+    if is_violation {
+        for sentence in violations::hit_calls(path, verdict).unwrap_or_default() {
+            note(&wrap(&format!("{sentence}."), 0));
+        }
+        note(&format!("page:  {}", folder.file(REPORT).display()));
+    }
+    note(&format!("files: {}", path.display()));
+    if let Some(cost) = cost {
+        note(&format!("cost:  {}", wrap(&cost.to_string(), 7)));
+    }
+    note_reached("reached", run.reached.as_ref());
+    if args.wishes.may_miss {
+        note(&available(verdict));
+    }
+    let scene = args.plan.as_deref().and_then(Path::to_str).and_then(lectures::find);
+    if let (Some(scene), false) = (scene, args.judge.json) {
+        let (history, style) = (History::open(path)?, style(false));
+        let picture = match is_violation {
+            true => in_words(path, &history, verdict, false, style)?,
+            false => scene::drawn(&history, verdict, Some(scene), style)?.unwrap_or_default(),
+        };
+        return show(&format!("\n{picture}"), style);
+    }
+    if is_violation {
+        let known = broken(verdict).into_iter().map(|of| of.property.as_str());
+        let known: Vec<&str> = known.filter(|name| run.breaks.iter().any(|known| known == name)).collect();
+        if !known.is_empty() {
+            note(&format!("known: the description lists {} under `breaks`", known.join(", ")));
+        }
+        note(&format!("why:   temblor explain {}", quoted_path(path)));
+    } else {
+        advise(args, run);
+    }
+    Ok(())
+}
+
+/// The next command, if one makes sense.
+pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
+    if let Some(command) = next(args, &run.verdict).filter(|_| run.exit == Exit::Clean) {
+        note(&format!("next:  {command}"));
+    }
+}
+
+/// One of several runs in a line.
+pub(super) fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &FinishedRun) -> String {
+    let text = match &verdict.outcome {
+        Outcome::Clean => {
+            let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
+            let done = match verdict.properties.iter().find(|of| of.property == TESTS_PASS).filter(|_| requests == 0) {
+                Some(tests) if tests.exercised > 0 => counted(tests.exercised, "test", "tests"),
+                _ => counted(requests, "request", "requests"),
+            };
+            format!("OK, {done}, {}", counted(faults, "fault", "faults"))
+        }
+        _ => summary::closing(verdict),
+    };
+    let outages = outages.as_deref().filter(|_| verdict.counts.invoked > 0);
+    let outage = outages.map_or(String::new(), |outages| format!("  {}\n", wrap(&outages::longest(outages), 4)));
+    format!("{}\n{outage}", wrap(&format!("seed {}: {text}", plan.seed), 2))
+}
+
+/// What the runs reached, unless that is nothing.
+pub(super) fn note_reached(label: &str, reached: Option<&Reached>) {
+    if let Some(reached) = reached.filter(|reached| reached.is_notable()) {
+        note(&wrap(&format!("{label}: {}", reached.in_words()), 2));
+    }
+    reached.iter().for_each(|reached| reached.load_failures.text().lines().for_each(note));
+}
+
+/// A note within the width of a terminal. A path or a command stays in one line, so that it can be pasted.
+pub(super) fn wrapped(note: &str) -> String {
+    match note.split_once("its command was: ") {
+        Some((before, command)) => format!("{}\n  {command}", wrap(&format!("{before}its command was:"), 0)),
+        None if note.starts_with("log: ") => note.to_owned(),
+        None => wrap(note, 0),
+    }
+}
