@@ -17,3 +17,20 @@ pub use crate::reader::ErrorKind as What;
 #[doc(hidden)]
 #[deprecated(note = "use `table::PropertyKind`")]
 pub use crate::table::PropertyKind as Kind;
+
+impl crate::header::Header {
+    #[doc(hidden)]
+    #[deprecated(note = "use `with_checksum`")]
+    #[must_use]
+    pub fn sealed(&self) -> Self {
+        self.with_checksum()
+    }
+}
+
+impl crate::guarantees::Guarantees {
+    #[doc(hidden)]
+    #[deprecated(note = "use `header_with_checksum`")]
+    pub fn sealed_in(&self, header: &crate::header::Header) -> serde_json::Value {
+        self.header_with_checksum(header)
+    }
+}

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::checksum::{CHECKSUM, checksum};
 use crate::excerpt::abridged;
 use crate::header::Header;
-use crate::seal::{CHECKSUM, checksum};
 
 /// The key in the first line.
 pub const KEY: &str = "guarantees";
@@ -59,7 +59,7 @@ impl Guarantees {
     }
 
     /// The value of a first line with this header and these guarantees, with a checksum over both.
-    pub fn sealed_in(&self, header: &Header) -> Value {
+    pub fn header_with_checksum(&self, header: &Header) -> Value {
         let mut value = serde_json::json!(Header { checksum: None, ..header.clone() });
         value[KEY] = serde_json::json!(self);
         value[CHECKSUM] = checksum(&value).into();

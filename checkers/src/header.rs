@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::checksum;
 use crate::options::{FifoGaps, Options};
 use crate::own::OwnChecker;
-use crate::seal;
 
 /// The format version that this crate reads and writes; a newer one is refused by name.
 pub const FORMAT: u32 = 1;
@@ -129,7 +129,7 @@ pub struct Header {
     /// What the versions `old` and `new` are, if nodes are upgraded. It does not affect the judgement.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<String, String>,
-    /// The checksum of all this, as the line has it; [`Header::sealed`] writes it.
+    /// The checksum of all this, as the line has it; [`Header::with_checksum`] writes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checksum: Option<String>,
 }
@@ -170,8 +170,8 @@ impl Header {
 
     /// The same header with its checksum, ready to be written.
     #[must_use]
-    pub fn sealed(&self) -> Header {
+    pub fn with_checksum(&self) -> Header {
         let value = serde_json::to_value(self).expect("a header is plain data");
-        Header { checksum: Some(seal::checksum(&value)), ..self.clone() }
+        Header { checksum: Some(checksum::checksum(&value)), ..self.clone() }
     }
 }

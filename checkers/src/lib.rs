@@ -5,6 +5,7 @@
 
 mod budgets;
 pub mod check;
+mod checksum;
 mod compat;
 mod delivery;
 mod edn;
@@ -29,7 +30,6 @@ mod properties;
 mod property;
 pub mod reader;
 pub mod schema;
-mod seal;
 mod spread;
 pub mod statistics;
 pub mod status;

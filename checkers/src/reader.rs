@@ -365,7 +365,7 @@ impl Context {
             self.add(name)?;
         }
         self.has_own_requests = header.checker.is_some();
-        self.ids.is_sealed = header.checksum.is_some();
+        self.ids.has_checksum = header.checksum.is_some();
         self.header = Some(header);
         Ok(())
     }

@@ -45,7 +45,7 @@ fn after_damage(first: &str, rest: &str, to: impl Fn(u8) -> Vec<u8>) -> Vec<(Str
 #[test]
 fn no_changed_byte_of_a_first_line_changes_the_verdict() {
     let header: Header = serde_json::from_str(REQUESTED).expect("it is one");
-    let first = first_line(&serde_json::to_string(&header.sealed()).expect("it is plain data"));
+    let first = first_line(&serde_json::to_string(&header.with_checksum()).expect("it is plain data"));
     for rest in JUDGED {
         let bytes = [first.as_str(), rest].concat();
         let whole = judge(|| Ok(bytes.as_bytes()), &Options::default()).expect("it is a history");

@@ -211,7 +211,7 @@ fn header() -> String {
     );
     // Without a checksum, two random nodes could not broadcast the same message.
     let header: temblor_checkers::header::Header = serde_json::from_str(&value).expect("it is a header");
-    let value = serde_json::to_string(&header.sealed()).expect("it is plain data");
+    let value = serde_json::to_string(&header.with_checksum()).expect("it is plain data");
     format!(r#"{{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{value}}}"#) + "\n"
 }
 

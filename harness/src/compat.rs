@@ -1,5 +1,14 @@
 //! The paths of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Nothing in this package uses them.
 
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::campaign::recurrence::NewPlans;
+use crate::executor::processes::Interrupts;
+use crate::systems::daemons::Membership;
+use crate::systems::launch::Launch;
+use crate::testbed::machines::MachineSpec;
+
 /// A module that now only lends its name to these items.
 macro_rules! moved {
     ($old:ident: $($items:tt)*) => {
@@ -79,16 +88,46 @@ moved!(virtual_time:
     crate::executor::virtual_time::{
         *, NodeExit as End, PeerFrame as Frame, Reaction as Answer, RunIo as Files, VirtualReport as Facts,
     },
-    crate::run::{order::Life, said::Said},
+    crate::run::{order::Life, node_output::NodeOutput as Said},
 );
 
 /// Old names in modules that still exist. Each module exports its own.
+#[allow(deprecated, reason = "an old module keeps its older names")]
 pub(crate) mod nested {
     moved!(campaign: crate::campaign::page::page);
+    moved!(crew: crate::campaign::pool::{*, CampaignContext as Ground, PoolResult as CrewResult, WorkerPool as Crew}, super::Outcome);
+    moved!(relapse: crate::campaign::recurrence::{*, Recurrence as Relapse});
+    moved!(retrial: crate::campaign::rerun::{*, RerunResult as RetrialResult});
+    moved!(said: crate::run::node_output::{*, NodeOutput as Said});
+    moved!(pulse: crate::report::html::latency::*, super::Pulse);
 
     #[doc(hidden)]
-    #[deprecated(note = "use `CrewResult`")]
-    pub type Outcome = crate::campaign::crew::CrewResult;
+    #[deprecated(note = "use `MachineSpec`")]
+    pub use crate::testbed::machines::MachineSpec as Blueprint;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `SwitchSettings`")]
+    pub use crate::testbed::machines::SwitchSettings as SwitchboardSettings;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `PROVISIONING_FAILED`")]
+    pub use crate::testbed::machines::PROVISIONING_FAILED as UNFURNISHED;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `StartCheck`")]
+    pub use crate::executor::processes::StartCheck as Rehearsal;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `check_start`")]
+    pub use crate::executor::processes::check_start as rehearse;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `of_start_check`")]
+    pub use crate::cli::doctor::of_start_check as of_rehearsal;
+
+    #[doc(hidden)]
+    #[deprecated(note = "use `PoolResult`")]
+    pub type Outcome = crate::campaign::pool::PoolResult;
 
     #[doc(hidden)]
     #[deprecated(note = "use `config::options::Keep`")]
@@ -96,7 +135,7 @@ pub(crate) mod nested {
 
     #[doc(hidden)]
     #[deprecated(note = "use `LatencySeries`")]
-    pub type Pulse = crate::report::html::pulse::LatencySeries;
+    pub type Pulse = crate::report::html::latency::LatencySeries;
 
     #[doc(hidden)]
     #[deprecated(note = "use `TraceInfo`")]
@@ -120,5 +159,27 @@ impl crate::runner::trial::Trials<'_> {
     #[deprecated(note = "use `executor`")]
     pub fn is_virtual(&self) -> bool {
         self.executor() != crate::config::options::Executor::Processes
+    }
+}
+
+impl crate::systems::daemons::Real {
+    #[doc(hidden)]
+    #[deprecated(note = "use `machine_spec`")]
+    pub fn blueprint(&self, cluster: Membership<'_>, data: PathBuf, logs: PathBuf) -> io::Result<MachineSpec> {
+        self.machine_spec(cluster, data, logs)
+    }
+}
+
+impl crate::campaign::regressions::Regression {
+    #[doc(hidden)]
+    #[deprecated(note = "use `recurrence`")]
+    pub fn relapse(
+        &self,
+        launch: &Launch,
+        scratch: &Path,
+        plans: u64,
+        interrupts: &Interrupts,
+    ) -> anyhow::Result<NewPlans> {
+        self.recurrence(launch, scratch, plans, interrupts)
     }
 }

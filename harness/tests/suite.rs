@@ -31,7 +31,6 @@ mod flags;
 mod foreign;
 mod formats;
 mod front_door;
-mod grounds;
 mod images;
 mod in_machines;
 mod interruption;
@@ -54,6 +53,7 @@ mod refusals;
 mod released;
 mod renderings;
 mod replay;
+mod same_on_executors;
 mod schemas;
 mod serve;
 mod starved;
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
     let modules = [
         ("tutorial", tutorial::trials()),
         ("real_systems", real_systems::trials()),
-        ("grounds", grounds::trials()),
+        ("same_on_executors", same_on_executors::trials()),
         ("flags", flags::trials()),
         ("nights", nights::trials()),
         ("order", order::trials()),

@@ -30,7 +30,7 @@ pub fn benchmark(lines: u64, programs: &[PathBuf]) -> io::Result<()> {
     println!("{:<44}{:>10}{:>9}{:>9}{:>9}{:>9}", "", "lines", "on core", "ratio", "peak MB", "ratio");
     let (own, other) = (Temporary::named("own"), Temporary::named("other"));
     generate::generate(Shape::Fifo, lines, &own.0)?;
-    unseal(&own.0, &other.0)?;
+    remove_checksum(&own.0, &other.0)?;
     for (name, file) in [("broadcast", &own), ("broadcast without a checksum", &other)] {
         let name = format!("{name}{}", if older.is_some() { " / older" } else { "" });
         row(&name, lines, (program, &file.0), older.map(|older| (&**older, &*file.0)))?;
@@ -84,7 +84,7 @@ pub fn child(program: &str, path: &Path) -> io::Result<()> {
 }
 
 /// Copies a history without the checksum of its first line, as people record their own.
-fn unseal(from: &Path, to: &Path) -> io::Result<()> {
+fn remove_checksum(from: &Path, to: &Path) -> io::Result<()> {
     let (mut from, mut to, mut first) = (BufReader::new(File::open(from)?), File::create(to)?, String::new());
     from.read_line(&mut first)?;
     let mut first: Value = serde_json::from_str(&first)?;

@@ -29,7 +29,7 @@ pub struct Members {
     /// Whether a node has left or joined.
     pub has_changed: bool,
     /// By node.
-    seats: Vec<Seat>,
+    memberships: Vec<Membership>,
     /// By node of the header: the process that has its name now.
     current: Vec<Node>,
     /// The names of all processes, once a name has had two.
@@ -51,7 +51,7 @@ pub struct Role {
 
 /// One process.
 #[derive(Clone, Copy, Debug)]
-struct Seat {
+struct Membership {
     /// The first process with its name.
     first: Node,
     role: usize,
@@ -88,56 +88,60 @@ impl Members {
             Vec::from_iter(header.roles.iter().map(|of| role(Some(of.name.clone()), of.serves, of.faulty_max)));
         roles.push(role(None, true, header.faulty_max));
         let current = Vec::from_iter((0..header.nodes.len().min(MAX_NODES) as u16).map(Node));
-        let seat = |(first, name): (&Node, &String)| {
+        let membership = |(first, name): (&Node, &String)| {
             let role = header.roles.iter().position(|role| role.nodes.contains(name)).unwrap_or(header.roles.len());
             let is_founder = !header.spares.contains(name);
-            Seat { first: *first, role, is_founder, state: if is_founder { State::Member } else { State::Spare } }
+            Membership { first: *first, role, is_founder, state: if is_founder { State::Member } else { State::Spare } }
         };
-        let seats = current.iter().zip(&header.nodes).map(seat).collect();
+        let memberships = current.iter().zip(&header.nodes).map(membership).collect();
         let is_change = |name: &String| name.split(':').next().is_some_and(|f| f == CLASS || CHANGES.contains(&f));
         let is_dynamic = !header.spares.is_empty() || header.requested.iter().any(is_change);
-        Members { roles, is_dynamic, seats, current, ..Members::default() }
+        Members { roles, is_dynamic, memberships, current, ..Members::default() }
     }
 
     /// Whether a process is a member now.
     pub fn has(&self, node: Node) -> bool {
-        self.seats.get(node.at()).is_none_or(|seat| seat.state == State::Member)
+        self.memberships.get(node.at()).is_none_or(|membership| membership.state == State::Member)
     }
 
     /// Whether it was one at the beginning.
     pub fn is_founder(&self, node: Node) -> bool {
-        self.seats.get(node.at()).is_none_or(|seat| seat.is_founder)
+        self.memberships.get(node.at()).is_none_or(|membership| membership.is_founder)
     }
 
     /// Whether it has begun to leave or to join, and has not finished.
     pub fn is_changing(&self, node: Node) -> bool {
-        self.seats.get(node.at()).is_some_and(|seat| matches!(seat.state, State::Joining | State::Leaving))
+        self.memberships
+            .get(node.at())
+            .is_some_and(|membership| matches!(membership.state, State::Joining | State::Leaving))
     }
 
     /// Whether it has been a member, and is none now.
     pub fn has_left(&self, node: Node) -> bool {
-        self.seats.get(node.at()).is_some_and(|seat| matches!(seat.state, State::Leaving | State::Out))
+        self.memberships
+            .get(node.at())
+            .is_some_and(|membership| matches!(membership.state, State::Leaving | State::Out))
     }
 
     /// Whether its role gets requests.
     #[inline]
     pub fn serves(&self, node: Node) -> bool {
-        self.seats.get(node.at()).is_none_or(|seat| self.roles[seat.role].serves)
+        self.memberships.get(node.at()).is_none_or(|membership| self.roles[membership.role].serves)
     }
 
     /// The position of its role.
     pub fn role(&self, node: Node) -> usize {
-        self.seats.get(node.at()).map_or(0, |seat| seat.role)
+        self.memberships.get(node.at()).map_or(0, |membership| membership.role)
     }
 
     /// The first process with the same name. Other nodes know a process only by its name.
     pub fn first(&self, node: Node) -> Node {
-        self.seats.get(node.at()).map_or(node, |seat| seat.first)
+        self.memberships.get(node.at()).map_or(node, |membership| membership.first)
     }
 
     /// The processes that took over a name.
     pub fn successors(&self) -> impl Iterator<Item = Node> + use<> {
-        (self.current.len()..self.seats.len().min(MAX_NODES)).map(|at| Node(at as u16))
+        (self.current.len()..self.memberships.len().min(MAX_NODES)).map(|at| Node(at as u16))
     }
 
     /// The names of all processes, if a name has had two. [`Names::find`] gives the one that has it now.
@@ -149,8 +153,8 @@ impl Members {
     /// The names of a history, and after them those of the processes that took one over.
     pub fn with_successors<'a>(&self, names: &'a Names) -> Cow<'a, Names> {
         let mut all = Cow::Borrowed(names);
-        for seat in &self.seats[self.current.len()..] {
-            all.to_mut().push(names.name(seat.first));
+        for membership in &self.memberships[self.current.len()..] {
+            all.to_mut().push(names.name(membership.first));
         }
         all
     }
@@ -189,9 +193,11 @@ impl Members {
 
     /// Takes an op of the nemesis. `names` are those of all processes.
     pub fn take(&mut self, kind: Kind, Other { f, value }: &Other, names: &Names) -> Option<Transition> {
-        let f = CHANGES.into_iter().find(|change| change == f && value["class"] == CLASS && !self.seats.is_empty())?;
+        let f = CHANGES
+            .into_iter()
+            .find(|change| change == f && value["class"] == CLASS && !self.memberships.is_empty())?;
         let name = value["node"].as_str()?;
-        let node = names.find(name).filter(|node| node.at() < self.seats.len());
+        let node = names.find(name).filter(|node| node.at() < self.memberships.len());
         let change = (crate::text::shortened(name), f);
         match kind {
             Kind::Ok | Kind::Fail if node.is_some() => self.unfinished.remove(&change),
@@ -199,7 +205,7 @@ impl Members {
         };
         let mut node = node?;
         type Of = fn(Node) -> Transition;
-        let (state, transition): (State, Option<Of>) = match (f, kind, self.seats[node.at()].state) {
+        let (state, transition): (State, Option<Of>) = match (f, kind, self.memberships[node.at()].state) {
             ("leave", Kind::Invoke, State::Member) if self.unfinished.contains(&(change.0, "replace")) => {
                 (State::Leaving, None)
             }
@@ -215,21 +221,21 @@ impl Members {
             _ => return None,
         };
         self.has_changed |= kind == Kind::Ok;
-        self.seats[node.at()].state = state;
+        self.memberships[node.at()].state = state;
         transition.map(|of| of(node))
     }
 
     /// Gives the name of a process to a new one. One more than the judge supports is enough to show that there are too many.
     fn succeed(&mut self, old: Node, names: &Names) -> Option<Node> {
-        if self.seats.len() != names.len() || names.len() > MAX_NODES {
+        if self.memberships.len() != names.len() || names.len() > MAX_NODES {
             return None;
         }
-        self.seats[old.at()].state = State::Out;
-        let seat = Seat { is_founder: false, ..self.seats[old.at()] };
+        self.memberships[old.at()].state = State::Out;
+        let membership = Membership { is_founder: false, ..self.memberships[old.at()] };
         let mut all = names.of_nodes();
         let new = all.push(names.name(old))?;
-        self.seats.push(seat);
-        self.current[seat.first.at()] = new;
+        self.memberships.push(membership);
+        self.current[membership.first.at()] = new;
         self.names = Some(Arc::new(all));
         Some(new)
     }

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::checksum::{CHECKSUM, checksum};
 use crate::excerpt::{abridged, excerpt};
 use crate::guarantees::{self, Guarantees};
 use crate::header::{FORMAT, Header};
-use crate::seal::{CHECKSUM, checksum};
 
 /// The keys that every header has.
 const REQUIRED: [&str; 7] = ["format", "system", "nodes", "crashes", "faulty_max", "ok", "promises"];

@@ -12,7 +12,7 @@ use crate::op::{Event, MAX_MESSAGE, Message, Names, Node, Op, Process};
 #[derive(Default)]
 pub(super) struct MessageIds {
     /// Whether the first line has a checksum. temblor's own ids are unique, and need no memory here.
-    pub(super) is_sealed: bool,
+    pub(super) has_checksum: bool,
     /// Never iterated, so its order decides nothing.
     numbers: HashMap<String, Message>,
     /// Whether the id of the current op is a string.
@@ -59,7 +59,7 @@ impl MessageIds {
     /// Whether [`follow`](Self::follow) has anything to check.
     #[inline]
     pub(super) fn are_checked(&self) -> bool {
-        !self.is_sealed || !self.numbers.is_empty()
+        !self.has_checksum || !self.numbers.is_empty()
     }
 
     /// The number of the message in an op. Strings are numbered from 1, in the order of the file.

@@ -61,7 +61,7 @@ proptest! {
 
 #[test]
 fn a_refusal_for_another_reason_says_nothing_of_a_key_that_is_a_text() {
-    let header = Header { refusals: Refusals::Observe, ..header(1, &["linearizable"]) }.sealed();
+    let header = Header { refusals: Refusals::Observe, ..header(1, &["linearizable"]) }.with_checksum();
     let line = |index: usize, client: u32, kind: &str, rest: &str| {
         format!("{{\"index\":{index},\"time\":{index},\"process\":{client},\"type\":\"{kind}\",{rest}}}\n")
     };

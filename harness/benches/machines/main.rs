@@ -27,7 +27,7 @@ use std::{env, io, thread};
 use figures::median;
 use temblor::host::clock::RunClock;
 use temblor::host::containment::{ContainmentMode, contain};
-use temblor::testbed::machines::{self, Blueprint, MachineNetwork, Program, SwitchboardSettings, address};
+use temblor::testbed::machines::{self, MachineNetwork, MachineSpec, Program, SwitchSettings, address};
 
 /// How many machines are set up.
 const SIZES: [usize; 3] = [3, 5, 50];
@@ -103,8 +103,7 @@ fn ms(time: Duration) -> f64 {
 fn open(machines: usize, folder: &Path) -> io::Result<MachineNetwork> {
     let trace = fs::File::create(folder.join("messages.jsonl"))?;
     let names = (1..=machines).map(|number| format!("n{number}")).collect();
-    MachineNetwork::open(SwitchboardSettings { names, seed: 7, clock: RunClock::start(), trace })
-        .map_err(io::Error::other)
+    MachineNetwork::open(SwitchSettings { names, seed: 7, clock: RunClock::start(), trace }).map_err(io::Error::other)
 }
 
 /// The time until this many machines have answered a line each.
@@ -128,9 +127,9 @@ fn start(network: &MachineNetwork, at: usize, folder: &Path) -> io::Result<Child
     let (data, logs) = (folder.to_owned(), folder.to_owned());
     let name = format!("n{}", at + 1);
     let (preparations, daemons) = (vec![], vec![]);
-    let blueprint = Blueprint { name, hosts: [].into(), data, logs, preparations, daemons, adapter };
+    let machine_spec = MachineSpec { name, hosts: [].into(), data, logs, preparations, daemons, adapter };
     let file = folder.join(format!("{at}.json"));
-    fs::write(&file, serde_json::to_vec(&blueprint)?)?;
+    fs::write(&file, serde_json::to_vec(&machine_spec)?)?;
     let mut command = Command::new(env::current_exe()?);
     command.arg("machine").arg(file).stdin(Stdio::piped()).stdout(Stdio::piped());
     network.begin_life(at)?.enclose(&mut command);

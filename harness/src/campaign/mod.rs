@@ -15,7 +15,7 @@
 //! All reports are computed from `runs.jsonl` and the campaign's outline alone. So to join shards, temblor only has to join their lines.
 
 mod failures;
-mod pool;
+pub mod pool;
 mod records;
 mod reports;
 pub(crate) mod search;
@@ -25,14 +25,18 @@ mod settings;
 mod tests;
 
 pub use crate::runner::pace;
-pub use failures::{causes, earlier, regressions, relapse, retrial, triage};
+pub use failures::{causes, earlier, recurrence, regressions, rerun, triage};
 pub(crate) use failures::{follow_up, inquiry, progress, remembered, retries, saved_settings, situations};
-pub use pool::{canary, crew, quota};
+pub use pool::{canary, quota};
 pub(crate) use records::notes;
 pub use records::{folder, identity, journal, outline, reached, record, shape, status};
 pub(crate) use reports::brief;
 pub use reports::{junit, matrix, page, report, services, summary};
 pub use settings::{cells, definition, file, presets, schedule, shard};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::{crew, relapse, retrial};
 
 /// The JSON Schema (2020-12) of a campaign file, as JSON.
 pub const SCHEMA: &str = include_str!("../../campaign.schema.json");

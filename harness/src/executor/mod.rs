@@ -1,4 +1,4 @@
-//! The grounds of a run. Each carries out the conductor's orders, and reports events.
+//! The executors of a run. Each carries out the conductor's orders, and reports events.
 
 pub mod processes;
 pub mod virtual_time;

@@ -9,7 +9,7 @@ use super::order::{Admin, Order};
 use crate::testbed::machines::calls::CallOrder;
 use crate::testbed::machines::control::JobId;
 
-/// Something for the ground to do.
+/// Something for the executor to do.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// An order, with the aim of its fault.
@@ -24,7 +24,7 @@ pub(crate) enum Command {
     News(String),
 }
 
-/// The commands that the ground has not taken yet.
+/// The commands that the executor has not taken yet.
 #[derive(Debug, Default)]
 pub(super) struct Outbox(Vec<Command>);
 
@@ -56,13 +56,13 @@ impl Outbox {
 }
 
 impl Conductor<'_> {
-    /// The orders for the ground. Their causes have already been written.
+    /// The orders for the executor. Their causes have already been written.
     pub fn orders(&mut self) -> Vec<Order> {
         // Only descriptions have jobs and scripts, and no public function gives a conductor one.
         self.commands().into_iter().filter_map(Command::into_order).collect()
     }
 
-    /// The commands for the ground. Their causes have already been written.
+    /// The commands for the executor. Their causes have already been written.
     pub(crate) fn commands(&mut self) -> Vec<Command> {
         self.apply(self.now_ns, Input::Dispatch);
         self.recorder.write();

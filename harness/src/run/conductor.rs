@@ -1,7 +1,7 @@
 //! The conductor: the state of one run, and its reaction to each event.
 //!
 //! Each event is handled completely: its meaning is recorded, and its consequences (a request, a signal) become orders, which
-//! the ground gets once the record is written. So an `invoke` is always in the history before its request leaves.
+//! the executor gets once the record is written. So an `invoke` is always in the history before its request leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -12,7 +12,7 @@ const HASTY_BOUND_MS: u64 = 250;
 /// No recording has so many operations.
 const PROBES_FROM: u64 = 10_000;
 
-/// A crash at a call, as a ground would report it.
+/// A crash at a call, as an executor would report it.
 #[derive(Clone, Debug)]
 pub(crate) struct CrashReport {
     pub fault: u32,
@@ -23,7 +23,7 @@ pub(crate) struct CrashReport {
 }
 
 impl CrashReport {
-    /// Its inputs at this time. The order to start the node again is left for the ground.
+    /// Its inputs at this time. The order to start the node again is left for the executor.
     pub fn inputs(self, now_ns: u64) -> Vec<TimedInput> {
         let (Self { fault, node, call, files }, status) = (self, "signal 9".to_owned());
         let mut inputs = vec![Input::WakeAll, Input::Event(Event::Caught { fault, evidence: call })];
@@ -31,7 +31,7 @@ impl CrashReport {
         if let Some(files) = files {
             inputs.extend([Input::Dispatch, Input::Event(Event::Damaged { fault, node, files, synced: [].into() })]);
         }
-        inputs.push(Input::NewGround);
+        inputs.push(Input::NewExecutor);
         inputs.into_iter().map(|input| TimedInput { now_ns, input }).collect()
     }
 }

@@ -29,10 +29,10 @@ pub(crate) enum Input {
     Delayed(u64),
     /// A node has answered `init` with these reports under `observe`.
     Offered(Vec<String>),
-    /// The ground is about to take the commands.
+    /// The executor is about to take the commands.
     Dispatch,
-    /// The ground is a new one, on which no process runs yet.
-    NewGround,
+    /// The executor is a new one, on which no process runs yet.
+    NewExecutor,
     /// In virtual time, a node takes its `count`-th input.
     NodeStep {
         node: usize,
@@ -198,7 +198,7 @@ impl Conductor<'_> {
             Input::Delayed(delay_ns) => self.samples.add_delay(delay_ns),
             Input::Offered(reports) => self.offers.add(reports),
             Input::Dispatch => self.excuse_executions(),
-            Input::NewGround => self.start_the_others(),
+            Input::NewExecutor => self.start_the_others(),
             Input::NodeStep { node, count } => {
                 let leads = self.leader_of(0) == Some(node);
                 applied.cuts = self.schedule.within_input(now_ns, node, count, leads);

@@ -1,6 +1,6 @@
 //! The logic of a run, independent of how its nodes run: requests, faults, the history, and the end.
 //!
-//! The [`conductor`] decides, and sends [`order`]s to its ground ([`crate::executor`]) for everything that it can't do itself.
+//! The [`conductor`] decides, and sends [`order`]s to its executor ([`crate::executor`]) for everything that it can't do itself.
 //! Nothing here does IO or reads a clock, so tests need no real run.
 
 pub mod client_op;
@@ -12,13 +12,13 @@ pub mod envelope;
 pub(crate) mod inputs;
 mod jobs;
 pub(crate) mod nemesis;
+pub mod node_output;
 pub(crate) mod nodes;
 pub mod order;
 pub(crate) mod own_tests;
 pub(crate) mod phases;
 pub mod recorder;
 pub(crate) mod requests;
-pub mod said;
 pub mod schedule;
 mod scripts;
 pub mod services;
@@ -26,6 +26,10 @@ mod triggers;
 mod truncate;
 
 pub(crate) use requests::MOSTLY_FAILED;
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::said;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
-//! The interface between the conductor of a run and its ground: the machine, or virtual time.
+//! The interface between the conductor of a run and its executor: the machine, or virtual time.
 //!
 //! The conductor decides. It sends an [`Order`] for everything that it can't do itself, and gets all results and other events
-//! as an [`Event`]. Frames between nodes are the ground's own business, and need no orders.
+//! as an [`Event`]. Frames between nodes are the executor's own business, and need no orders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 use temblor_workloads::plan::Kind;
 use temblor_workloads::reboot::Write;
 
-use super::said::Said;
+use super::node_output::NodeOutput;
 use super::schedule::FrameAnchor;
 use crate::run::client_op::Asked;
 use crate::testbed::machines::control::DaemonOrder;
@@ -18,7 +18,7 @@ use crate::testbed::proxy::FaultImpact;
 /// Links by the positions of their nodes, from and to.
 pub type Places = Vec<(usize, usize)>;
 
-/// An order for the ground. Nodes are identified by their positions in the plan, faults by their ids.
+/// An order for the executor. Nodes are identified by their positions in the plan, faults by their ids.
 #[derive(Clone, Debug)]
 pub enum Order {
     /// Start a node, and introduce it to the others.
@@ -253,7 +253,7 @@ pub struct Synced {
     pub is_complete: bool,
 }
 
-/// An event from the ground.
+/// An event from the executor.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// A node has started.
@@ -284,7 +284,7 @@ pub enum Event {
         /// The node.
         node: usize,
         /// What.
-        said: Said,
+        said: NodeOutput,
     },
     /// A node misbehaves and must be ended.
     Misbehaved {
@@ -383,7 +383,7 @@ pub enum Event {
     },
     /// The frame at this position in the list has been seen.
     Seen(usize),
-    /// The lateness since the ground began to watch.
+    /// The lateness since the executor began to watch.
     Weighed(Lateness),
     /// Something suspended the harness itself for a moment; the text says how temblor noticed.
     Halted(&'static str),

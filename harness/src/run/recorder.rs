@@ -80,7 +80,7 @@ impl Recorder {
     /// # Errors
     /// The first line can't be written.
     pub fn begin(file: Option<Box<dyn Write>>, piece: usize, header: &Header) -> io::Result<Self> {
-        Self::begin_with(file, piece, &header.sealed())
+        Self::begin_with(file, piece, &header.with_checksum())
     }
 
     /// The same with this value in the first line.

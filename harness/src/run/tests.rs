@@ -5,10 +5,10 @@ use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 
 use super::conductor::{Conductor, Task};
+use super::node_output::{Answer, Indication, NodeOutput, Reply};
 use super::order::{Event, Lateness, Order, OutgoingRequest};
 use super::phases::PATIENCE;
 use super::recorder::Recorder;
-use super::said::{Answer, Indication, Reply, Said};
 use crate::run::client_op::Asked;
 
 const MS: u64 = 1_000_000;
@@ -105,7 +105,7 @@ fn a_node_is_blamed_for_its_silence_only_where_it_had_a_processor() {
 fn what_is_owed_is_waited_for_again_where_the_machine_was_busy() {
     let history = history("", |conductor| {
         introduce(conductor);
-        conductor.react(0, Event::Said { node: 0, said: Said::Indication(Indication::Deliver(1, None)) });
+        conductor.react(0, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Deliver(1, None)) });
         let mut windows = 0;
         for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}
@@ -126,7 +126,7 @@ fn a_replica_that_catches_up_only_in_extra_time_is_recorded() {
     for (delivered_ms, is_behind) in [(1_000, false), (8_000, true)] {
         let history = history_with(true, r#""settle_us":1000000"#, |conductor| {
             introduce(conductor);
-            let deliver = |node| Event::Said { node, said: Said::Indication(Indication::Deliver(1, None)) };
+            let deliver = |node| Event::Said { node, said: NodeOutput::Indication(Indication::Deliver(1, None)) };
             conductor.react(0, deliver(0));
             for now_ns in (0..2_000).map(|tenth| tenth * 10 * MS) {
                 while conductor.wake(now_ns) || conductor.look(now_ns) {}
@@ -154,13 +154,17 @@ fn a_broadcast_of_the_last_moment_is_waited_for() {
                 // The run is nearly over, and a node takes up a request that its client has given up.
                 if !said {
                     said = true;
-                    conductor.react(now_ns, Event::Said { node: 0, said: Said::Indication(Indication::Broadcast(1)) });
+                    conductor
+                        .react(now_ns, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Broadcast(1)) });
                 }
                 conductor.react(now_ns, Event::Weighed(Lateness::default()));
             }
             if said && now_ns == 3_000 * MS {
                 for node in [0, 1] {
-                    conductor.react(now_ns, Event::Said { node, said: Said::Indication(Indication::Deliver(1, None)) });
+                    conductor.react(
+                        now_ns,
+                        Event::Said { node, said: NodeOutput::Indication(Indication::Deliver(1, None)) },
+                    );
                 }
             }
         }
@@ -173,7 +177,7 @@ fn a_broadcast_of_the_last_moment_is_waited_for() {
 fn a_crowd_excuses_nodes_only_while_their_processes_come_and_go() {
     let history = history("", |conductor| {
         introduce(conductor);
-        conductor.react(0, Event::Said { node: 0, said: Said::Indication(Indication::Deliver(1, None)) });
+        conductor.react(0, Event::Said { node: 0, said: NodeOutput::Indication(Indication::Deliver(1, None)) });
         let mut windows = 0;
         for now_ns in (0..1_000).map(|tenth| tenth * 10 * MS) {
             while conductor.wake(now_ns) || conductor.look(now_ns) {}

@@ -71,7 +71,7 @@ pub struct Execution {
     pub failures: Vec<anyhow::Error>,
 }
 
-/// A panic in any task ends the controller, and its keeper notices. Otherwise the runtime would only drop the task.
+/// A panic in any task ends the controller, and its reaper notices. Otherwise the runtime would only drop the task.
 pub fn die_of_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -35,14 +35,14 @@ pub struct Trials<'a> {
     /// The system under test.
     pub system: &'a System,
     /// How its nodes run.
-    ground: Ground<'a>,
+    executor: TrialExecutor<'a>,
     /// How to judge its histories, instead of by its promises.
     options: Options,
     init_timeout_us: u64,
 }
 
 #[derive(Debug)]
-enum Ground<'a> {
+enum TrialExecutor<'a> {
     Simulated,
     Lockstep { launch: &'a Launch, folder: &'a Path },
     Processes { launch: &'a Launch, folder: &'a Path },
@@ -76,19 +76,24 @@ impl<'a> Trials<'a> {
     pub fn new(subject: Subject<'a>, executor: Executor, folder: &'a Path) -> Result<Self> {
         let Subject { system, launch } = subject;
         system.runs_on(executor)?;
-        let ground = match executor {
-            Executor::Sim => Ground::Simulated,
-            Executor::Lockstep => Ground::Lockstep { launch, folder },
+        let executor = match executor {
+            Executor::Sim => TrialExecutor::Simulated,
+            Executor::Lockstep => TrialExecutor::Lockstep { launch, folder },
             Executor::Processes => {
                 return Err(usage("this needs virtual time: --executor sim or lockstep".to_owned()));
             }
         };
-        Ok(Self { system, ground, options: Options::default(), init_timeout_us: INIT_TIMEOUT_US })
+        Ok(Self { system, executor, options: Options::default(), init_timeout_us: INIT_TIMEOUT_US })
     }
 
     /// Trials in this process.
     pub fn simulated(system: &'a System) -> Self {
-        Self { system, ground: Ground::Simulated, options: Options::default(), init_timeout_us: INIT_TIMEOUT_US }
+        Self {
+            system,
+            executor: TrialExecutor::Simulated,
+            options: Options::default(),
+            init_timeout_us: INIT_TIMEOUT_US,
+        }
     }
 
     /// Trials on real processes, in real time. `folder` is for the run folders, which are deleted after the judgement.
@@ -96,7 +101,7 @@ impl<'a> Trials<'a> {
         let Subject { system, launch } = subject;
         Self {
             system,
-            ground: Ground::Processes { launch, folder },
+            executor: TrialExecutor::Processes { launch, folder },
             options: Options::default(),
             init_timeout_us: INIT_TIMEOUT_US,
         }
@@ -116,18 +121,18 @@ impl<'a> Trials<'a> {
 
     /// How the plans run.
     pub fn executor(&self) -> Executor {
-        match self.ground {
-            Ground::Simulated => Executor::Sim,
-            Ground::Lockstep { .. } => Executor::Lockstep,
-            Ground::Processes { .. } => Executor::Processes,
+        match self.executor {
+            TrialExecutor::Simulated => Executor::Sim,
+            TrialExecutor::Lockstep { .. } => Executor::Lockstep,
+            TrialExecutor::Processes { .. } => Executor::Processes,
         }
     }
 
     /// Runs a plan and judges it.
     pub fn run(&self, plan: &Plan) -> Result<Trial> {
-        match &self.ground {
-            Ground::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
-            Ground::Simulated | Ground::Lockstep { .. } => Ok(self.run_into(plan, RunIo::default())?.0),
+        match &self.executor {
+            TrialExecutor::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
+            TrialExecutor::Simulated | TrialExecutor::Lockstep { .. } => Ok(self.run_into(plan, RunIo::default())?.0),
         }
     }
 
@@ -138,10 +143,10 @@ impl<'a> Trials<'a> {
 
     fn is_shown_by(&self, plan: &Plan, trial: &Trial, cause: &Cause) -> Result<bool> {
         let likeness = trial.failure().map_or(Likeness::Different, |now| cause.compare(&Cause::of_failure(&now)));
-        match &self.ground {
-            Ground::Processes { .. } => Ok(likeness >= Likeness::Similar),
+        match &self.executor {
+            TrialExecutor::Processes { .. } => Ok(likeness >= Likeness::Similar),
             // The error of a crash is only in the files of a run.
-            Ground::Lockstep { launch, folder } if likeness == Likeness::Same && cause.crash().is_some() => {
+            TrialExecutor::Lockstep { launch, folder } if likeness == Likeness::Same && cause.crash().is_some() => {
                 let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
                 let run = self.runner(launch)?.run(plan, scratch.path(), &Interrupts::none()).execution?;
                 Ok(cause.find_in(&violations(&run.verdict), run.folder.path()).is_some())
@@ -200,14 +205,14 @@ impl<'a> Trials<'a> {
         self.system.check_needs(plan, Executor::Sim)?;
         let header = self.system.header(plan)?.judged_by(&self.options);
         let bound_ms = self.system.bound_ms(plan);
-        let facts = match &self.ground {
-            Ground::Processes { .. } => {
+        let facts = match &self.executor {
+            TrialExecutor::Processes { .. } => {
                 return Err(usage("faults on individual messages require virtual time".to_owned()));
             }
-            Ground::Simulated => {
+            TrialExecutor::Simulated => {
                 run_with_facts(plan, &header, bound_ms, self.system.simulated(&plan.nodes)?, files, sequences)
             }
-            Ground::Lockstep { launch, folder } => {
+            TrialExecutor::Lockstep { launch, folder } => {
                 // A node's directory is empty at its first start.
                 let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the nodes")?;
                 let cluster = Lockstep::new((*launch).clone(), plan, scratch.path().to_owned())

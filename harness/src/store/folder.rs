@@ -32,21 +32,21 @@ impl RunFolder {
     /// Creates a new folder in `results`, with the time, the system and the seed in its name. The name is unique, even for runs
     /// that start at the same moment.
     pub fn create(results: &Path, system: &str, seed: u64) -> Result<Self> {
-        Self::furnish(create(results, &named(system, seed))?)
+        Self::provision(create(results, &named(system, seed))?)
     }
 
     /// Creates a folder with exactly this path, which must not exist.
     pub fn at(path: PathBuf) -> Result<Self> {
         fs::create_dir_all(&path).with_context(|| format!("failed to create {}", path.display()))?;
-        Self::furnish(path)
+        Self::provision(path)
     }
 
     /// The same in a folder that exists, and that may have been one before.
     pub(crate) fn again(path: PathBuf) -> Result<Self> {
-        if path.join("nodes").is_dir() { Ok(Self { path }) } else { Self::furnish(path) }
+        if path.join("nodes").is_dir() { Ok(Self { path }) } else { Self::provision(path) }
     }
 
-    fn furnish(path: PathBuf) -> Result<Self> {
+    fn provision(path: PathBuf) -> Result<Self> {
         let nodes = path.join("nodes");
         fs::create_dir(&nodes).with_context(|| format!("failed to create {}", nodes.display()))?;
         Ok(Self { path })

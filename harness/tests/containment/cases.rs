@@ -32,7 +32,7 @@ const SETTINGS: [Setting; 3] = [ROOTS_NAMESPACE, USERS_NAMESPACE, GUARDIAN];
 enum Blow {
     Nothing,
     Outer(Signal),
-    Keeper(Signal),
+    Reaper(Signal),
     Controller(Signal),
     Group(Signal),
 }
@@ -50,7 +50,7 @@ const ENDS: [Ending; 14] = [
     ("SIGQUIT of the outer", "sleep", Blow::Outer(Signal::SIGQUIT), Some(131)),
     ("a signal of the outer that nobody asked for", "sleep", Blow::Outer(Signal::SIGUSR1), None),
     ("SIGKILL of the outer", "sleep", Blow::Outer(Signal::SIGKILL), None),
-    ("SIGKILL of the keeper", "sleep", Blow::Keeper(Signal::SIGKILL), Some(137)),
+    ("SIGKILL of the keeper", "sleep", Blow::Reaper(Signal::SIGKILL), Some(137)),
     ("SIGKILL of the controller", "sleep", Blow::Controller(Signal::SIGKILL), Some(137)),
     ("SIGKILL of the outer's process group", "sleep", Blow::Group(Signal::SIGKILL), None),
     ("a crash of the controller", "sleep", Blow::Controller(Signal::SIGABRT), Some(134)),
@@ -142,7 +142,7 @@ fn ending(setting: Setting, (_, action, blow, code): Ending) {
     match blow {
         Blow::Nothing => {}
         Blow::Outer(signal) => run.signal(run.outer(), signal),
-        Blow::Keeper(signal) => run.signal(run.keeper(), signal),
+        Blow::Reaper(signal) => run.signal(run.reaper(), signal),
         Blow::Controller(signal) => run.signal(run.named("temblor-control"), signal),
         Blow::Group(signal) => run.signal_group(signal),
     }
@@ -288,7 +288,7 @@ fn strangers(setting: Setting) {
     let run = Run::start(&mut command, &ours);
     assert_eq!(run.line(), "ready");
     until("the stranger", || census(&theirs).len() == 1);
-    run.signal(run.keeper(), Signal::SIGKILL);
+    run.signal(run.reaper(), Signal::SIGKILL);
     let end = run.end();
     let spared = census(&theirs);
     spared.iter().for_each(|process| kill(process.pid, Signal::SIGKILL).unwrap());
@@ -299,7 +299,7 @@ fn strangers(setting: Setting) {
 fn tied(setting: Setting) {
     let run = up(setting, "tied", &[]);
     run.signal(run.outer(), Signal::SIGSTOP);
-    run.signal(run.keeper(), Signal::SIGKILL);
+    run.signal(run.reaper(), Signal::SIGKILL);
     run.signal(run.outer(), Signal::SIGKILL);
     until("the end of all nodes", || {
         let left = run.processes();

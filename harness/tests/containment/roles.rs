@@ -1,4 +1,4 @@
-//! The processes of a run: outer (with keeper and controller below it), nodes, and the daemons that nodes start.
+//! The processes of a run: outer (with reaper and controller below it), nodes, and the daemons that nodes start.
 //!
 //! A role is `PROGRAM role:NAME TOKEN [WORD]...`.
 

@@ -96,8 +96,8 @@ impl Run {
         process.unwrap_or_else(|| panic!("no {name} among {found:#?}")).pid
     }
 
-    /// The keeper, of whichever kind.
-    pub fn keeper(&self) -> Pid {
+    /// The reaper, of whichever kind.
+    pub fn reaper(&self) -> Pid {
         let found = self.processes();
         let process = found.iter().find(|process| ["temblor-init", "temblor-guard"].contains(&process.name.as_str()));
         process.unwrap_or_else(|| panic!("no keeper among {found:#?}")).pid

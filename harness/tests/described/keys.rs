@@ -134,7 +134,7 @@ fn effects(folder: &Path, text: &str) -> anyhow::Result<String> {
     effects += &format!("{:?}", (system.setting(plan.nodes.clone()).features, &identity["notable"], commands));
     for node in 0..2 {
         let machine =
-            real.blueprint(Membership { names: &plan.nodes, node, is_new: true }, data.clone(), folder.into())?;
+            real.machine_spec(Membership { names: &plan.nodes, node, is_new: true }, data.clone(), folder.into())?;
         effects += &format!(
             "{:?}",
             (

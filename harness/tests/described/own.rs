@@ -67,7 +67,7 @@ fn roles_time_outs_and_logs() {
 
 fn the_example_holds() {
     let temblor = example();
-    // Soon every seat is sold, so no write succeeds after the heal.
+    // Soon every node handle is sold, so no write succeeds after the heal.
     change(&temblor, "seats.toml", "1..50", "1..3");
     assert_says(&temblor.run_in_time(RUN, 0), "OK: every promised property held");
     temblor.run("check results/latest").expect(0);

@@ -13,7 +13,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use temblor::host::containment::{Family, Halt};
-use temblor::testbed::machines::{Blueprint, Program, address};
+use temblor::testbed::machines::{MachineSpec, Program, address};
 
 use super::Case;
 use super::stage::Stage;
@@ -32,7 +32,7 @@ fn start(stage: &Stage, folder: &Path, daemon: &str, adapter: &str) -> (Child, F
         command: ["sh", "-c", line].map(str::to_owned).to_vec(),
         environment: [].into(),
     };
-    let blueprint = Blueprint {
+    let machine_spec = MachineSpec {
         name: "n1".to_owned(),
         hosts: [("n1".to_owned(), address(0)), ("n2".to_owned(), address(1))].into(),
         data: folder.to_owned(),
@@ -42,7 +42,7 @@ fn start(stage: &Stage, folder: &Path, daemon: &str, adapter: &str) -> (Child, F
         adapter: program("adapter", adapter),
     };
     let file = folder.join("machine.json");
-    fs::write(&file, serde_json::to_vec(&blueprint).unwrap()).unwrap();
+    fs::write(&file, serde_json::to_vec(&machine_spec).unwrap()).unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.arg("machine").arg(file).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     stage.network.begin_life(0).unwrap().enclose(command.process_group(0));

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use temblor::host::clock::RunClock;
-use temblor::testbed::machines::{MachineNetwork, SwitchboardSettings, address};
+use temblor::testbed::machines::{MachineNetwork, SwitchSettings, address};
 use temblor_workloads::plan::{Kind, PartitionMode};
 use tempfile::TempDir;
 
@@ -26,8 +26,7 @@ impl Stage {
         let folder = tempfile::tempdir().unwrap();
         let trace = std::fs::File::create(folder.path().join("messages.jsonl")).unwrap();
         let names = (1..=machines).map(|number| format!("n{number}")).collect();
-        let network =
-            MachineNetwork::open(SwitchboardSettings { names, seed: 7, clock: RunClock::start(), trace }).unwrap();
+        let network = MachineNetwork::open(SwitchSettings { names, seed: 7, clock: RunClock::start(), trace }).unwrap();
         Self { network, folder }
     }
 

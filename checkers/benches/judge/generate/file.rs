@@ -109,5 +109,5 @@ pub fn header(system: &str, nodes: usize, promises: &[&str], requested: &[&str])
         quoted(requested)
     );
     let header: temblor_checkers::header::Header = serde_json::from_str(&value).expect("it is a header");
-    serde_json::to_string(&header.sealed()).expect("it is plain data")
+    serde_json::to_string(&header.with_checksum()).expect("it is plain data")
 }

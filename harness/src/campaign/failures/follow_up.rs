@@ -8,11 +8,11 @@ use anyhow::{Context, Result};
 
 use super::causes::examples;
 use super::regressions::{self, Regression};
-use super::retrial::TimeLeft;
+use super::rerun::TimeLeft;
 use super::situations::FIRST;
 use super::triage::{is_shrunk_later, often, shrunk_folder};
+use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::ground::Ground;
 use crate::campaign::records::identity::Tries;
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::notes::{SHRUNK_TO, SMALLEST, UNFINISHED, UNSHRUNK, UNTRIED};
@@ -38,7 +38,7 @@ const CLOSING: Duration = Duration::from_millis(700);
 
 /// A failure that was never tried again.
 struct Open<'a> {
-    ground: &'a Ground<'a>,
+    context: &'a CampaignContext<'a>,
     run: &'a RunLine,
     cause: Cause,
     line: TriageLine,
@@ -50,18 +50,18 @@ struct Open<'a> {
 
 /// Does that until this time, with so many runs at once.
 pub(crate) fn follow_up(
-    ground: &Ground<'_>,
+    context: &CampaignContext<'_>,
     journal: &mut Journal,
     until: Option<Instant>,
     width: usize,
 ) -> Result<()> {
-    let (lines, folder) = (journal::read(&ground.folder.journal())?, &ground.definition.regressions);
-    let kept = regressions::load_for(&ground.definition.cells, folder)?;
+    let (lines, folder) = (journal::read(&context.folder.journal())?, &context.definition.regressions);
+    let kept = regressions::load_for(&context.definition.cells, folder)?;
     let mut all = Vec::from_iter(examples(&lines).into_iter().filter_map(|(run, cause, line)| {
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
         let note = line.unshrunk.strip_prefix(UNTRIED)?;
         let shrinking = note.trim_end_matches(FIRST).to_owned();
-        Some(Open { ground, run, cause, line: line.clone(), shrinking, is_first: note.ends_with(FIRST), regression })
+        Some(Open { context, run, cause, line: line.clone(), shrinking, is_first: note.ends_with(FIRST), regression })
     }));
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
     let journal = Mutex::new(journal);
@@ -75,7 +75,9 @@ pub(crate) fn follow_up(
     // Each failure is tried before any is shrunk.
     in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
     let Some(until) = until else { return Ok(()) };
-    all.retain(|open| open.regression.percent() > 0 && is_shrunk_later(ground, cell_of(ground.definition, open.run.k)));
+    all.retain(|open| {
+        open.regression.percent() > 0 && is_shrunk_later(context, cell_of(context.definition, open.run.k))
+    });
     in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
         open.shrinking = open.shrink(budget, width).unwrap_or_else(|error| format!("not shrunk: {error:#}"));
@@ -97,15 +99,15 @@ fn in_turns(all: &mut [Open<'_>], width: usize, work: &Work<'_>) -> Result<()> {
 
 impl Open<'_> {
     fn past(&self) -> Result<PastRun> {
-        PastRun::open(&self.ground.folder.below(&CampaignFolder::run(self.run.k)))
+        PastRun::open(&self.context.folder.below(&CampaignFolder::run(self.run.k)))
     }
 
     /// Learns how often it fails. Returns whether any try was judged.
     fn try_again(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
-        let cell = cell_of(self.ground.definition, self.run.k);
+        let cell = cell_of(self.context.definition, self.run.k);
         let time = TimeLeft::new(until, Duration::from_millis(self.run.took_ms))
             .bounded(until.filter(|_| cell.system.search.is_some()), width);
-        if self.ground.is_interrupted() || !time.is_enough() {
+        if self.context.is_interrupted() || !time.is_enough() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan to see how often it fails", self.run.k));
@@ -116,14 +118,14 @@ impl Open<'_> {
             tried.judged_by = options(cell);
         }
         // If real processes can't say anything about it, it is still a failure.
-        let scratch = self.ground.scratch()?;
-        let runner = tried.settings_in(cell, &self.ground.definition.base).and_then(RunSettings::runner);
+        let scratch = self.context.scratch()?;
+        let runner = tried.settings_in(cell, &self.context.definition.base).and_then(RunSettings::runner);
         if runner.and_then(|runner| tried.examine_with(&runner, scratch.path(), &time)).is_err()
             || tried.found.is_none()
         {
             return Ok(false);
         }
-        if tried.percent() == 0 && is_shrunk_later(self.ground, cell) {
+        if tried.percent() == 0 && is_shrunk_later(self.context, cell) {
             self.shrinking = "so it was not shrunk".to_owned();
         }
         self.regression = tried;
@@ -132,16 +134,17 @@ impl Open<'_> {
 
     /// Looks for a smaller plan, and returns the result in words.
     fn shrink(&mut self, budget: Budget, width: usize) -> Result<String> {
-        if self.ground.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
+        if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
             return Ok(UNSHRUNK.to_owned());
         }
         progress(&format!("run {}: shrinking its plan", self.run.k));
-        let (cell, past, scratch) = (cell_of(self.ground.definition, self.run.k), self.past()?, self.ground.scratch()?);
+        let (cell, past, scratch) =
+            (cell_of(self.context.definition, self.run.k), self.past()?, self.context.scratch()?);
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, |_| {})?;
         let mut search = search.beside_others(width);
         let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, past.plan.clone());
-        let is_done = !lacked_time && search.error.is_none() && !self.ground.is_interrupted();
+        let is_done = !lacked_time && search.error.is_none() && !self.context.is_interrupted();
         let Some((evidence, again)) = evidence else {
             return search.error.take().map_or(Ok(if is_done { SMALLEST } else { UNSHRUNK }.to_owned()), Err);
         };
@@ -165,8 +168,8 @@ impl Open<'_> {
 
     /// Makes the run in this folder the one that the reports show.
     fn show(&mut self, run: &Path) -> Result<()> {
-        let below = shrunk_folder(self.ground, self.run.k, &self.cause);
-        let path = self.ground.folder.below(&below);
+        let below = shrunk_folder(self.context, self.run.k, &self.cause);
+        let path = self.context.folder.below(&below);
         std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
         self.line.folder = Some(below);
         let history = History::open(&path)?;

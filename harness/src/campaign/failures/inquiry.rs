@@ -17,7 +17,7 @@ use temblor_workloads::validity;
 use super::evidence::{Evidence, NeededFaults, Return};
 use super::progress::{Progress, key};
 use super::regressions::Regression;
-use super::retrial::calm;
+use super::rerun::calm;
 use super::situations;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;

@@ -8,10 +8,10 @@ use temblor_workloads::faults::{FAULTS, name_of};
 use temblor_workloads::plan::{Aim, Crash, Fault, Kind};
 
 use super::failure_summary::FailureSummary;
+use super::recurrence::nemesis_entry;
 use super::regressions::{self, Regression};
-use super::relapse::nemesis_entry;
 use super::situations;
-use crate::campaign::records::ground::Ground;
+use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
@@ -24,7 +24,7 @@ pub(crate) fn folder(search: &Path, name: &str) -> PathBuf {
 }
 
 /// Whether the regressions of a campaign are such a folder.
-pub(crate) fn is_used(Ground { definition, folder: own, .. }: &Ground<'_>) -> bool {
+pub(crate) fn is_used(CampaignContext { definition, folder: own, .. }: &CampaignContext<'_>) -> bool {
     definition.cells.iter().all(|cell| cell.system.search.is_some())
         && definition.regressions.file_name() == folder(own.path(), &definition.name).file_name()
 }
@@ -41,15 +41,15 @@ pub(crate) enum Scope {
 }
 
 /// Where a saved failure stands for a combination; `None` if it is of another system or program.
-pub(crate) fn scope(ground: &Ground<'_>, regression: &Regression, cell: &Cell) -> Option<Scope> {
-    if !regression.is_of(cell, &ground.definition.base) {
+pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> Option<Scope> {
+    if !regression.is_of(cell, &context.definition.base) {
         return None;
     }
     let cause = regression.cause();
     if cell.system.expected_failures().iter().any(|entry| entry.log.is_none() && describes(entry, &cause)) {
         return Some(Scope::Expected);
     }
-    if !is_used(ground) {
+    if !is_used(context) {
         return Some(Scope::Within);
     }
     let sorted = |mut options: Options| {
@@ -84,12 +84,16 @@ fn asks_for(cell: &Cell, entry: &str) -> bool {
 }
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
-pub(crate) fn export(ground: &Ground<'_>, earlier: &[RegressionLine], failures: &[FailureSummary]) -> Result<()> {
+pub(crate) fn export(
+    context: &CampaignContext<'_>,
+    earlier: &[RegressionLine],
+    failures: &[FailureSummary],
+) -> Result<()> {
     let is_wanted = |name: &str| {
         failures.iter().any(|failure| failure.regression.as_deref() == Some(name))
             || earlier.iter().any(|line| line.name == name && line.today != Today::NotRun)
     };
-    copy(&ground.definition.regressions, &ground.folder.below("regressions"), is_wanted)
+    copy(&context.definition.regressions, &context.folder.below("regressions"), is_wanted)
 }
 
 /// Adds the wanted regressions of one folder to another, with the plans of their situations.

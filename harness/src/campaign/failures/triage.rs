@@ -15,8 +15,8 @@ use temblor_workloads::plan::Plan;
 use super::follow_up::follow_up;
 use super::regressions::{self, Regression};
 use super::remembered::{Scope, scope};
+use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::{CampaignFolder, before};
-use crate::campaign::records::ground::Ground;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::notes::{CLOCKLESS, ONLY_REAL, UNFINISHED, UNREPRODUCED, UNSHRUNK, UNTRIED};
@@ -53,22 +53,28 @@ pub type Earlier = BTreeMap<String, Today>;
 ///
 /// # Errors
 /// Its folder can't be read or written.
-pub fn triage(ground: &Ground<'_>, k: u64, cell: &Cell, failed: &FailureLine, earlier: &Earlier) -> Result<Triaged> {
-    of_cause(ground, (k, cell), &failed.cause(), earlier, None)
+pub fn triage(
+    context: &CampaignContext<'_>,
+    k: u64,
+    cell: &Cell,
+    failed: &FailureLine,
+    earlier: &Earlier,
+) -> Result<Triaged> {
+    of_cause(context, (k, cell), &failed.cause(), earlier, None)
 }
 
 /// The same for one of its causes. No smaller plan is tried after the `bound`.
 pub(crate) fn of_cause(
-    ground: &Ground<'_>,
+    context: &CampaignContext<'_>,
     (k, cell): (u64, &Cell),
     failed: &Cause,
     earlier: &Earlier,
     bound: Option<Instant>,
 ) -> Result<Triaged> {
-    let folder = ground.folder.below(&CampaignFolder::run(k));
+    let folder = context.folder.below(&CampaignFolder::run(k));
     let past = PastRun::open(&folder)?;
     let failure = Failure { property: failed.property.clone(), shape: failed.shape.clone() };
-    let (scratch, base, error) = (ground.scratch()?, &ground.definition.base, failed.error.as_deref());
+    let (scratch, base, error) = (context.scratch()?, &context.definition.base, failed.error.as_deref());
     let new = |executor, plan| {
         let shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
         let new = Regression::new(cell, executor, base, &failure, &with_error(&shape, error), &failed.sentence, plan);
@@ -81,12 +87,12 @@ pub(crate) fn of_cause(
         ..TriageLine::default()
     };
     let has_time = || bound.is_none_or(|bound| Instant::now() < bound);
-    let limit = Limit { plans: Some(ground.definition.shrink), until: bound, interrupts: ground.interrupts.clone() };
+    let limit = Limit { plans: Some(context.definition.shrink), until: bound, interrupts: context.interrupts.clone() };
     let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
         Small::Plan(executor, plan) => {
-            let below = shrunk_folder(ground, k, failed);
-            ground.folder.remove(&below)?;
-            let path = ground.folder.below(&below);
+            let below = shrunk_folder(context, k, failed);
+            context.folder.remove(&below)?;
+            let path = context.folder.below(&below);
             let runner = cell.settings().on(executor).runner()?;
             let verdict = runner.run_at(&plan, &path, &Interrupts::none()).execution?.verdict;
             let mut regression = new(executor, *plan);
@@ -103,8 +109,8 @@ pub(crate) fn of_cause(
         }
         Small::None(why) => {
             let regression = new(Executor::Processes, past.plan.clone());
-            let regression = known(ground, cell, &regression, earlier)?.unwrap_or(regression);
-            let rest = match (is_shrunk_later(ground, cell), regression.found) {
+            let regression = known(context, cell, &regression, earlier)?.unwrap_or(regression);
+            let rest = match (is_shrunk_later(context, cell), regression.found) {
                 (false, _) => format!("not shrunk automatically, because {why}"),
                 (true, None) => UNSHRUNK.to_owned(),
                 (true, Some(_)) => "only new failures are shrunk".to_owned(),
@@ -120,34 +126,36 @@ pub(crate) fn of_cause(
         }
         regression.before += 1;
     }
-    let Definition { cells, regressions, .. } = ground.definition;
+    let Definition { cells, regressions, .. } = context.definition;
     let mut kept = regressions::load_for(cells, regressions)?;
-    kept.retain(|one| !is_of_system(ground, one, cell));
+    kept.retain(|one| !is_of_system(context, one, cell));
     while kept.iter().any(|other| other.name() == regression.name()) {
         regression.before += 1;
     }
     line.learn(&regression);
-    line.was_hidden = was_hidden(ground, cell, &failed.property);
+    line.was_hidden = was_hidden(context, cell, &failed.property);
     Ok(Triaged { line, regression })
 }
 
 /// Whether the new failures of a combination are shrunk on real processes, after the other runs.
-pub(crate) fn is_shrunk_later(ground: &Ground<'_>, cell: &Cell) -> bool {
-    cell.system.search.is_some() && ground.definition.shrink > 0 && matches!(ground.definition.budget, Budget::Time(_))
+pub(crate) fn is_shrunk_later(context: &CampaignContext<'_>, cell: &Cell) -> bool {
+    cell.system.search.is_some()
+        && context.definition.shrink > 0
+        && matches!(context.definition.budget, Budget::Time(_))
 }
 
 /// The folder for the smallest plan's run, relative to that of the campaign. A run with several crashes has one for each.
-pub(crate) fn shrunk_folder(ground: &Ground<'_>, k: u64, cause: &Cause) -> String {
+pub(crate) fn shrunk_folder(context: &CampaignContext<'_>, k: u64, cause: &Cause) -> String {
     let usual = format!("{}/{SHRUNK}", CampaignFolder::run(k));
-    match cause.crash().filter(|_| ground.folder.below(&usual).exists()) {
+    match cause.crash().filter(|_| context.folder.below(&usual).exists()) {
         Some(error) => format!("{usual}-{:08x}", of_bytes(error.as_bytes()) >> 32),
         None => usual,
     }
 }
 
 /// Whether this promise broke in the last campaign too, but only along with another one. Then a fix has merely uncovered the failure.
-fn was_hidden(ground: &Ground<'_>, cell: &Cell, property: &str) -> bool {
-    let campaigns = before(ground.folder.path(), &ground.definition.name);
+fn was_hidden(context: &CampaignContext<'_>, cell: &Cell, property: &str) -> bool {
+    let campaigns = before(context.folder.path(), &context.definition.name);
     let failures = campaigns.first().and_then(|(_, last)| last["failures"].as_array()).into_iter().flatten();
     let broken =
         failures.filter(|failure| failure["system"] == cell.what()).filter_map(|failure| failure["also"].as_array());
@@ -179,25 +187,30 @@ pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
 ///
 /// # Errors
 /// The journal or the regressions can't be read or written.
-pub fn try_again(ground: &Ground<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
-    follow_up(ground, journal, until, 1)
+pub fn try_again(context: &CampaignContext<'_>, journal: &mut Journal, until: Option<Instant>) -> Result<()> {
+    follow_up(context, journal, until, 1)
 }
 
 /// Whether a regression can stand for a combination's failures: the next campaign would try it, under any of its workloads.
-fn is_of_system(ground: &Ground<'_>, regression: &Regression, cell: &Cell) -> bool {
-    let cells = &ground.definition.cells;
+fn is_of_system(context: &CampaignContext<'_>, regression: &Regression, cell: &Cell) -> bool {
+    let cells = &context.definition.cells;
     let others =
         cells.iter().filter(|other| other.what() != cell.what() && is_same_system(&other.what(), &cell.what()));
     [cell]
         .into_iter()
         .chain(others)
-        .filter_map(|cell| scope(ground, regression, cell))
+        .filter_map(|cell| scope(context, regression, cell))
         .any(|scope| scope <= Scope::OtherFaults)
 }
 
 /// The regression of the same failure, if there is one already. Then nobody has to learn how often it occurs.
-fn known(ground: &Ground<'_>, cell: &Cell, new: &Regression, earlier: &Earlier) -> Result<Option<Regression>> {
-    let all = regressions::load_for(&ground.definition.cells, &ground.definition.regressions)?;
+fn known(
+    context: &CampaignContext<'_>,
+    cell: &Cell,
+    new: &Regression,
+    earlier: &Earlier,
+) -> Result<Option<Regression>> {
+    let all = regressions::load_for(&context.definition.cells, &context.definition.regressions)?;
     let of_cell = |regression: &Regression| Identity { system: cell.what(), ..regression.identity() };
     let identity = of_cell(new);
     let is_it = |known: &Regression| {
@@ -212,7 +225,7 @@ fn known(ground: &Ground<'_>, cell: &Cell, new: &Regression, earlier: &Earlier) 
         };
         // An earlier release kept it without its error, but today's try of its plan may have shown that.
         if its.error().is_none() && known.property == new.property && identity.error().is_some() {
-            let lines = journal::read(&ground.folder.journal()).unwrap_or_default();
+            let lines = journal::read(&context.folder.journal()).unwrap_or_default();
             let today = lines.into_iter().rev().find_map(|line| match line {
                 Line::Regression(line) if line.name == name => Some(line.identity),
                 _ => None,
@@ -220,7 +233,7 @@ fn known(ground: &Ground<'_>, cell: &Cell, new: &Regression, earlier: &Earlier) 
             its = today.unwrap_or(its);
         }
         let is_same = if has_causes(cell) { its.is_cause_of(&identity) } else { its.explains(&identity) };
-        is_there && is_same && is_of_system(ground, known, cell)
+        is_there && is_same && is_of_system(context, known, cell)
     };
     Ok(all.into_iter().find(is_it))
 }

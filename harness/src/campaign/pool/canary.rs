@@ -7,7 +7,7 @@
 use anyhow::Result;
 use temblor_node::bugs::{BUGS, BugEntry};
 
-use crate::campaign::records::ground::Ground;
+use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::record::CanaryLine;
 use crate::campaign::settings::cells::demonstration;
 use crate::config::options::{Executor, SystemArgs};
@@ -21,16 +21,16 @@ const ELSEWHERE: &str = "skips-gap";
 const ATTEMPTS: usize = 3;
 
 /// The executors of a campaign, each with its planted bug.
-pub fn canaries(ground: &Ground<'_>) -> Vec<(Executor, &'static BugEntry)> {
+pub fn canaries(context: &CampaignContext<'_>) -> Vec<(Executor, &'static BugEntry)> {
     let known = [Executor::Processes, Executor::Lockstep, Executor::Sim];
-    let used = known.into_iter().filter(|executor| ground.definition.cells.iter().any(|c| c.executor == *executor));
-    used.map(|executor| (executor, bug(ground, executor))).collect()
+    let used = known.into_iter().filter(|executor| context.definition.cells.iter().any(|c| c.executor == *executor));
+    used.map(|executor| (executor, bug(context, executor))).collect()
 }
 
-fn bug(ground: &Ground<'_>, executor: Executor) -> &'static BugEntry {
+fn bug(context: &CampaignContext<'_>, executor: Executor) -> &'static BugEntry {
     let fits = |entry: &&BugEntry| executor != Executor::Processes || !entry.is_of_consensus();
     let of = |algorithm: &str| BUGS.iter().filter(|entry| entry.algorithm == algorithm).find(fits);
-    let cells = ground.definition.cells.iter().filter(|cell| cell.executor == executor && cell.foreign.is_none());
+    let cells = context.definition.cells.iter().filter(|cell| cell.executor == executor && cell.foreign.is_none());
     let own = cells.map(|cell| cell.system.setting(Vec::new()).algorithm).find_map(|algorithm| of(&algorithm));
     own.or_else(|| temblor_node::bugs::find(ELSEWHERE)).expect("the bug stands in the table")
 }
@@ -39,11 +39,11 @@ fn bug(ground: &Ground<'_>, executor: Executor) -> &'static BugEntry {
 ///
 /// # Errors
 /// Its demonstration can't be run.
-pub fn look(ground: &Ground<'_>, executor: Executor, entry: &'static BugEntry) -> Result<CanaryLine> {
+pub fn look(context: &CampaignContext<'_>, executor: Executor, entry: &'static BugEntry) -> Result<CanaryLine> {
     let args = SystemArgs { algorithm: entry.algorithm.to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&args, Some(entry.name))?;
     let launch = system.launch(None)?;
-    let scratch = ground.scratch()?;
+    let scratch = context.scratch()?;
     let plan = demonstration(entry)?;
     let subject = Subject { system: &system, launch: &launch };
     let (trials, attempts) = match executor {

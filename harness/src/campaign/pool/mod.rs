@@ -1,5 +1,418 @@
-//! The threads that make the runs, the bound on the files that they keep, and the planted bugs that they must find.
+//! The pool: chooses the runs of a campaign and records them, until the budget ends or a person interrupts.
 
+mod attempts;
 pub mod canary;
-pub mod crew;
+mod dispatch;
+mod exploring;
+mod failures;
 pub mod quota;
+mod searching;
+mod slots;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+
+use self::quota::Quota;
+use crate::campaign::failures::triage::Earlier;
+pub use crate::campaign::records::context::CampaignContext;
+pub use crate::campaign::records::folder::SCRATCH;
+use crate::campaign::records::journal::Journal;
+use crate::campaign::records::record::{Line, RunLine};
+use crate::campaign::records::status::RunMark;
+use crate::campaign::search::Searcher;
+use crate::campaign::search::status::Status;
+use crate::campaign::settings::definition::Budget;
+use crate::campaign::settings::schedule;
+use crate::config::options::Executor;
+use crate::executor::processes::{Interrupts, provide_descriptors};
+use crate::host::info::available_memory;
+use crate::host::terminal::{is_followed, progress};
+use crate::runner::pace::{IDLE, Pace};
+use crate::runner::sources::explore::{Explored, Explorer};
+use failures::{kept, kept_to_shrink};
+use searching::Tally;
+use slots::Slots;
+
+/// The number of seeds for a run in which nothing happened that could break a promise.
+const SEEDS: u64 = 3;
+/// The interval at which a search shows its status and looks at the processors.
+const LOOK: Duration = Duration::from_secs(1);
+/// A search adds no run if less memory than this is available, in bytes.
+const MEMORY_MIN: u64 = 1_500_000_000;
+/// So many runs of a search may hang without taking a place.
+const SPARES: usize = 4;
+/// The number of consecutive runs that may fail to start before the campaign ends.
+const FAILURES_MAX: u32 = 3;
+/// How often a waiting thread checks whether it may continue.
+const PATIENCE: Duration = Duration::from_millis(20);
+/// The interval between progress messages, if there are too many runs to report each.
+const TELLING: Duration = Duration::from_secs(10);
+/// The same if nobody follows them.
+const TELLING_FILES: Duration = Duration::from_secs(60);
+
+/// Distributes the runs among the threads.
+pub struct WorkerPool<'a> {
+    context: &'a CampaignContext<'a>,
+    pace: Pace,
+    begun: Instant,
+    /// The time for the runs, and its end.
+    time: Option<(Duration, Instant)>,
+    earlier: Earlier,
+    searcher: Option<&'a Searcher>,
+    /// By the positions of their combinations.
+    explorers: BTreeMap<usize, Explorer<'a>>,
+    /// A thread has failed, so no new runs begin.
+    over: AtomicBool,
+    board: Mutex<Board>,
+}
+
+/// The state that all threads share.
+struct Board {
+    journal: Journal,
+    quota: Option<Quota>,
+    done: BTreeSet<u64>,
+    next: u64,
+    finished: u64,
+    violations: u64,
+    failed_in_a_row: u32,
+    last_progress: Instant,
+    /// How long the longest run took.
+    longest: Duration,
+    /// How many new failures have to be tried again on real processes.
+    to_retry: u32,
+    status: Status,
+    slots: Slots,
+    /// By the positions of the combinations.
+    tallies: Vec<Tally>,
+    /// The expected failures of which a run is kept.
+    examples: BTreeSet<String>,
+}
+
+impl Board {
+    /// Appends a line to the journal. If the campaign now keeps too much, files are removed.
+    fn append(&mut self, line: &Line) -> Result<()> {
+        self.journal.append(line)?;
+        let Some(quota) = &mut self.quota else { return Ok(()) };
+        quota.take(line);
+        quota.enforce(&mut self.journal).map(drop)
+    }
+}
+
+/// The end of a pool's work.
+pub struct PoolResult {
+    /// The smallest and largest number of simultaneous runs.
+    pub at_once: (usize, usize),
+    /// The journal.
+    pub journal: Journal,
+}
+
+impl<'a> WorkerPool<'a> {
+    /// A new pool of at most `width` threads, which skips the runs in these lines of the journal.
+    pub fn new(
+        context: &'a CampaignContext<'a>,
+        journal: Journal,
+        lines: &[Line],
+        width: usize,
+        time: Option<(Duration, Instant)>,
+    ) -> Self {
+        let begun = Instant::now();
+        let earlier = lines.iter().filter_map(|line| match line {
+            Line::Regression(line) => Some((line.name.clone(), line.today)),
+            _ => None,
+        });
+        let earlier = earlier.collect();
+        let mut status = Status::new();
+        lines.iter().for_each(|line| {
+            if let Line::Run(run) = line {
+                status.add(run)
+            }
+        });
+        let cells = &context.definition.cells;
+        let mut tallies = vec![Tally::default(); cells.len()];
+        for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
+            tally.group = context.definition.workloads_beside(at, context.shard);
+        }
+        done(lines).into_iter().for_each(|k| tallies[schedule::cell(k, cells.len())].has_verdict = true);
+        let board = Board {
+            slots: Slots::default(),
+            tallies,
+            status,
+            examples: BTreeSet::new(),
+            journal,
+            quota: None,
+            done: done(lines),
+            next: 0,
+            finished: 0,
+            violations: 0,
+            failed_in_a_row: 0,
+            last_progress: begun,
+            longest: Duration::ZERO,
+            to_retry: 0,
+        };
+        let (over, board) = (AtomicBool::new(false), Mutex::new(board));
+        Self {
+            context,
+            pace: Pace::new(width),
+            begun,
+            time,
+            earlier,
+            searcher: None,
+            explorers: BTreeMap::new(),
+            over,
+            board,
+        }
+    }
+
+    /// The same, with a bound on the files that it keeps.
+    pub(crate) fn within(self, quota: Quota) -> Self {
+        self.board().quota = Some(quota);
+        self
+    }
+
+    /// The same for a search, if it is one. That begins with the `usual` number of threads, and adds the others as the machine allows.
+    pub(crate) fn searching(self, searcher: Option<&'a Searcher>, usual: usize) -> Self {
+        let (_, most) = self.pace.range();
+        Self { searcher, pace: Pace::growing(usual.min(most), most), ..self }
+    }
+
+    /// Makes the runs.
+    ///
+    /// # Errors
+    /// The journal can't be written, or one run after the other can't be made.
+    pub fn work(self, width: usize) -> Result<PoolResult> {
+        dispatch::run(&self, width + self.spares(width))?;
+        let at_once = self.pace.range();
+        let Board { journal, .. } = self.board.into_inner().expect("a panic ends the process");
+        Ok(PoolResult { at_once, journal })
+    }
+
+    /// The threads that take the places of runs which hang.
+    fn spares(&self, width: usize) -> usize {
+        let nodes = self
+            .context
+            .definition
+            .cells
+            .iter()
+            .filter(|cell| cell.system.real().is_some())
+            .map(|cell| *cell.nodes.end())
+            .max();
+        let is_wanted = self.searcher.is_some() && width > 1;
+        if is_wanted && nodes.is_some_and(|nodes| provide_descriptors(nodes.into(), width + SPARES).is_ok()) {
+            SPARES
+        } else {
+            0
+        }
+    }
+
+    /// Takes the share of the processors that was busy lately, in percent.
+    fn adapt(&self, busy: u64) {
+        let (has_memory, mut board) = (available_memory().is_none_or(|bytes| bytes >= MEMORY_MIN), self.board());
+        board.slots.is_idle = busy < IDLE && has_memory;
+        // A repetition has fewer runs beside it, so idle processors say nothing then.
+        let is_limited = board.slots.has_repetition();
+        if !is_limited {
+            self.pace.follow(board.slots.busy());
+        }
+        self.pace.adapt(if is_limited { busy.max(IDLE) } else { busy }, has_memory);
+    }
+
+    pub(crate) fn end_if(&self, is_over: bool) {
+        self.over.fetch_or(is_over, Ordering::Relaxed);
+    }
+
+    fn show_status(&self) {
+        let mut explored = self.explorers.values().next().map(|_| Explored::default());
+        explored.iter_mut().for_each(|sum| self.explorers.values().for_each(|explorer| sum.add(&explorer.total())));
+        self.board().status.show(self.left(), explored.as_ref());
+    }
+
+    /// The time that is left, if the budget is one.
+    fn left(&self) -> Option<Duration> {
+        self.time.map(|(_, until)| until.saturating_duration_since(Instant::now()))
+    }
+
+    /// The same without the time that a search keeps to try its new failures again.
+    fn left_to_search(&self, board: &Board) -> Duration {
+        let kept = |(time, _): (Duration, Instant)| match self.searcher {
+            Some(_) => kept_to_shrink(time, board.longest, board.to_retry),
+            None => kept(time / 2, board.longest, board.to_retry),
+        };
+        self.left().zip(self.time.map(kept)).map_or(Duration::MAX, |(left, kept)| left.saturating_sub(kept))
+    }
+
+    /// Whether no new runs begin. Those on real processes hear of an interrupt too, and end early.
+    fn is_over(&self) -> bool {
+        self.over.load(Ordering::Relaxed) || self.context.is_interrupted()
+    }
+
+    /// Gives the next run a place, if it may begin now.
+    fn begin_run(&self) -> Option<u64> {
+        let mut board = self.board();
+        if self.is_over() || board.slots.busy() >= board.slots.limit(self.pace.now()) {
+            return None;
+        }
+        let k = self.upcoming(&board)?;
+        let at = schedule::cell(k, board.tallies.len());
+        if self.searcher.is_some_and(|searcher| searcher.awaits_recording(at)) {
+            return None;
+        }
+        let is_first = board.is_first(at);
+        board.slots.take(k, is_first);
+        board.next = k + 1;
+        board.tallies[at].begun += 1;
+        Some(k)
+    }
+
+    /// The next run for this machine, unless the time is over.
+    fn upcoming(&self, board: &Board) -> Option<u64> {
+        let most = match self.context.definition.budget {
+            Budget::Runs(runs) => runs,
+            Budget::Time(_) => u64::MAX,
+        };
+        let cells = self.context.definition.cells.len();
+        let has_turn = |k: &u64| self.time.is_none() || board.has_turn(schedule::cell(*k, cells));
+        let open =
+            (board.next..most).filter(|k| self.context.shard.has(*k) && !board.done.contains(k)).filter(has_turn);
+        // In a search, the runs of one combination may fit when those of another don't.
+        open.take(if self.searcher.is_some() { cells } else { 1 }).find(|k| self.has_time(*k, board))
+    }
+
+    /// Whether there is time for run `k`. Each combination gets one run, even if that takes twice as long. Later runs must probably end
+    /// in time.
+    fn has_time(&self, k: u64, board: &Board) -> bool {
+        if self.has_explored_all() {
+            return false;
+        }
+        let Some((time, until)) = self.time else { return true };
+        let at = schedule::cell(k, board.tallies.len());
+        let cell = &self.context.definition.cells[at];
+        if let Some(searcher) = self.searcher.filter(|_| cell.system.search.is_some()) {
+            return board.is_first(at) && (board.next == 0 || self.begun.elapsed() < time * 2)
+                || searcher.has_time(at, cell, self.left_to_search(board));
+        }
+        if k < board.tallies.len() as u64 {
+            return self.begun.elapsed() < time * 2;
+        }
+        if cell.system.explore.is_some() {
+            return !self.left_to_search(board).is_zero();
+        }
+        Instant::now() + board.longest + kept(time, board.longest, board.to_retry) < until
+    }
+
+    /// Makes a run, records the result, and examines its failure.
+    fn make(&self, k: u64, stop: &Interrupts) -> Result<()> {
+        self.board().slots.of(k).interrupts = stop.clone();
+        let cells = &self.context.definition.cells;
+        let cell = &cells[schedule::cell(k, cells.len())];
+        let explorer = self.explorers.get(&schedule::cell(k, cells.len()));
+        let searcher = self.searcher.filter(|_| cell.system.search.is_some());
+        let mut line = match (explorer, searcher) {
+            (Some(explorer), _) => self.explore(explorer, k, cell, stop)?,
+            (_, Some(searcher)) => self.search(searcher, k, cell)?,
+            _ => None,
+        };
+        for attempt in (0..SEEDS).filter(|_| explorer.is_none() && searcher.is_none()) {
+            let (round, seed) =
+                (schedule::round(k, cells.len()) + attempt, schedule::seed(self.context.seed, k, attempt));
+            line = self.attempts(k, cell, &cell.plan(round, seed)?)?.map(|attempt| attempt.line);
+            if line.as_ref().is_none_or(|line| line.mark != RunMark::Idle) || !self.has_time(k, &self.board()) {
+                break;
+            }
+        }
+        let Some(line) = line else { return Ok(()) };
+        let failed = line.failure.is_some().then(|| line.clone());
+        self.book(line)?;
+        if let Some(run) = failed {
+            self.over.fetch_or(cell.system.fails_fast(), Ordering::Relaxed);
+            self.look_into_run(&run, cell, &[])?;
+        }
+        Ok(())
+    }
+
+    /// Records and reports the result of a run.
+    fn book(&self, line: RunLine) -> Result<()> {
+        let mut board = self.board();
+        board.append(&Line::Run(Box::new(line.clone())))?;
+        board.finished += 1;
+        let (tally, took) = (
+            &mut board.tallies[schedule::cell(line.k, self.context.definition.cells.len())],
+            Duration::from_millis(line.took_ms),
+        );
+        tally.has_verdict |= line.mark != RunMark::Idle;
+        tally.shortest = Some(tally.shortest.map_or(took, |shortest| shortest.min(took)));
+        board.longest = board.longest.max(Duration::from_millis(line.took_ms));
+        board.violations += u64::from(line.mark == RunMark::Violation);
+        board.failed_in_a_row = if line.mark == RunMark::Failed { board.failed_in_a_row + 1 } else { 0 };
+        board.status.add(&line);
+        if let Some(searcher) = self.searcher {
+            // A system that never starts needs no more runs to show that.
+            let is_futile = !searcher.has_started() && board.finished >= FAILURES_MAX.into();
+            self.over.fetch_or(is_futile, Ordering::Relaxed);
+        } else if self.explorers.is_empty() {
+            self.tell(&mut board, &line);
+        }
+        if board.failed_in_a_row >= FAILURES_MAX {
+            return Err(anyhow!(
+                "{FAILURES_MAX} runs in a row failed to start (last error: {}); the finished runs are in {}",
+                line.why,
+                self.context.folder.path().display()
+            ));
+        }
+        Ok(())
+    }
+
+    /// Reports the progress after a run.
+    fn tell(&self, board: &mut Board, line: &RunLine) {
+        let is_followed = is_followed();
+        let telling = is_followed && (is_kept(line.mark) || line.executor == Executor::Processes.name());
+        if telling || board.last_progress.elapsed() >= if is_followed { TELLING } else { TELLING_FILES } {
+            board.last_progress = Instant::now();
+            let of = match self.context.definition.budget {
+                Budget::Runs(runs) => format!(" of {}", self.context.shard.share(runs)),
+                Budget::Time(_) => String::new(),
+            };
+            let done = board.done.len() as u64 + board.finished;
+            progress(&match is_followed {
+                true => {
+                    let (system, under) = line.place();
+                    let what = format!("{system} under {under}, {} nodes, {}", line.nodes, line.executor);
+                    format!("{done}{of} done; run {}: {what}: {}, {}", line.k, line.mark.name(), line.why)
+                }
+                false => format!("{done}{of} runs done; {} with a violation", board.violations),
+            });
+        }
+    }
+
+    fn board(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().expect("a panic ends the process")
+    }
+}
+
+/// The finished runs.
+pub fn done(lines: &[Line]) -> BTreeSet<u64> {
+    let runs = lines.iter().filter_map(|line| match line {
+        Line::Run(run) => Some(run.k),
+        _ => None,
+    });
+    runs.collect()
+}
+
+/// Whether to keep the files of a run.
+fn is_kept(mark: RunMark) -> bool {
+    !matches!(mark, RunMark::Held | RunMark::Idle)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    #[test]
+    fn new_failures_keep_as_much_time_as_they_need_and_no_more_than_a_quarter() {
+        let kept = |failures| super::kept(Duration::from_secs(100), Duration::from_secs(2), failures).as_secs();
+        assert_eq!([0, 1, 2, 9].map(kept), [0, 14, 25, 25]);
+    }
+}

@@ -1,7 +1,7 @@
 //! What a campaign stores: its folder, and a line in `runs.jsonl` for each finished run.
 
+pub(crate) mod context;
 pub mod folder;
-pub(crate) mod ground;
 pub mod identity;
 pub mod journal;
 pub(crate) mod late_faults;

@@ -1,4 +1,4 @@
-//! A search is a campaign whose runs learn from each other. This is what the crew needs for that.
+//! A search is a campaign whose runs learn from each other. This is what the pool needs for that.
 //!
 //! What it learns is kept beside the campaign's folder, so the next search with the same name goes on from there.
 

@@ -11,11 +11,11 @@ use anyhow::{Context, Result};
 
 use self::saved_failures::{deadlines, tidy, try_regressions};
 use crate::campaign::canary;
-use crate::campaign::crew::{Crew, Ground, SCRATCH, done};
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
 use crate::campaign::follow_up::follow_up;
 use crate::campaign::journal::{self, Journal};
+use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool, done};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
 use crate::campaign::retries::Retries;
@@ -38,13 +38,16 @@ const SEARCHES_MAX: usize = 128;
 /// Runs the rest of a campaign, within its budget, and saves what a search has learned.
 ///
 /// The outer error means that nothing ran. The inner one ended a session whose finished runs are in the journal.
-pub(crate) fn run(ground: &Ground<'_>, announce: impl FnOnce()) -> Result<(Vec<Line>, Option<anyhow::Error>)> {
-    let Ground { definition, folder, shard, .. } = ground;
+pub(crate) fn run(
+    context: &CampaignContext<'_>,
+    announce: impl FnOnce(),
+) -> Result<(Vec<Line>, Option<anyhow::Error>)> {
+    let CampaignContext { definition, folder, shard, .. } = context;
     // If another process holds the journal, nothing in the folder may be touched.
     let (journal, lines) = Journal::open(&folder.journal())?;
     let searcher = Searcher::open(definition, folder, *shard)?;
     announce();
-    let failed = run_steps(ground, searcher.as_ref(), journal, &lines).err();
+    let failed = run_steps(context, searcher.as_ref(), journal, &lines).err();
     let _ = folder.remove(SCRATCH);
     let lines = journal::read(&folder.journal())?;
     let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, &lines));
@@ -52,62 +55,67 @@ pub(crate) fn run(ground: &Ground<'_>, announce: impl FnOnce()) -> Result<(Vec<L
     Ok((lines, failed.or(unsaved)))
 }
 
-fn run_steps(ground: &Ground<'_>, searcher: Option<&Searcher>, mut journal: Journal, lines: &[Line]) -> Result<()> {
+fn run_steps(
+    context: &CampaignContext<'_>,
+    searcher: Option<&Searcher>,
+    mut journal: Journal,
+    lines: &[Line],
+) -> Result<()> {
     let begun = Instant::now();
-    let (usual, mut width) = width(ground.definition);
-    sweep(ground, &done(lines))?;
-    let largest = ground.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
+    let (usual, mut width) = width(context.definition);
+    sweep(context, &done(lines))?;
+    let largest = context.definition.cells.iter().filter(|cell| cell.executor == Executor::Processes);
     if let Some(nodes) = largest.map(|cell| usize::from(*cell.nodes.end())).max() {
         width = if provide_descriptors(nodes, width).is_ok() { width } else { usual };
         provide_descriptors(nodes, width)?;
     }
     journal.append(&Line::Began(Began {
         date: stamp(SystemTime::now()),
-        shard: ground.shard.to_string(),
+        shard: context.shard.to_string(),
         machine: info::describe(),
     }))?;
-    let canaries = look_for_canaries(ground, &mut journal, lines);
-    if !ground.is_interrupted() {
+    let canaries = look_for_canaries(context, &mut journal, lines);
+    if !context.is_interrupted() {
         canaries?;
     }
-    let time = match ground.definition.budget {
+    let time = match context.definition.budget {
         Budget::Runs(_) => None,
         Budget::Time(us) => Some(Duration::from_micros(us).saturating_sub(used(lines))),
     };
     let until = time.map(|time| begun + time);
-    let share = time.map(|time| time * u32::from(ground.definition.regressions_share) / 100);
-    let fails_fast = ground.definition.cells.iter().any(|cell| cell.system.fails_fast());
-    let scratch = ground.scratch()?;
-    let retries = Retries::unlimited(&Runner::run, scratch.path(), &ground.interrupts);
+    let share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
+    let fails_fast = context.definition.cells.iter().any(|cell| cell.system.fails_fast());
+    let scratch = context.scratch()?;
+    let retries = Retries::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
     let at_once = if searcher.is_some() { usual } else { 1 };
-    let retries = Retries { width: at_once, deadlines: deadlines(ground.definition, time), fails_fast, ..retries };
-    let has_returned = try_regressions(ground, &mut journal, lines, &retries)?;
-    let lines = journal::read(&ground.folder.journal())?;
+    let retries = Retries { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
+    let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
+    let lines = journal::read(&context.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.
     let time = time.zip(share).map(|(time, share)| time.saturating_sub(begun.elapsed().min(share)));
-    let crew = Crew::new(ground, journal, &lines, width, time.zip(until))
-        .within(Quota::open(ground.folder, &lines)?)
+    let pool = WorkerPool::new(context, journal, &lines, width, time.zip(until))
+        .within(Quota::open(context.folder, &lines)?)
         .searching(searcher, usual)
         .exploring()?;
     for line in &lines {
         if let Line::Run(run) = line {
-            crew.look_into_run(run, cell_of(ground.definition, run.k), &lines)?;
+            pool.look_into_run(run, cell_of(context.definition, run.k), &lines)?;
         }
     }
-    crew.end_if(has_returned && fails_fast);
-    let mut outcome = crew.work(width)?;
+    pool.end_if(has_returned && fails_fast);
+    let mut outcome = pool.work(width)?;
     let at_once = outcome.at_once.0.midpoint(outcome.at_once.1).max(1);
-    follow_up(ground, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
-    let interrupted = ground.is_interrupted().then(|| ground.interrupts.name());
+    follow_up(context, &mut outcome.journal, if fails_fast { Some(Instant::now()) } else { until }, at_once)?;
+    let interrupted = context.is_interrupted().then(|| context.interrupts.name());
     outcome.journal.append(&Line::Ended(Ended {
         took_ms: begun.elapsed().as_millis() as u64,
         interrupted: interrupted.clone(),
         at_once: outcome.at_once,
     }))?;
-    tidy(ground, lines.len())?;
+    tidy(context, lines.len())?;
     if let Some(signal) = interrupted {
-        let path = quoted_path(ground.folder.path());
+        let path = quoted_path(context.folder.path());
         note(&format!("interrupted by {signal}; continue with\n  temblor campaign --resume {path}"));
     }
     Ok(())
@@ -141,30 +149,30 @@ fn used(lines: &[Line]) -> Duration {
 }
 
 /// Deletes the files of unfinished runs from a killed session.
-fn sweep(ground: &Ground<'_>, done: &BTreeSet<u64>) -> Result<()> {
-    ground.folder.remove(SCRATCH)?;
-    let runs = ground.folder.make("runs")?;
+fn sweep(context: &CampaignContext<'_>, done: &BTreeSet<u64>) -> Result<()> {
+    context.folder.remove(SCRATCH)?;
+    let runs = context.folder.make("runs")?;
     let entries = std::fs::read_dir(&runs).with_context(|| format!("failed to read {}", runs.display()))?;
     for entry in entries {
         let name = entry.with_context(|| format!("failed to read {}", runs.display()))?.file_name();
         let name = name.to_string_lossy();
         if !name.starts_with(SAVED) && !name.parse().is_ok_and(|k| done.contains(&k)) {
-            ground.folder.remove(&format!("runs/{name}"))?;
+            context.folder.remove(&format!("runs/{name}"))?;
         }
     }
     Ok(())
 }
 
-fn look_for_canaries(ground: &Ground<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
-    if !ground.definition.canary {
+fn look_for_canaries(context: &CampaignContext<'_>, journal: &mut Journal, lines: &[Line]) -> Result<()> {
+    if !context.definition.canary {
         return Ok(());
     }
-    for (executor, entry) in canary::canaries(ground) {
+    for (executor, entry) in canary::canaries(context) {
         let known = |line: &Line| matches!(line, Line::Canary(known) if known.executor == executor.name());
         if lines.iter().any(known) {
             continue;
         }
-        let line = canary::look(ground, executor, entry)?;
+        let line = canary::look(context, executor, entry)?;
         let found = if line.found { "found" } else { "MISSED: temblor may miss other bugs too" };
         progress(&format!("canary in {}: the planted bug {} was {found}", line.executor, line.bug));
         journal.append(&Line::Canary(line))?;

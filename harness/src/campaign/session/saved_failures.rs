@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use crate::campaign::cells::Cell;
-use crate::campaign::crew::Ground;
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{self, CampaignFolder};
 use crate::campaign::identity::is_same_system;
 use crate::campaign::inquiry::{Effort, Inquiry};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
+use crate::campaign::pool::CampaignContext;
 use crate::campaign::progress::Progress;
 use crate::campaign::record::{Line, RegressionLine, Today};
 use crate::campaign::regressions::{self, Regression};
@@ -57,14 +57,14 @@ pub(super) fn deadlines(definition: &Definition, time: Option<Duration>) -> Dead
 
 /// Tries the saved failures in this campaign's scope, and records what became of all. Returns whether one has returned.
 pub(super) fn try_regressions(
-    ground: &Ground<'_>,
+    context: &CampaignContext<'_>,
     journal: &mut Journal,
     lines: &[Line],
     retries: &Retries<'_>,
 ) -> Result<bool> {
-    let (cells, mut inquiries): (Vec<&Cell>, Vec<Inquiry>) = due(ground, journal, lines)?
+    let (cells, mut inquiries): (Vec<&Cell>, Vec<Inquiry>) = due(context, journal, lines)?
         .into_iter()
-        .map(|(regression, cell)| (cell, inquiry(ground, regression, cell, retries)))
+        .map(|(regression, cell)| (cell, inquiry(context, regression, cell, retries)))
         .unzip();
     let made = retries.make(&mut inquiries);
     let has_returned = |inquiry: &&Inquiry| inquiry.today() == Today::Fails && !inquiry.is_expected();
@@ -80,13 +80,13 @@ pub(super) fn try_regressions(
         let mut line = inquiry.line();
         match line.today {
             _ if inquiry.is_expected() => line = without(regression, Today::NotRun, why_not(Scope::Expected)),
-            Today::Unclear | Today::Untried if ground.is_interrupted() => {
+            Today::Unclear | Today::Untried if context.is_interrupted() => {
                 line = without(regression, Today::Untried, INTERRUPTED)
             }
             Today::Unclear | Today::Untried if !reported.is_empty() && retries.fails_fast => {
                 line = without(regression, Today::NotRun, FAILED_FAST);
             }
-            Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(ground.definition, *needed))),
+            Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(context.definition, *needed))),
             _ => (retries.progress)(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
         }
         if !inquiry.is_expected() {
@@ -95,25 +95,29 @@ pub(super) fn try_regressions(
         let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
         journal.append(&Line::Regression(line))?;
         // The regressions may be read-only, and the verdict stands without these files.
-        let saved = inquiry.save(&ground.definition.regressions);
-        let kept = if is_violation { keep_run(ground, inquiry) } else { Ok(()) };
+        let saved = inquiry.save(&context.definition.regressions);
+        let kept = if is_violation { keep_run(context, inquiry) } else { Ok(()) };
         saved.and(kept).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
     made.map(|_| !reported.is_empty())
 }
 
 /// The saved failures that this shard has to try; those for which the last campaigns had no time come first. It records the others.
-fn due<'a>(ground: &Ground<'a>, journal: &mut Journal, lines: &[Line]) -> Result<Vec<(Regression, &'a Cell)>> {
-    let Definition { cells, regressions: saved, name, .. } = ground.definition;
+fn due<'a>(
+    context: &CampaignContext<'a>,
+    journal: &mut Journal,
+    lines: &[Line],
+) -> Result<Vec<(Regression, &'a Cell)>> {
+    let Definition { cells, regressions: saved, name, .. } = context.definition;
     let mut all = regressions::load_for(cells, saved)?;
     // All shards count in the same order.
     all.sort_cold_by_key(|regression| (regression.is_real(), regression.plan.length_us));
     let mut turn = 0;
     let mut due = Vec::new();
     for regression in all {
-        let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(ground, &regression, cell)?, cell)));
+        let scopes = cells.iter().filter_map(|cell| Some((remembered::scope(context, &regression, cell)?, cell)));
         let nearest = scopes.min_by_key(|(scope, _)| *scope);
-        let is_own = ground.shard.has(turn);
+        let is_own = context.shard.has(turn);
         turn += u64::from(matches!(nearest, Some((Scope::Within, _))));
         if is_settled(&regression.name(), lines) {
             continue;
@@ -124,7 +128,7 @@ fn due<'a>(ground: &Ground<'a>, journal: &mut Journal, lines: &[Line]) -> Result
                 continue;
             }
             (Some((scope, _)), _) => without(&regression, Today::NotRun, why_not(scope)),
-            (None, _) if remembered::is_used(ground) => {
+            (None, _) if remembered::is_used(context) => {
                 without(&regression, Today::NotRun, why_not(Scope::OtherOptions))
             }
             (None, Ok(_)) => without(&regression, Today::NotRun, "not part of this campaign"),
@@ -140,7 +144,7 @@ fn due<'a>(ground: &Ground<'a>, journal: &mut Journal, lines: &[Line]) -> Result
         }
         journal.append(&Line::Regression(line))?;
     }
-    let before = folder::before(ground.folder.path(), name);
+    let before = folder::before(context.folder.path(), name);
     due.sort_cold_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &before)));
     Ok(due)
 }
@@ -167,9 +171,9 @@ fn why_not(scope: Scope) -> &'static str {
     }
 }
 
-fn inquiry(ground: &Ground<'_>, mut regression: Regression, cell: &Cell, retries: &Retries<'_>) -> Inquiry {
-    let Definition { regressions: folder, base, .. } = ground.definition;
-    let results = [results_near(folder), results_near(ground.folder.path())].concat();
+fn inquiry(context: &CampaignContext<'_>, mut regression: Regression, cell: &Cell, retries: &Retries<'_>) -> Inquiry {
+    let Definition { regressions: folder, base, .. } = context.definition;
+    let results = [results_near(folder), results_near(context.folder.path())].concat();
     regression.recover_settings(&results, Some(&cell.settings()));
     let mut effort = Effort { checks_faults: !retries.fails_fast, ..regression.effort() };
     if retries.deadlines.optional.is_none() {
@@ -189,11 +193,11 @@ fn advice(definition: &Definition, needed: Duration) -> String {
 }
 
 /// Keeps the run in which a saved plan failed, for `temblor explain`.
-fn keep_run(ground: &Ground<'_>, inquiry: &Inquiry) -> Result<()> {
+fn keep_run(context: &CampaignContext<'_>, inquiry: &Inquiry) -> Result<()> {
     let Some(run) = &inquiry.run else { return Ok(()) };
     let name = CampaignFolder::run_of_saved(&inquiry.regression.name());
-    ground.folder.remove(&name)?;
-    let path = ground.folder.below(&name);
+    context.folder.remove(&name)?;
+    let path = context.folder.below(&name);
     std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
     if !path.join(REPORT).exists() {
         return Ok(());
@@ -210,15 +214,15 @@ fn without(regression: &Regression, today: Today, why: &str) -> RegressionLine {
 }
 
 /// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after this many others.
-pub(super) fn tidy(ground: &Ground<'_>, others: usize) -> Result<()> {
-    let lines = journal::read(&ground.folder.journal())?;
-    let summary = Summary::new(&Outline::of(ground.definition), ground.seed, &lines, &[ground.shard]);
+pub(super) fn tidy(context: &CampaignContext<'_>, others: usize) -> Result<()> {
+    let lines = journal::read(&context.folder.journal())?;
+    let summary = Summary::new(&Outline::of(context.definition), context.seed, &lines, &[context.shard]);
     let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
     let written = lines[others..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),
         _ => None,
     });
-    let folder = &ground.definition.regressions;
+    let folder = &context.definition.regressions;
     // A fix has to hold under the faults of the other runs too.
     for mut regression in regressions::load(folder)? {
         let (name, known) = (regression.name(), regression.under.len());
@@ -237,24 +241,24 @@ pub(super) fn tidy(ground: &Ground<'_>, others: usize) -> Result<()> {
     }
     written.filter(|name| !kept.contains(name)).try_for_each(|name| regressions::forget(folder, name))?;
     for failure in &summary.failures {
-        reopen(ground, failure, &summary.regressions).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
+        reopen(context, failure, &summary.regressions).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
-    if remembered::is_used(ground) {
-        remembered::export(ground, &summary.regressions, &summary.failures)?;
+    if remembered::is_used(context) {
+        remembered::export(context, &summary.regressions, &summary.failures)?;
     }
     Ok(())
 }
 
 /// If a run showed a known failure that its saved plans did not, its clean tries are void, and the next campaign gets that plan too.
-fn reopen(ground: &Ground<'_>, failure: &FailureSummary, earlier: &[RegressionLine]) -> Result<()> {
+fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[RegressionLine]) -> Result<()> {
     let known = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name));
     let Some(RegressionLine { name, .. }) = known.filter(|line| line.today != Today::Fails && failure.count > 0) else {
         return Ok(());
     };
-    let folder = &ground.definition.regressions;
+    let folder = &context.definition.regressions;
     let mut progress = Progress::read(folder, name).reopened();
     let saved = regressions::load(folder)?.into_iter().find(|saved| saved.name() == *name);
-    let run = failure.folder.as_ref().and_then(|run| PastRun::open(&ground.folder.below(run)).ok());
+    let run = failure.folder.as_ref().and_then(|run| PastRun::open(&context.folder.below(run)).ok());
     // A plan from virtual time may not run on real processes.
     if let Some((saved, run)) = saved.zip(run)
         && (!saved.is_real() || run.executor == Executor::Processes)

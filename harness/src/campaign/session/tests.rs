@@ -16,12 +16,12 @@ use temblor_workloads::plan::Plan;
 use tempfile::TempDir;
 
 use super::saved_failures::{deadlines, tidy, try_regressions};
-use crate::campaign::crew::Ground;
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::identity::Tries;
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
+use crate::campaign::pool::CampaignContext;
 use crate::campaign::progress::Progress;
 use crate::campaign::record::{Ended, Line, RunLine};
 use crate::campaign::regressions::{self, Regression};
@@ -193,17 +193,18 @@ impl Project {
             regressions: definition.regressions.clone(),
         };
         let folder = CampaignFolder::create(definition.regressions.parent().unwrap(), "", &invocation).unwrap();
-        let ground = Ground { definition, seed: 1, folder: &folder, shard, interrupts: retries.interrupts.clone() };
+        let context =
+            CampaignContext { definition, seed: 1, folder: &folder, shard, interrupts: retries.interrupts.clone() };
         let (mut journal, _) = Journal::open(&folder.journal()).unwrap();
-        try_regressions(&ground, &mut journal, &[], retries).unwrap();
+        try_regressions(&context, &mut journal, &[], retries).unwrap();
         let held = RunLine {
             mark: RunMark::Held,
             ..RunLine::failed(shard.number, &definition.cells[0], &Plan::default(), "")
         };
         journal.append(&Line::Run(Box::new(held))).unwrap();
-        let interrupted = ground.is_interrupted().then(|| "SIGINT".to_owned());
+        let interrupted = context.is_interrupted().then(|| "SIGINT".to_owned());
         journal.append(&Line::Ended(Ended { interrupted, ..Ended::default() })).unwrap();
-        tidy(&ground, 0).unwrap();
+        tidy(&context, 0).unwrap();
         folder
     }
 
@@ -226,7 +227,7 @@ impl Project {
         }
         self.passes.fetch_add((build == Build::Fixed).into(), Ordering::Relaxed);
         let folder = RunFolder::at(scratch.join(format!("run-{number}"))).unwrap();
-        let header = json!(header(&runner.spec(plan, scratch)).unwrap().sealed());
+        let header = json!(header(&runner.spec(plan, scratch)).unwrap().with_checksum());
         fs::write(folder.file("history.jsonl"), history(build, header)).unwrap();
         let verdict = History::open(folder.path()).unwrap().judge(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;

@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 
 use super::{answer, answer_json, complain, note};
 use crate::campaign::cells::Cell;
-use crate::campaign::crew::Ground;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::{CampaignFolder, FORMAT, Invocation};
 use crate::campaign::outline::Outline;
+use crate::campaign::pool::CampaignContext;
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::services::{self, Service};
 use crate::campaign::session;
@@ -104,8 +104,8 @@ pub fn conduct(
 ) -> Result<Exit> {
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
-    let ground = Ground { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    let (lines, failed) = session::run(&ground, || announce(&ground))?;
+    let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
+    let (lines, failed) = session::run(&context, || announce(&context))?;
     failed.iter().for_each(complain);
     let mut summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
     summary.add_saved_runs(folder);
@@ -222,26 +222,26 @@ pub fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).with_context(|| format!("failed to find {}", path.display()))
 }
 
-fn announce(ground: &Ground<'_>) {
-    let definition = ground.definition;
+fn announce(context: &CampaignContext<'_>) {
+    let definition = context.definition;
     let budget = match definition.budget {
         Budget::Runs(runs) => counted(runs, "run", "runs"),
         Budget::Time(time) => format!("{} s", seconds(time)),
     };
-    let shard = if ground.shard.of > 1 { format!(", shard {}", ground.shard) } else { String::new() };
+    let shard = if context.shard.of > 1 { format!(", shard {}", context.shard) } else { String::new() };
     let cells = counted(definition.cells.len(), "combination", "combinations");
-    note(&wrap(&format!("{}: {cells}, {budget}{shard}, seed {}", definition.name, ground.seed), 0));
-    note(&format!("files: {}", ground.folder.path().display()));
+    note(&wrap(&format!("{}: {cells}, {budget}{shard}, seed {}", definition.name, context.seed), 0));
+    note(&format!("files: {}", context.folder.path().display()));
     // `temblor regressions add` writes here, but a campaign looks beside its file.
     let here = Path::new("regressions");
     let is_ours = |kept: &Regression| {
         definition.cells.iter().any(|cell| kept.is_of(cell, &kept.base(&absolute(here).unwrap_or_default())))
     };
     let is_elsewhere = here.canonicalize().ok() != definition.regressions.canonicalize().ok();
-    let has_own = absolute(ground.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
+    let has_own = absolute(context.folder.path()).is_ok_and(|folder| definition.regressions.starts_with(folder));
     if is_elsewhere
         && !has_own
-        && !remembered::is_used(ground)
+        && !remembered::is_used(context)
         && regressions::load(here).is_ok_and(|all| all.iter().any(is_ours))
     {
         note("skipping the failures in ./regressions; to run them, add --regressions regressions");

@@ -9,9 +9,9 @@ use temblor_workloads::draw::{Wishes, draw};
 
 use super::{answer, answer_json};
 use crate::cli::DoctorArgs;
-use crate::cli::doctor::{self, Diagnosis, Health, NodesAllowed, examine, nodes_allowed, of_rehearsal};
+use crate::cli::doctor::{self, Diagnosis, Health, NodesAllowed, examine, nodes_allowed, of_start_check};
 use crate::config::options::{Executor, SystemArgs};
-use crate::executor::processes::{Interrupts, rehearse};
+use crate::executor::processes::{Interrupts, check_start};
 use crate::host::containment::probe;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, wrap};
@@ -53,7 +53,7 @@ async fn with_nodes() -> Result<Vec<Diagnosis>> {
     let system = SystemArgs { algorithm: "retransmit".to_owned(), over: None, fanout: None, http: false };
     let system = System::find(&system, None)?;
     let folder = tempfile::tempdir().context("failed to create a directory for the nodes")?;
-    let mut checks = of_rehearsal(&rehearse(&system.launch(None)?, folder.path()).await);
+    let mut checks = of_start_check(&check_start(&system.launch(None)?, folder.path()).await);
     if !checks.iter().any(Diagnosis::prevents_runs) {
         let run = trial(&system, folder.path()).await.unwrap_or_else(|error| {
             Diagnosis::missing("run", format!("{error:#}"))

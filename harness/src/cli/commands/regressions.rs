@@ -16,7 +16,7 @@ use crate::campaign::inquiry::{Effort, Inquiry};
 use crate::campaign::progress::Progress;
 use crate::campaign::record::{Today, has_causes};
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::retrial::TimeLeft;
+use crate::campaign::rerun::TimeLeft;
 use crate::campaign::retries::Retries;
 use crate::campaign::saved_settings::results_near;
 use crate::campaign::shape::shape;

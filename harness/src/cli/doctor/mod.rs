@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::executor::processes::Rehearsal;
+use crate::executor::processes::StartCheck;
 use crate::host::containment::Probe;
 
 pub(crate) use clocks::clocks;
@@ -27,6 +27,10 @@ pub(crate) use disks::disks;
 pub(crate) use images::images;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::of_rehearsal;
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -98,13 +102,13 @@ pub fn examine(probe: &Probe, results: &Path) -> Vec<Diagnosis> {
 }
 
 /// The checks from a trial with a real node.
-pub fn of_rehearsal(rehearsal: &Rehearsal) -> Vec<Diagnosis> {
+pub fn of_start_check(start_check: &StartCheck) -> Vec<Diagnosis> {
     const SHOW_STDERR: &str = "temblor run retransmit --nodes 3 --nemesis none --log-stderr";
-    let node = match &rehearsal.answered {
+    let node = match &start_check.answered {
         Ok(after) => Diagnosis::ok("node", format!("started, and answered init after {}", ms(*after))),
         Err(reason) => Diagnosis::missing("node", reason.clone()).enabled_by(SHOW_STDERR),
     };
-    let stop = match &rehearsal.stopped {
+    let stop = match &start_check.stopped {
         Ok((stop, go_on)) => {
             Diagnosis::ok("pauses", format!("SIGSTOP works after {}, SIGCONT after {}", ms(*stop), ms(*go_on)))
         }

@@ -52,7 +52,7 @@ impl Machine<'_> {
             (admin, _) => unreachable!("{job:?} never asks for {admin:?}"),
         };
         match request {
-            Ok(request) if self.seats[node].life.as_ref().is_some_and(|life| life.request(&request)) => {}
+            Ok(request) if self.node_handles[node].life.as_ref().is_some_and(|life| life.request(&request)) => {}
             Ok(_) => self.refuse(job, "the machine does not take requests".to_owned()),
             Err(error) => self.refuse(job, error.to_string()),
         }
@@ -63,7 +63,7 @@ impl Machine<'_> {
         let real = self.launch_of(node).real.as_ref().expect("a valid plan has commands for real systems only");
         let cluster = (Membership { names: &plan.nodes, node, is_new: false }, self.conductor.view());
         let mut program = real.admin_command(which, cluster, peer, &folder.data(&plan.nodes[node]))?;
-        program.environment.insert(super::berth::WORKLOAD.to_owned(), plan.workload.clone());
+        program.environment.insert(super::sandbox::WORKLOAD.to_owned(), plan.workload.clone());
         Ok(Request::Run { job, program })
     }
 
@@ -104,18 +104,20 @@ impl Machine<'_> {
     pub(super) fn responded(&mut self, node: usize, response: Response) {
         // What was logged until now belongs to the time of the fault.
         self.read_logs(node, Extent::Piece);
-        self.seats[node].note_finished(&response);
+        self.node_handles[node].note_finished(&response);
         let (job, outcome) = match response {
             Response::Exited { daemon, status } => return self.daemon_exited(node, daemon, status),
             Response::Closing if self.setup.plan.surroundings.close_by == Some(CloseBy::Stdin) => {
-                return self.seats[node].life.iter().for_each(NodeProcess::close_input);
+                return self.node_handles[node].life.iter().for_each(NodeProcess::close_input);
             }
             Response::Closing => return,
             Response::Restarted { daemon } => return self.apply(Input::DaemonRestarted { node, daemon }),
             Response::Ended { daemon, status, is_terminated: true } => {
                 return self.apply(Input::DaemonTerminated { node, daemon, status });
             }
-            Response::Ended { daemon, status, .. } => return self.seats[node].ended_daemon = Some((daemon, status)),
+            Response::Ended { daemon, status, .. } => {
+                return self.node_handles[node].ended_daemon = Some((daemon, status));
+            }
             Response::Ran { job, status: Some(status), output } => {
                 (job, Outcome::Ran { status, output: self.collect(job, node, output) })
             }

@@ -17,9 +17,9 @@ use tokio::process::{Child, ChildStderr, Command};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::berth::Berth;
 use super::events::ControllerEvent;
 use super::output::OutputPipe;
+use super::sandbox::Sandbox;
 use super::signals;
 use crate::host::containment::{Family, end_with_parent};
 use crate::host::terminal::note;
@@ -71,22 +71,22 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Starts the process, in its own machine if it has a berth. Call this on the controller's own thread, within a `LocalSet`.
+    /// Starts the process, in its own machine if it has a sandbox. Call this on the controller's own thread, within a `LocalSet`.
     pub fn start(
         launch: &Launch,
         place: &LifeSetup,
-        berth: Option<Berth<'_>>,
+        sandbox: Option<Sandbox<'_>>,
         events: mpsc::Sender<ControllerEvent>,
     ) -> io::Result<Self> {
         std::fs::create_dir_all(&place.data)?;
-        let mut command = match berth {
-            Some(berth) => berth.command()?,
+        let mut command = match sandbox {
+            Some(sandbox) => sandbox.command()?,
             None => command(launch),
         };
         let channel = launch.real.as_ref().map(|_| Channel::open(command.as_std_mut())).transpose()?;
         let connected = channel.map(|channel| connect(channel, place.node, events.clone())).transpose()?;
         let (control, responses) = connected.unzip();
-        furnish(&mut command, launch, place);
+        provision(&mut command, launch, place);
         let family = Family::found(command.as_std_mut());
         let mut child = command.spawn()?;
         let raw = child.id().expect("a child that was just started has a pid");
@@ -135,7 +135,7 @@ fn command(launch: &Launch) -> Command {
 }
 
 /// The environment of all nodes.
-pub(super) fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup) {
+pub(super) fn provision(command: &mut Command, launch: &Launch, place: &LifeSetup) {
     // An absolute path, which works after a change of directory too.
     let mut data = std::path::absolute(&place.data).unwrap_or_else(|_| place.data.clone());
     if let Some(logs) = data.parent().filter(|_| launch.real.is_some()) {
@@ -145,7 +145,7 @@ pub(super) fn furnish(command: &mut Command, launch: &Launch, place: &LifeSetup)
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // A new process group: a kill reaches the node's children, and a terminal's Ctrl-C does not reach the node.
     command.process_group(0).kill_on_drop(true);
-    // In addition to the keeper: if controller and keeper are killed at the same moment, the node still ends.
+    // In addition to the reaper: if controller and reaper are killed at the same moment, the node still ends.
     end_with_parent(command.as_std_mut());
 }
 

@@ -39,7 +39,11 @@ impl Machine<'_> {
             })
         };
         if self.conductor.follows_contact()
-            && self.seats.iter().filter(|seat| seat.life.is_some()).any(|seat| seat.pid.is_some_and(shares))
+            && self
+                .node_handles
+                .iter()
+                .filter(|node_handle| node_handle.life.is_some())
+                .any(|node_handle| node_handle.pid.is_some_and(shares))
         {
             self.apply(Input::SharedSocket);
         }

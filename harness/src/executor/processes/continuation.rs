@@ -45,7 +45,7 @@ pub(crate) struct Recorded {
     pub memory: u64,
 }
 
-/// What the ground keeps of it.
+/// What the executor keeps of it.
 #[derive(Debug, Default)]
 pub(super) struct Recording {
     node: usize,
@@ -98,7 +98,7 @@ impl Machine<'_> {
                 disk.begin(fault.id, &fault.fault, Some(&at));
             }
         }
-        self.seats[node].boots = self.recording.boots.unwrap_or(0);
+        self.node_handles[node].boots = self.recording.boots.unwrap_or(0);
         if continuation.records {
             let mark = self.setup.folder.file("nodes").join(preparing(&self.setup.plan.nodes[node]));
             disk.record(CrashPoints::after(past.map_or(&[], |past| past.calls), mark));

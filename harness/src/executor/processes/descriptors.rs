@@ -11,7 +11,7 @@ const PER_LINK: u64 = 3;
 const PER_NODE: u64 = 4;
 /// Files, signals, the runtime itself.
 const BESIDE: u64 = 64;
-/// The descriptors for the runtime, the keeper and the files of a run without nodes.
+/// The descriptors for the runtime, the reaper and the files of a run without nodes.
 const LEAST: u64 = 32;
 
 /// Ensures that there are enough descriptors for this many simultaneous runs with this many nodes each.

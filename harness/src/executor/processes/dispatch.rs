@@ -12,8 +12,8 @@ use super::wakes::HALTED;
 use crate::host::containment::status_text;
 use crate::run::envelope::{self, Body, CONTROLLER};
 use crate::run::inputs::Input;
+use crate::run::node_output::{self, NodeOutput};
 use crate::run::order::{self, Misdeed};
-use crate::run::said::{self, Said};
 use crate::run::services::{self, Call};
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::probe::{NOT_READY, UNHEALTHY};
@@ -38,7 +38,8 @@ impl Machine<'_> {
                 lines.split_inclusive(|byte| *byte == b'\n').for_each(|line| self.handle_line(node, line));
             }
             // After a kill, an incomplete line is normal.
-            ControllerEvent::Torn { node, .. } if self.seats[node].is_killed || self.traps.have_killed(node) => {}
+            ControllerEvent::Torn { node, .. } if self.node_handles[node].is_killed || self.traps.have_killed(node) => {
+            }
             // A thread may end its process while another one writes. The exit is judged, not the line.
             ControllerEvent::Torn { line, .. } if is_cut_short(&line) => {}
             ControllerEvent::Torn { node, line } => self.handle_line(node, &line),
@@ -54,16 +55,16 @@ impl Machine<'_> {
                 self.heed_disks();
                 self.finish_logs(node);
                 self.disks.of(node).inspect(|disk| disk.end_life());
-                (self.seats[node].life, self.seats[node].shim) = (None, None);
+                (self.node_handles[node].life, self.node_handles[node].shim) = (None, None);
                 self.network.down(node);
                 // The machine passes a daemon's status on as well as an exit code can.
-                let of_daemon = self.seats[node].ended_daemon.clone().filter(|_| status.code().is_some());
+                let of_daemon = self.node_handles[node].ended_daemon.clone().filter(|_| status.code().is_some());
                 let status = of_daemon.as_ref().map_or_else(|| status_text(status), |(_, status)| status.clone());
                 self.apply(Input::ExitCause { node, daemon: of_daemon.map(|(daemon, _)| daemon) });
                 self.notify(order::Event::Exited { node, status, why: None });
             }
             ControllerEvent::Unplaced { node } => {
-                if self.seats[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
+                if self.node_handles[node].placing.is_some() && self.troubles.iter().all(|(_, what)| what != UNPLACED) {
                     self.troubles.push((node, UNPLACED.to_owned()));
                 }
                 self.placed(node);
@@ -102,10 +103,10 @@ impl Machine<'_> {
         let said = match read {
             Err(why) => Err(why),
             Ok((envelope, body)) => match envelope.dest.as_ref() {
-                "observer" => said::indication(envelope.body, &body).map(|it| Some(Said::Indication(it))),
+                "observer" => node_output::indication(envelope.body, &body).map(|it| Some(NodeOutput::Indication(it))),
                 CONTROLLER => {
                     // After `init` it only gets `topology` from the controller.
-                    if self.seats[node].is_introduced {
+                    if self.node_handles[node].is_introduced {
                         self.placed(node)
                     } else {
                         self.introduced(node, &body)
@@ -113,7 +114,7 @@ impl Machine<'_> {
                     Ok(None)
                 }
                 dest => match dest.strip_prefix('c').and_then(|number| number.parse().ok()) {
-                    Some(client) => Ok(Some(Said::Answer(said::answer(client, envelope.body, &body)))),
+                    Some(client) => Ok(Some(NodeOutput::Answer(node_output::answer(client, envelope.body, &body)))),
                     None if services::NAMES.contains(&dest) => {
                         self.call(node, dest, envelope.body.get());
                         Ok(None)
@@ -122,8 +123,8 @@ impl Machine<'_> {
                 },
             },
         };
-        if let Some(said) = said.unwrap_or_else(|why| Some(said::nonsense(line, why))) {
-            let is_reply = matches!(said, Said::Answer(_));
+        if let Some(said) = said.unwrap_or_else(|why| Some(node_output::nonsense(line, why))) {
+            let is_reply = matches!(said, NodeOutput::Answer(_));
             if is_reply || self.admit_report(node, line.len() as u64) {
                 self.notify(order::Event::Said { node, said });
             }
@@ -135,9 +136,9 @@ impl Machine<'_> {
     fn admit_report(&mut self, node: usize, bytes: u64) -> bool {
         let plan = self.setup.plan;
         let steps = (plan.operations.len() + plan.rules.len()) as u64 + plan.length_us / 1_000_000;
-        let (most, before) = (REPORTS_MIN + steps * REPORTS_PER_STEP, self.seats[node].reported);
+        let (most, before) = (REPORTS_MIN + steps * REPORTS_PER_STEP, self.node_handles[node].reported);
         let reported = before + bytes;
-        self.seats[node].reported = reported;
+        self.node_handles[node].reported = reported;
         if before <= most && reported > most {
             self.handle(ControllerEvent::Flood { node, bytes: reported });
         }
@@ -163,16 +164,16 @@ impl Machine<'_> {
         }
         // What it has done until now belongs to its start.
         self.read_logs(node, Extent::Piece);
-        self.seats[node].is_introduced = true;
+        self.node_handles[node].is_introduced = true;
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
-        self.seats[node].listen = listen;
+        self.node_handles[node].listen = listen;
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {
             self.network.target(node, listen);
         }
         self.apply(Input::Offered(body.observe.clone().unwrap_or_default()));
         let reports_syncs = body.observe.iter().flatten().any(|f| f == "synced");
         if listen.is_none() && self.place(node) {
-            self.seats[node].placing = Some(reports_syncs);
+            self.node_handles[node].placing = Some(reports_syncs);
         } else {
             self.notify(order::Event::Ready { node, reports_syncs });
         }
@@ -184,20 +185,20 @@ impl Machine<'_> {
         let plan = self.setup.plan;
         let Some(body) = envelope::topology(plan) else { return false };
         let events = self.sender.clone();
-        let used_us = self.clock.now_ns().saturating_sub(self.seats[node].begun_ns) / 1_000;
+        let used_us = self.clock.now_ns().saturating_sub(self.node_handles[node].begun_ns) / 1_000;
         let left_us = self.setup.init_timeout_us.saturating_sub(used_us);
         let placing = Duration::from_micros(PLACING_US.min(left_us / 2));
-        self.seats[node].tasks.spawn_local(async move {
+        self.node_handles[node].tasks.spawn_local(async move {
             tokio::time::sleep(placing).await;
             // If nobody receives it, the run is over.
             let _ = events.send(ControllerEvent::Unplaced { node }).await;
         });
-        self.seats[node].send(envelope::line(CONTROLLER, &plan.nodes[node], &body))
+        self.node_handles[node].send(envelope::line(CONTROLLER, &plan.nodes[node], &body))
     }
 
     /// The node knows its neighbours, or has had its time.
     fn placed(&mut self, node: usize) {
-        if let Some(reports_syncs) = self.seats[node].placing.take() {
+        if let Some(reports_syncs) = self.node_handles[node].placing.take() {
             self.notify(order::Event::Ready { node, reports_syncs });
         }
     }
@@ -210,11 +211,11 @@ impl Machine<'_> {
             self.troubles.push((node, trouble.to_owned()));
             return None;
         }
-        let inbox = self.seats[node].life.as_ref()?.inbox();
+        let inbox = self.node_handles[node].life.as_ref()?.inbox();
         match Shim::open(&self.network, node, plan.nodes.len(), inbox) {
             Ok(shim) => {
                 let listen = shim.listen;
-                self.seats[node].shim = Some(shim);
+                self.node_handles[node].shim = Some(shim);
                 Some(listen)
             }
             Err(error) => {
@@ -227,16 +228,16 @@ impl Machine<'_> {
     /// A node sends a request to a service.
     fn call(&mut self, node: usize, dest: &str, body: &str) {
         let Some(service) = services::NAMES.into_iter().find(|name| *name == dest) else { return };
-        let (life, body) = (self.seats[node].begun_ns, serde_json::from_str(body).unwrap_or_default());
+        let (life, body) = (self.node_handles[node].begun_ns, serde_json::from_str(body).unwrap_or_default());
         self.services.call(self.clock.now_ns(), Call { service, node, life, body }, &self.conductor);
     }
 
     /// Gives nodes the replies of services that are due.
     pub(super) fn serve(&mut self) {
         while let Some(Call { service, node, life, body }) = self.services.reply(self.clock.now_ns()) {
-            if self.seats[node].begun_ns == life {
+            if self.node_handles[node].begun_ns == life {
                 // Unanswered requests will show that a node does not read.
-                let _ = self.seats[node].send(envelope::line(service, &self.setup.plan.nodes[node], &body));
+                let _ = self.node_handles[node].send(envelope::line(service, &self.setup.plan.nodes[node], &body));
             }
         }
     }
@@ -244,10 +245,10 @@ impl Machine<'_> {
     /// A frame for a peer on stdout, which only plain nodes may write.
     fn pass_on(&self, node: usize, dest: &str, line: &[u8]) -> Result<(), String> {
         let peer = self.setup.plan.nodes.iter().position(|name| name == dest);
-        match (&self.seats[node].shim, peer) {
+        match (&self.node_handles[node].shim, peer) {
             // Frames from a node to itself need no network.
             (Some(_), Some(peer)) if peer == node => {
-                let _ = self.seats[node].send([line, b"\n"].concat());
+                let _ = self.node_handles[node].send([line, b"\n"].concat());
                 Ok(())
             }
             (Some(shim), Some(peer)) => {

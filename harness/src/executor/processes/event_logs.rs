@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::Machine;
 use super::events::ControllerEvent;
+use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
-use crate::run::said::{Indication, Said};
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending, EventLogs};
 use crate::systems::daemons::Extent;
@@ -60,7 +60,7 @@ impl Machine<'_> {
                 Some(term) => Indication::Leader(term),
                 None => Indication::Other("leader".to_owned(), fact.claim()),
             };
-            self.notify(Event::Said { node, said: Said::Indication(indication) });
+            self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
         }
         if !fact.key.is_of_messages() {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
@@ -75,7 +75,7 @@ impl Machine<'_> {
     fn logging_daemons(&self, node: usize) -> Vec<(usize, &str, bool)> {
         let all = self.launch_of(node).real.iter().flat_map(|real| real.description.process.iter().enumerate());
         let own = all.filter(|(at, of)| {
-            !of.texts().is_empty() && self.seats[node].logs.iter().any(|(its, _)| *its == Some(*at))
+            !of.texts().is_empty() && self.node_handles[node].logs.iter().any(|(its, _)| *its == Some(*at))
         });
         own.map(|(at, of)| (at, &*of.name, of.texts().iter().any(|(key, _)| *key == Key::Deliver))).collect()
     }
@@ -100,7 +100,7 @@ impl Machine<'_> {
     pub(super) fn restart_log(&mut self, node: usize, name: &str) {
         let Some(&(daemon, ..)) = self.logging_daemons(node).iter().find(|(_, its, _)| *its == name) else { return };
         self.read_logs(node, Extent::Lines);
-        let own = self.seats[node].logs.iter_mut().filter(|(its, _)| *its == Some(daemon));
+        let own = self.node_handles[node].logs.iter_mut().filter(|(its, _)| *its == Some(daemon));
         own.for_each(|(_, log)| log.skip(self.disks.of(node)));
         self.cut_logs(node);
     }
@@ -109,7 +109,7 @@ impl Machine<'_> {
     pub(super) fn finish_logs(&mut self, node: usize) {
         let Collected { flushed, is_stopping, .. } = &self.collected;
         let ending = |(daemon, name, delivers): (usize, &str, bool)| match is_stopping {
-            _ if self.seats[node].finished.contains(name) => Ending::Complete,
+            _ if self.node_handles[node].finished.contains(name) => Ending::Complete,
             true if flushed
                 .iter()
                 .any(|(its, key)| *its == daemon && (*key == Key::Deliver || !delivers && *key != Key::Identity)) =>
@@ -130,10 +130,11 @@ impl Machine<'_> {
             return;
         }
         self.collected.is_stopping = true;
-        let is_running = |node: &usize| self.seats[*node].life.is_some() && !self.logging_daemons(*node).is_empty();
-        let running = Vec::from_iter((0..self.seats.len()).filter(is_running));
+        let is_running =
+            |node: &usize| self.node_handles[*node].life.is_some() && !self.logging_daemons(*node).is_empty();
+        let running = Vec::from_iter((0..self.node_handles.len()).filter(is_running));
         let stop = |node: &usize| {
-            self.seats[*node].life.as_ref().is_some_and(|life| life.request(&Request::Terminate { fault: 0 }))
+            self.node_handles[*node].life.as_ref().is_some_and(|life| life.request(&Request::Terminate { fault: 0 }))
         };
         let mut awaited =
             BTreeSet::from_iter(running.iter().copied().filter(|_| !self.conductor.is_aborted()).filter(stop));
@@ -145,11 +146,11 @@ impl Machine<'_> {
             };
             match event {
                 Some(ControllerEvent::Responded { node, response }) => {
-                    self.seats[node].note_finished(&response);
+                    self.node_handles[node].note_finished(&response);
                     awaited.retain(|its| *its != node || !matches!(response, Response::Terminated { .. }));
                 }
                 Some(ControllerEvent::Exited { node, .. }) => {
-                    self.seats[node].life = None;
+                    self.node_handles[node].life = None;
                     awaited.remove(&node);
                 }
                 Some(_) => {}

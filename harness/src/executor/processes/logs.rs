@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::Machine;
 use crate::run::inputs::Input;
+use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
-use crate::run::said::{Indication, Said};
 use crate::store::logs::last_error;
 use crate::systems::daemons::{Claims, Extent, Membership, Sign};
 
@@ -30,7 +30,7 @@ impl Machine<'_> {
     pub(super) fn read_all_logs(&mut self, extent: Extent) {
         self.read_traffic();
         self.read_remote_calls();
-        (0..self.seats.len()).for_each(|node| self.read_logs(node, extent));
+        (0..self.node_handles.len()).for_each(|node| self.read_logs(node, extent));
     }
 
     /// The same for one node.
@@ -39,12 +39,12 @@ impl Machine<'_> {
             self.read_calls(node);
             self.read_sdk(node, extent);
         }
-        (0..self.seats[node].logs.len()).for_each(|stream| self.read_log(node, stream, extent));
+        (0..self.node_handles[node].logs.len()).for_each(|stream| self.read_log(node, stream, extent));
     }
 
     /// The same for the log at this position.
     pub(super) fn read_log(&mut self, node: usize, stream: usize, extent: Extent) {
-        let (daemon, log) = &mut self.seats[node].logs[stream];
+        let (daemon, log) = &mut self.node_handles[node].logs[stream];
         let daemon = *daemon;
         for sign in log.signs(extent, self.disks.of(node)) {
             match sign {
@@ -55,11 +55,11 @@ impl Machine<'_> {
                 _ if self.collected.is_stopping => {}
                 Sign::Event(event) => {
                     let indication = Indication::Other("event".to_owned(), serde_json::json!({ "name": event }));
-                    self.notify(Event::Said { node, said: Said::Indication(indication) });
+                    self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
                 }
                 Sign::Line(line) => self.observe(Input::LogLine { node, line }),
                 // A process may have seen another one die of the same kill.
-                Sign::Hit(_) if self.seats[node].is_dying => {}
+                Sign::Hit(_) if self.node_handles[node].is_dying => {}
                 Sign::Hit(hit) => {
                     // An error of its disk may be the cause.
                     self.heed_disks();
@@ -72,17 +72,17 @@ impl Machine<'_> {
     /// Reads what a node has logged before a fault ends it.
     pub(super) fn read_last_lines(&mut self, node: usize) {
         self.read_logs(node, Extent::Lines);
-        self.seats[node].is_dying = true;
+        self.node_handles[node].is_dying = true;
     }
 
     /// Gives the conductor the latest error of each node that is not ready.
     pub(super) fn quote_errors(&mut self) {
         for node in self.conductor.unready() {
-            let (seat, name) = (&self.seats[node], &self.setup.plan.nodes[node]);
+            let (node_handle, name) = (&self.node_handles[node], &self.setup.plan.nodes[node]);
             let stderr = self.setup.folder.stderr(name);
-            let error = match &seat.ended_daemon {
+            let error = match &node_handle.ended_daemon {
                 Some((daemon, _)) => last_error(&stderr.with_file_name(format!("{name}.{daemon}.log")), true),
-                None => seat.logs.iter().find_map(|(daemon, log)| last_error(log.path(), daemon.is_none())),
+                None => node_handle.logs.iter().find_map(|(daemon, log)| last_error(log.path(), daemon.is_none())),
             };
             self.apply(Input::LastError { node, error });
         }

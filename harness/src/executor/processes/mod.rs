@@ -1,10 +1,9 @@
-//! The ground of the executor `processes`: real node processes, in real time, over TCP through the proxy.
+//! The executor of the executor `processes`: real node processes, in real time, over TCP through the proxy.
 //!
 //! Everything happens on one thread. A loop takes events (lines from nodes, ends of processes, evidence of signals, the clock),
 //! passes them to the conductor, and carries out its orders.
 
 mod admin;
-mod berth;
 mod calls;
 mod child;
 mod clocks;
@@ -16,23 +15,24 @@ mod dispatch;
 mod event_logs;
 mod events;
 mod interrupts;
+mod lag_monitor;
 mod layers;
 mod log_times;
 mod logs;
 mod network;
+mod node_handle;
 mod orders;
 mod output;
 mod processor;
-mod pulse;
-mod rehearsal;
 mod replay_check;
 mod restarts;
+mod sandbox;
 mod sdk;
-mod seat;
 mod shim;
 mod shortcut;
 mod signals;
 mod socket;
+mod start_check;
 mod traps;
 mod wakes;
 mod writes;
@@ -56,9 +56,9 @@ pub use descriptors::{needed as needed_descriptors, provide as provide_descripto
 pub use interrupts::Interrupts;
 pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
-pub use rehearsal::{Rehearsal, rehearse};
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
+pub use start_check::{StartCheck, check_start};
 
 use super::create;
 use crate::host::clock::RunClock;
@@ -82,12 +82,16 @@ use continuation::Recording;
 use disks::Disks;
 use event_logs::Collected;
 use events::ControllerEvent;
+use lag_monitor::LagMonitor;
 use network::Network;
+use node_handle::NodeHandle;
 use output::Still;
-use pulse::Pulse;
-use seat::Seat;
 use socket::Socket;
 use traps::Traps;
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::{Rehearsal, rehearse};
 
 /// The most events that may wait for the controller; the pipe slows down a node that writes faster.
 const EVENTS_MAX: usize = 64;
@@ -141,7 +145,7 @@ struct Machine<'a> {
     disks: Disks,
     clocks: Clocks,
     /// The state of each node.
-    seats: Vec<Seat>,
+    node_handles: Vec<NodeHandle>,
     /// The queue for events from the tasks around the run.
     sender: mpsc::Sender<ControllerEvent>,
     events: mpsc::Receiver<ControllerEvent>,
@@ -149,7 +153,7 @@ struct Machine<'a> {
     traps: Traps,
     /// Stopped nodes, by their faults.
     stills: BTreeMap<u32, Still>,
-    pulse: Pulse,
+    lag_monitor: LagMonitor,
     free_space: FreeSpace,
     waits: Waits,
     /// For how long the machine had been crowded when this was asked last, ns.
@@ -218,11 +222,11 @@ pub(crate) async fn run_in(
         network,
         disks: Disks::open(plan, script.is_some(), &sender).context("failed to set up the disks")?,
         clocks: Clocks::open(plan, has_clocks).context("failed to set up the clocks")?,
-        seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
+        node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
         sender,
         events,
         stills: BTreeMap::new(),
-        pulse: Pulse::start(clock),
+        lag_monitor: LagMonitor::start(clock),
         free_space: FreeSpace::of(setup.folder.path()),
         waits: Waits::default(),
         crowded_ns: 0,
@@ -252,7 +256,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
     let Setup { plan, header, launch, bound_ms, init_timeout_us, .. } = *setup;
     let guarantees = launch.real.as_ref().map(|real| real.guarantees_in(plan));
     let recorder = match &guarantees {
-        Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.sealed_in(header)),
+        Some(guarantees) => Recorder::begin_with(file, 0, &guarantees.header_with_checksum(header)),
         None => Recorder::begin(file, 0, header),
     };
     let layout = launch.real.as_ref().map(|real| Layout {
@@ -383,11 +387,11 @@ impl Machine<'_> {
     }
 
     async fn end_processes(&mut self) {
-        (0..self.seats.len()).for_each(|node| self.kill(node));
+        (0..self.node_handles.len()).for_each(|node| self.kill(node));
         let deadline = self.clock.at_ns(self.clock.now_ns() + END_TIMEOUT_NS);
-        while self.seats.iter().any(|seat| seat.life.is_some()) {
+        while self.node_handles.iter().any(|node_handle| node_handle.life.is_some()) {
             match tokio::time::timeout_at(deadline, self.events.recv()).await {
-                Ok(Some(ControllerEvent::Exited { node, .. })) => self.seats[node].life = None,
+                Ok(Some(ControllerEvent::Exited { node, .. })) => self.node_handles[node].life = None,
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => break,
             }
@@ -441,11 +445,11 @@ impl Machine<'_> {
 
     /// The details that differ from run to run.
     fn facts(&self) -> Value {
-        let seats = self.setup.plan.nodes.iter().zip(&self.seats).zip(self.conductor.nonsense());
-        let nodes: BTreeMap<&String, Value> = seats
-            .map(|((name, seat), nonsense)| {
-                let listen = seat.listen.map(|listen| listen.to_string());
-                (name, json!({ "pid": seat.pid, "listen": listen, "nonsense": nonsense }))
+        let node_handles = self.setup.plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense());
+        let nodes: BTreeMap<&String, Value> = node_handles
+            .map(|((name, node_handle), nonsense)| {
+                let listen = node_handle.listen.map(|listen| listen.to_string());
+                (name, json!({ "pid": node_handle.pid, "listen": listen, "nonsense": nonsense }))
             })
             .collect();
         let features = self.setup.launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();

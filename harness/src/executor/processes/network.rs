@@ -49,7 +49,7 @@ pub fn open(setup: &Setup<'_>, clock: RunClock) -> Result<Network> {
         if services.as_ref().is_some_and(|services| !services.ports.is_empty()) {
             super::descriptors::provide_most()?;
         }
-        let settings = machines::SwitchboardSettings { names: nodes, seed, clock, trace };
+        let settings = machines::SwitchSettings { names: nodes, seed, clock, trace };
         return Ok(Network::Packets(Rc::new(
             machines::MachineNetwork::open_with(settings, services).map_err(refused)?,
         )));

@@ -9,11 +9,11 @@ use nix::sys::signal::Signal;
 use temblor_workloads::plan::{Aim, Kind, Plan};
 use temblor_workloads::reboot::Write;
 
-use super::berth::Berth;
 use super::child::{self, LifeSetup};
 use super::events::ControllerEvent;
 use super::output::Still;
 use super::processor::crowded_ns;
+use super::sandbox::Sandbox;
 use super::signals::{self, ExpectedState};
 use super::writes::Watch;
 use super::{Launch, Machine, Network, Setup, Waits};
@@ -52,7 +52,7 @@ impl<'a> Machine<'a> {
             Order::Ask { node, request } => self.ask(node, request),
             Order::CutPower(node) => {
                 self.read_last_lines(node);
-                self.seats[node].boots += 1;
+                self.node_handles[node].boots += 1;
                 self.network.unplug(node);
                 self.disks.of(node).inspect(|disk| disk.cut_power());
             }
@@ -94,16 +94,16 @@ impl<'a> Machine<'a> {
                 self.notify(event);
             }
             Order::Administer { fault, node, admin } => self.administer(JobId::Fault(fault), node, admin),
-            Order::LookOut(anchors) => self.look_out(&anchors),
+            Order::LookOut(anchors) => self.sniff(&anchors),
             Order::Explain { node, what } => {
-                let is_unended = self.seats[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
+                let is_unended = self.node_handles[node].life.as_ref().is_some_and(|life| life.output.is_unended.get());
                 self.troubles.push((node, if is_unended { format!("{what}; {}", envelope::UNENDED) } else { what }));
             }
             Order::Watch if self.recording.is_hasty => {}
             Order::Watch => {
-                self.report_delay(self.pulse.worst_ns(), self.waits.longest_since_ns());
-                self.pulse.reset();
-                let lives = self.seats.iter().filter_map(|seat| seat.life.as_ref());
+                self.report_delay(self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
+                self.lag_monitor.reset();
+                let lives = self.node_handles.iter().filter_map(|node_handle| node_handle.life.as_ref());
                 self.waits = Waits::of(lives.map(|life| life.pid));
                 self.crowded_ns = crowded_ns();
             }
@@ -131,7 +131,7 @@ impl<'a> Machine<'a> {
             // What such a run misses is tried again with patience.
             return self.notify(order::Event::Weighed(Lateness::default()));
         }
-        let (harness_ns, node_ns) = (self.pulse.worst_ns(), self.waits.longest_since_ns());
+        let (harness_ns, node_ns) = (self.lag_monitor.worst_ns(), self.waits.longest_since_ns());
         self.report_delay(harness_ns, node_ns);
         // A small crowd is normal, so half of the time counts.
         let crowd_ns = crowded_ns().saturating_sub(self.crowded_ns) / 2;
@@ -170,7 +170,7 @@ impl<'a> Machine<'a> {
             ) => {
                 self.free_space.check();
                 // On a disk that temblor serves, that error is an injected fault.
-                if (0..self.seats.len()).all(|node| self.disks.of(node).is_none()) {
+                if (0..self.node_handles.len()).all(|node| self.disks.of(node).is_none()) {
                     self.free_space.check_logs();
                 }
             }
@@ -194,20 +194,21 @@ impl<'a> Machine<'a> {
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };
         // Before the start, or a daemon's first lines would count as old ones.
         let (launch, logs) = (self.launch_of(node), self.open_logs(node));
-        let berth = Berth::prepare(&self.network, &self.disks, self.setup, (launch, self.conductor.view()), node);
-        let berth =
-            berth.map(|berth| berth.map(|berth| berth.with_clock(self.clocks.of(node)).after(self.seats[node].boots)));
-        match berth.and_then(|berth| child::NodeProcess::start(launch, &place, berth, self.sender.clone())) {
+        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, (launch, self.conductor.view()), node);
+        let sandbox = sandbox.map(|sandbox| {
+            sandbox.map(|sandbox| sandbox.with_clock(self.clocks.of(node)).after(self.node_handles[node].boots))
+        });
+        match sandbox.and_then(|sandbox| child::NodeProcess::start(launch, &place, sandbox, self.sender.clone())) {
             Ok(process) => {
                 // The pid outside, which is different in a PID namespace.
                 let pid = crate::host::containment::outer_pid(process.pid).unwrap_or(process.pid);
-                self.seats[node].begin(process, pid.as_raw(), self.clock.now_ns());
-                self.seats[node].logs = logs;
+                self.node_handles[node].begin(process, pid.as_raw(), self.clock.now_ns());
+                self.node_handles[node].logs = logs;
                 self.notify(order::Event::Started(node));
                 self.mark_logs(node, None);
                 self.conductor.flush();
                 // The queue of a new process is empty.
-                let _ = self.seats[node].send(introduction(self.setup, &self.network, node, life));
+                let _ = self.node_handles[node].send(introduction(self.setup, &self.network, node, life));
             }
             Err(error) => {
                 self.notify(order::Event::NotStarted { node, why: format!("{launch}: {error}") });
@@ -220,7 +221,7 @@ impl<'a> Machine<'a> {
             network.begin_operation(request.asked.f());
         }
         let client = request.client;
-        if !self.seats[node].send(request_line(self.setup.plan, node, request)) {
+        if !self.node_handles[node].send(request_line(self.setup.plan, node, request)) {
             self.notify(order::Event::Unsent { client, why: "the node does not read its input" });
         }
     }
@@ -243,9 +244,9 @@ impl<'a> Machine<'a> {
     }
 
     pub(super) fn kill(&mut self, node: usize) {
-        let seat = &mut self.seats[node];
-        if let Some(life) = &seat.life {
-            seat.is_killed = true;
+        let node_handle = &mut self.node_handles[node];
+        if let Some(life) = &node_handle.life {
+            node_handle.is_killed = true;
             // The exit status shows whether a process had just ended by itself.
             let _ = signals::send(life.pid, Signal::SIGKILL);
             self.disks.release(node, life.pid);
@@ -254,7 +255,7 @@ impl<'a> Machine<'a> {
 
     /// Sends SIGSTOP or SIGCONT, and begins to check the effect.
     fn signal(&mut self, fault: u32, node: usize, change: ExpectedState) {
-        let Some(life) = self.seats[node].life.as_ref() else { return };
+        let Some(life) = self.node_handles[node].life.as_ref() else { return };
         let (pid, output) = (life.pid, Rc::clone(&life.output));
         let restless = self.stills.remove(&fault).as_ref().map_or(0, Still::restless);
         let signal = match change {
@@ -285,13 +286,13 @@ impl<'a> Machine<'a> {
             return disk.await_write(fault, write);
         }
         let watch = Watch::begin(&self.setup.folder.data(&self.setup.plan.nodes[node]), write);
-        if let (Ok(watch), Some(life)) = (watch, &self.seats[node].life) {
+        if let (Ok(watch), Some(life)) = (watch, &self.node_handles[node].life) {
             let wait = Duration::from_micros(wait_us);
             self.traps.set(fault, node, life.pid, watch, wait, self.sender.clone());
         }
     }
 
-    fn look_out(&self, anchors: &[FrameAnchor]) {
+    fn sniff(&self, anchors: &[FrameAnchor]) {
         for (at, anchor) in anchors.iter().enumerate() {
             let events = self.sender.clone();
             let seen = move || {

@@ -10,8 +10,10 @@ use crate::testbed::machines::control::Request;
 impl Machine<'_> {
     pub(super) fn daemon_exited(&mut self, node: usize, daemon: String, status: String) {
         // It may have seen another process die of the same kill.
-        let Some(real) = self.launch_of(node).real.as_ref().filter(|_| !self.seats[node].is_dying) else { return };
-        let logs = self.seats[node].logs.iter().enumerate();
+        let Some(real) = self.launch_of(node).real.as_ref().filter(|_| !self.node_handles[node].is_dying) else {
+            return;
+        };
+        let logs = self.node_handles[node].logs.iter().enumerate();
         let logs = logs.filter_map(|(stream, (at, _))| Some((stream, &real.description.process[(*at)?])));
         let (own, others): (Vec<_>, Vec<_>) = logs.partition(|(_, of)| of.name == daemon);
         let steps_down = others.is_empty() || own.iter().any(|(_, of)| !of.leader.is_empty());
@@ -20,14 +22,14 @@ impl Machine<'_> {
         self.heed_disks();
         streams.iter().for_each(|stream| self.read_log(node, *stream, Extent::All));
         self.restart_log(node, &daemon);
-        let seat = &mut self.seats[node];
-        let start = seat.log_starts.entry(daemon.clone()).or_default();
-        let error = streams.first().and_then(|stream| last_words(seat.logs[*stream].1.path(), start));
+        let node_handle = &mut self.node_handles[node];
+        let start = node_handle.log_starts.entry(daemon.clone()).or_default();
+        let error = streams.first().and_then(|stream| last_words(node_handle.logs[*stream].1.path(), start));
         self.apply(Input::DaemonExited {
             node,
             exit: DaemonExit { daemon: daemon.clone(), status, error, steps_down },
         });
         // A machine that takes no requests is ending.
-        let _ = self.seats[node].life.as_ref().map(|life| life.request(&Request::Release { daemon }));
+        let _ = self.node_handles[node].life.as_ref().map(|life| life.request(&Request::Release { daemon }));
     }
 }

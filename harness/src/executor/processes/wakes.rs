@@ -1,4 +1,4 @@
-//! Wakes: detects that something stopped the harness with SIGSTOP, and its keeper continued it.
+//! Wakes: detects that something stopped the harness with SIGSTOP, and its reaper continued it.
 
 use std::io;
 

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use crate::run::envelope::{self, Body, CONTROLLER, Envelope};
-use crate::run::said::{self, Said};
+use crate::run::node_output::{self, NodeOutput};
 use crate::run::services;
 
 /// The meaning of a line.
@@ -26,7 +26,7 @@ pub enum AnswerLine<'a> {
         body: &'a [u8],
     },
     /// A message for a client or an observer, or nonsense.
-    Said(Said),
+    NodeOutput(NodeOutput),
     /// A request to the service with this name.
     Call(&'static str, Value),
     /// A reply to the controller.
@@ -54,7 +54,7 @@ pub enum Introduction {
 /// Parses one line of a node; `names` has all nodes.
 pub fn read<'a>(line: &'a [u8], names: &[String]) -> AnswerLine<'a> {
     let line = line.trim_ascii();
-    let nonsense = |why: String| AnswerLine::Said(said::nonsense(line, why));
+    let nonsense = |why: String| AnswerLine::NodeOutput(node_output::nonsense(line, why));
     if let Some((dest, key, body)) = canonical(line)
         && let Some(to) = names.iter().position(|name| name.as_bytes() == dest)
     {
@@ -77,7 +77,9 @@ fn classify<'a>(
 ) -> Result<AnswerLine<'a>, String> {
     match envelope.dest.as_ref() {
         "observer" if body.kind == "idle" => Ok(idle(&serde_json::from_str(envelope.body.get()).unwrap_or_default())),
-        "observer" => said::indication(envelope.body, body).map(|it| AnswerLine::Said(Said::Indication(it))),
+        "observer" => {
+            node_output::indication(envelope.body, body).map(|it| AnswerLine::NodeOutput(NodeOutput::Indication(it)))
+        }
         CONTROLLER => Ok(AnswerLine::Init(introduction(envelope, body))),
         dest => {
             if let Some(to) = names.iter().position(|name| name == dest) {
@@ -90,7 +92,7 @@ fn classify<'a>(
             }
             let client = dest.strip_prefix('c').and_then(|number| number.parse().ok());
             let client = client.ok_or_else(|| format!("an envelope for {dest}, which does not exist"))?;
-            Ok(AnswerLine::Said(Said::Answer(said::answer(client, envelope.body, body))))
+            Ok(AnswerLine::NodeOutput(NodeOutput::Answer(node_output::answer(client, envelope.body, body))))
         }
     }
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use serde_json::Value;
 use temblor_node::journal::Files;
 
+use crate::run::node_output::NodeOutput;
 use crate::run::order::{Life, OutgoingRequest};
-use crate::run::said::Said;
 use crate::testbed::disk::faults::Disk;
 
 /// Nodes by their positions in the plan.
@@ -115,7 +115,7 @@ pub enum Emitted<B> {
     /// A frame for a peer.
     Frame(PeerFrame<B>),
     /// A message for the harness, an observer or a client.
-    Said(Said),
+    Said(NodeOutput),
     /// A request to the service with this name.
     Call(&'static str, Value),
 }

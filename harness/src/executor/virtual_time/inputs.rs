@@ -32,8 +32,9 @@ pub(super) struct Trap {
 impl<C: Cluster> World<'_, C> {
     /// Starts a node.
     pub(super) fn start(&mut self, node: usize, life: Life) {
-        let seat = &mut self.seats[node];
-        (seat.is_up, seat.is_stopped, seat.is_interrupted, seat.incarnation) = (true, false, false, life.incarnation);
+        let node_handle = &mut self.node_handles[node];
+        (node_handle.is_up, node_handle.is_stopped, node_handle.is_interrupted, node_handle.incarnation) =
+            (true, false, false, life.incarnation);
         self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "start"));
         self.notify(order::Event::Started(node));
         let answer = self.cluster.start(node, life, self.now_ns);
@@ -48,16 +49,16 @@ impl<C: Cluster> World<'_, C> {
 
     /// Kills a node, if it is running.
     pub(super) fn kill(&mut self, node: usize) {
-        if self.seats[node].is_up {
+        if self.node_handles[node].is_up {
             self.cluster.kill(node);
             self.exit(node, KILLED.to_owned(), None);
         }
     }
 
     fn exit(&mut self, node: usize, status: String, why: Option<String>) {
-        let seat = &mut self.seats[node];
-        (seat.is_up, seat.wake, seat.unsaid) = (false, None, None);
-        seat.inbox.clear();
+        let node_handle = &mut self.node_handles[node];
+        (node_handle.is_up, node_handle.wake, node_handle.unsaid) = (false, None, None);
+        node_handle.inbox.clear();
         self.sequences.iter_mut().for_each(|of| of.met(self.now_ns, node, "crash"));
         self.traps.retain(|trap| trap.node != node);
         self.notify(order::Event::Exited { node, status, why });
@@ -70,13 +71,13 @@ impl<C: Cluster> World<'_, C> {
                 self.exit(node, status, Some(why));
                 // The details for the user are kept until then.
                 self.obey();
-                if !self.seats[node].is_up {
+                if !self.node_handles[node].is_up {
                     self.cluster.kill(node);
                 }
                 return;
             }
             NodeExit::NotStarted(why) => {
-                self.seats[node].is_up = false;
+                self.node_handles[node].is_up = false;
                 return self.notify(order::Event::NotStarted { node, why });
             }
             NodeExit::Silent(reason) => Misdeed::Silent(reason),
@@ -93,22 +94,22 @@ impl<C: Cluster> World<'_, C> {
 
     /// Continues a node, with its remaining output and the inputs that arrived in the meantime.
     pub(super) fn resume(&mut self, node: usize) {
-        if let Some(answer) = self.seats[node].unsaid.take() {
+        if let Some(answer) = self.node_handles[node].unsaid.take() {
             self.react(node, answer);
         }
-        while !(self.seats[node].is_stopped || self.seats[node].is_interrupted)
-            && self.seats[node].is_up
-            && let Some(input) = self.seats[node].inbox.pop_front()
+        while !(self.node_handles[node].is_stopped || self.node_handles[node].is_interrupted)
+            && self.node_handles[node].is_up
+            && let Some(input) = self.node_handles[node].inbox.pop_front()
         {
             self.take(node, input);
         }
     }
 
-    /// Handles an event from the agenda.
+    /// Handles an event from the event queue.
     pub(super) fn happen(&mut self, event: Event<C::Body>) {
         match event {
             Event::Arrival(frame, fate) => {
-                if self.network.arrived(self.now_ns, &frame, fate, self.seats[frame.to].is_up) {
+                if self.network.arrived(self.now_ns, &frame, fate, self.node_handles[frame.to].is_up) {
                     self.hand(frame.to, Input::Frame(frame));
                 }
             }
@@ -119,14 +120,14 @@ impl<C: Cluster> World<'_, C> {
                 self.chains.next = None;
             }
             Event::Served(node, incarnation, service, reply) => {
-                if u64::from(self.seats[node].incarnation) == incarnation {
+                if u64::from(self.node_handles[node].incarnation) == incarnation {
                     self.hand(node, Input::Served(service, reply));
                 }
             }
             Event::Wake(node, incarnation) => {
-                let seat = &mut self.seats[node];
-                if seat.incarnation == incarnation && seat.wake.is_some_and(|wake| wake <= self.now_ns) {
-                    seat.wake = None;
+                let node_handle = &mut self.node_handles[node];
+                if node_handle.incarnation == incarnation && node_handle.wake.is_some_and(|wake| wake <= self.now_ns) {
+                    node_handle.wake = None;
                     self.hand(node, Input::Wake);
                 }
             }
@@ -136,9 +137,9 @@ impl<C: Cluster> World<'_, C> {
     /// Passes an input to a node, or keeps it while the node is stopped or in the middle of a step. Inputs for a crashed node are
     /// lost.
     pub(super) fn hand(&mut self, node: usize, input: Input<C::Body>) {
-        match &mut self.seats[node] {
-            seat if !seat.is_up => {}
-            seat if seat.is_stopped || seat.is_interrupted => seat.inbox.push_back(input),
+        match &mut self.node_handles[node] {
+            node_handle if !node_handle.is_up => {}
+            node_handle if node_handle.is_stopped || node_handle.is_interrupted => node_handle.inbox.push_back(input),
             _ => self.take(node, input),
         }
     }
@@ -151,8 +152,8 @@ impl<C: Cluster> World<'_, C> {
         let (spins, is_trapped) = (self.spins(node), self.traps.iter().any(|trap| trap.node == node));
         let before = if is_trapped { self.cluster.files(node).unwrap_or_default() } else { Files::new() };
         let answer = self.cluster.input(node, self.now_ns, input);
-        self.seats[node].taken += 1;
-        let cuts = self.conductor.within_input(self.now_ns, node, self.seats[node].taken);
+        self.node_handles[node].taken += 1;
+        let cuts = self.conductor.within_input(self.now_ns, node, self.node_handles[node].taken);
         let sprung = if is_trapped && answer.end.is_none() { self.sprung(node, &before) } else { Vec::new() };
         if !sprung.is_empty() {
             // None of its output has left, so reports about syncs don't count either.
@@ -163,7 +164,7 @@ impl<C: Cluster> World<'_, C> {
         } else {
             self.react_with_cuts(node, answer, cuts);
         }
-        if spins && self.seats[node].is_up {
+        if spins && self.node_handles[node].is_up {
             let spins = format!("loops: it caused more than {SPIN_MAX} inputs within one virtual millisecond");
             self.ended(node, NodeExit::Breach(spins));
         }
@@ -177,7 +178,7 @@ impl<C: Cluster> World<'_, C> {
             return false;
         };
         self.chains.current = chain;
-        let (now_ms, own) = (self.now_ns / 1_000_000, &mut self.seats[node].own);
+        let (now_ms, own) = (self.now_ns / 1_000_000, &mut self.node_handles[node].own);
         if own.0 != now_ms {
             *own = (now_ms, BTreeMap::new());
         }
@@ -217,14 +218,14 @@ impl<C: Cluster> World<'_, C> {
             self.emit(node, output);
         }
         let wake = answer.wake.map(|wake| wake.max(self.now_ns + LOOKAHEAD_NS));
-        let seat = &mut self.seats[node];
-        if wake != seat.wake
+        let node_handle = &mut self.node_handles[node];
+        if wake != node_handle.wake
             && let Some(at_ns) = wake
         {
             let tie = mix(self.plan.seed, &[node as u64, at_ns]);
-            self.agenda.enter(at_ns, tie, Event::Wake(node, seat.incarnation));
+            self.queue.enter(at_ns, tie, Event::Wake(node, node_handle.incarnation));
         }
-        seat.wake = wake;
+        node_handle.wake = wake;
         if let Some(end) = answer.end {
             self.ended(node, end);
         }
@@ -239,10 +240,10 @@ impl<C: Cluster> World<'_, C> {
         mut cuts: Vec<(u32, u64, ScheduleEntry)>,
     ) {
         cuts.sort_by_key(|(cut, ..)| *cut);
-        let life = self.seats[node].incarnation;
+        let life = self.node_handles[node].incarnation;
         let mut heard = 0;
         // Other orders may be carried out before the one that kills it, and some of them are requests to it.
-        self.seats[node].is_interrupted = true;
+        self.node_handles[node].is_interrupted = true;
         for (cut, delay_ns, due) in cuts {
             let more = (cut as usize).saturating_sub(heard).min(answer.said.len());
             heard += more;
@@ -250,13 +251,13 @@ impl<C: Cluster> World<'_, C> {
             self.conductor.follow(self.now_ns, delay_ns, due);
             self.obey();
             // If the node restarted immediately, it is running, but the rest belongs to an earlier life.
-            if !self.seats[node].is_up || self.seats[node].incarnation != life {
+            if !self.node_handles[node].is_up || self.node_handles[node].incarnation != life {
                 return;
             }
         }
-        self.seats[node].is_interrupted = false;
-        self.seats[node].unsaid = Some(answer);
-        if !self.seats[node].is_stopped {
+        self.node_handles[node].is_interrupted = false;
+        self.node_handles[node].unsaid = Some(answer);
+        if !self.node_handles[node].is_stopped {
             self.resume(node);
         }
     }
@@ -266,31 +267,31 @@ impl<C: Cluster> World<'_, C> {
             Emitted::Frame(frame) => self.send(node, frame),
             Emitted::Said(said) => self.notify(order::Event::Said { node, said }),
             Emitted::Call(service, body) => {
-                let life = self.seats[node].incarnation.into();
+                let life = self.node_handles[node].incarnation.into();
                 self.services.call(self.now_ns, Call { service, node, life, body }, &self.conductor);
                 self.serve();
             }
         }
     }
 
-    /// Puts the replies of services that are due on the agenda.
+    /// Puts the replies of services that are due on the event queue.
     pub(super) fn serve(&mut self) {
         while let Some(Call { service, node, life, body }) = self.services.reply(self.now_ns) {
             let at_ns = self.now_ns + SERVICE_NS;
             let tie = mix(self.plan.seed, &[node as u64, at_ns]);
-            self.agenda.enter(at_ns, tie, Event::Served(node, life, service, body));
+            self.queue.enter(at_ns, tie, Event::Served(node, life, service, body));
         }
     }
 
     fn send(&mut self, node: usize, frame: PeerFrame<C::Body>) {
-        self.look_out(&frame);
+        self.sniff(&frame);
         let returns = frame.to == node;
         let departures = self.network.send(self.now_ns, frame).into_iter().flatten();
         if returns { self.depart_and_return(departures) } else { self.depart(departures) }
     }
 
     /// Counts a frame that the plan waits for.
-    fn look_out(&mut self, frame: &PeerFrame<C::Body>) {
+    fn sniff(&mut self, frame: &PeerFrame<C::Body>) {
         let (conductor, now_ns) = (&mut self.conductor, self.now_ns);
         self.watches.retain_mut(|(at, anchor)| {
             if (anchor.from, anchor.to) != (frame.from, frame.to) || *anchor.key != *frame.key {

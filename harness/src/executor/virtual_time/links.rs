@@ -14,17 +14,17 @@ use crate::testbed::proxy::policy::Marks;
 type Link = (usize, usize);
 
 impl<C: Cluster> World<'_, C> {
-    /// Adds the arrivals of a frame to the agenda.
+    /// Adds the arrivals of a frame to the event queue.
     pub(super) fn depart(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
         for ScheduledArrival { at_ns, tie, frame, fate } in departures {
-            self.agenda.enter(at_ns, tie, Event::Arrival(frame, fate));
+            self.queue.enter(at_ns, tie, Event::Arrival(frame, fate));
         }
     }
 
-    /// Adds a node's frame to itself to the agenda.
+    /// Adds a node's frame to itself to the event queue.
     pub(super) fn depart_and_return(&mut self, departures: impl IntoIterator<Item = ScheduledArrival<C::Body>>) {
         for ScheduledArrival { at_ns, tie, frame, fate } in departures {
-            self.agenda.enter(at_ns, tie, Event::Return(Box::new((frame, fate)), self.chains.current));
+            self.queue.enter(at_ns, tie, Event::Return(Box::new((frame, fate)), self.chains.current));
         }
     }
 
@@ -62,7 +62,7 @@ impl<C: Cluster> World<'_, C> {
 
     /// The number of a link's connections: one while both ends are running.
     fn is_open(&self, (from, to): Link) -> bool {
-        self.seats[from].is_up && self.seats[to].is_up
+        self.node_handles[from].is_up && self.node_handles[to].is_up
     }
 
     /// Handles the end of a fault on this link. If it was the last one, delayed frames continue.
@@ -71,13 +71,13 @@ impl<C: Cluster> World<'_, C> {
             return;
         }
         let soon_ns = self.now_ns.saturating_add(LATENCY_MAX_NS);
-        let kept = self.agenda.take(|at_ns, event| match event {
+        let kept = self.queue.take(|at_ns, event| match event {
             Event::Arrival(frame, _) => at_ns > soon_ns && (frame.from, frame.to) == link,
             Event::Return(..) | Event::Wake(..) | Event::Served(..) => false,
         });
         let mut arrival_ns = self.network.hurry(link, self.now_ns);
         for (tie, (_, event)) in (0..).zip(kept) {
-            self.agenda.enter(arrival_ns(), tie, event);
+            self.queue.enter(arrival_ns(), tie, event);
         }
     }
 }

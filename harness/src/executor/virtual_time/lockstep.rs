@@ -205,7 +205,7 @@ fn parse_answer(node: usize, names: &[String], bytes: &[u8]) -> Reaction<RawBody
                 let frame = PeerFrame { from: node, to, key: key.into(), body: body.into(), bytes: line.len() };
                 answer.said.push(Emitted::Frame(frame));
             }
-            AnswerLine::Said(said) => answer.said.push(Emitted::Said(said)),
+            AnswerLine::NodeOutput(said) => answer.said.push(Emitted::Said(said)),
             AnswerLine::Call(service, body) => answer.said.push(Emitted::Call(service, body)),
             // The process has already handled these.
             AnswerLine::Init(_) | AnswerLine::NoIdle(_) => {}

@@ -1,8 +1,7 @@
-//! The ground of the executors `sim` and `lockstep`: nodes answer one input at a time, in virtual time.
+//! The executor of the executors `sim` and `lockstep`: nodes answer one input at a time, in virtual time.
 //!
 //! Nothing here reads a clock or a random number during the run, so the same plan gives the same history, byte for byte.
 
-mod agenda;
 mod answer;
 mod cluster;
 mod inputs;
@@ -11,6 +10,7 @@ mod lockstep;
 mod network;
 mod one_core;
 mod process;
+mod queue;
 mod simulated;
 mod world;
 

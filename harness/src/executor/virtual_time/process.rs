@@ -18,7 +18,7 @@ use super::one_core;
 use crate::executor::processes::{Waits, status_text};
 use crate::host::containment::Family;
 use crate::run::envelope::UNENDED;
-use crate::run::said::excerpt;
+use crate::run::node_output::excerpt;
 
 /// The longest real time until `idle`; after that, the node hangs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -227,7 +227,7 @@ impl LockstepProcess {
             AnswerLine::NoIdle(why) => return Err(NodeExit::Breach(format!("wrote {why}: {}", first_line(line)))),
             AnswerLine::Init(Introduction::Other)
             | AnswerLine::Frame { .. }
-            | AnswerLine::Said(_)
+            | AnswerLine::NodeOutput(_)
             | AnswerLine::Call(..) => {}
         }
         Ok(LineMeaning::Other)

@@ -19,8 +19,8 @@ use temblor_node::stack::Stack;
 use super::cluster::{Cluster, Emitted, Input, NodeExit, PeerFrame, Reaction};
 use crate::config::options::Executor;
 use crate::host::exit::usage;
+use crate::run::node_output::{self, NodeOutput, Reply};
 use crate::run::order::{Life, OutgoingRequest};
-use crate::run::said::{self, Reply, Said};
 use crate::systems::System;
 use crate::testbed::disk::faults;
 
@@ -85,17 +85,17 @@ impl Simulated {
             Err(damaged) => return failed(&damaged),
         };
         let wake = node.next_wake();
-        let mut said = Vec::with_capacity(effects.len() + 1);
-        said.extend(disk.carry_out(&actions));
-        effects.into_iter().for_each(|effect| self.emit(at, effect, &mut said));
-        Reaction { said, wake, end: None }
+        let mut emitted = Vec::with_capacity(effects.len() + 1);
+        emitted.extend(disk.carry_out(&actions));
+        effects.into_iter().for_each(|effect| self.emit(at, effect, &mut emitted));
+        Reaction { said: emitted, wake, end: None }
     }
 
-    fn emit(&self, node: usize, effect: Effect<Client>, said: &mut Vec<Emitted<Payload>>) {
+    fn emit(&self, node: usize, effect: Effect<Client>, emitted: &mut Vec<Emitted<Payload>>) {
         match effect {
-            Effect::Send { to, key, body } => said.push(Emitted::Frame(self.frame(node, to, key, body))),
-            Effect::Report(indication) => said.push(reported(indication)),
-            Effect::Answer(askers, reply) => said.extend(askers.into_iter().map(|asker| answered(asker, &reply))),
+            Effect::Send { to, key, body } => emitted.push(Emitted::Frame(self.frame(node, to, key, body))),
+            Effect::Report(indication) => emitted.push(reported(indication)),
+            Effect::Answer(askers, reply) => emitted.extend(askers.into_iter().map(|asker| answered(asker, &reply))),
             // Nobody reads logs here.
             Effect::Complain(_) => {}
         }
@@ -190,14 +190,14 @@ fn failed(damaged: &DamagedFile) -> Reaction<Payload> {
 }
 
 fn reported(indication: Indication) -> Emitted<Payload> {
-    Emitted::Said(Said::Indication(match indication {
-        Indication::Broadcast { message } => said::Indication::Broadcast(message),
-        Indication::Deliver { message, pos } => said::Indication::Deliver(message, pos),
-        Indication::Leader { term } => said::Indication::Leader(term),
+    Emitted::Said(NodeOutput::Indication(match indication {
+        Indication::Broadcast { message } => node_output::Indication::Broadcast(message),
+        Indication::Deliver { message, pos } => node_output::Indication::Deliver(message, pos),
+        Indication::Leader { term } => node_output::Indication::Leader(term),
         indication => {
             let mut value = serde_json::to_value(&indication).expect("indications are plain data");
             value.as_object_mut().map(|body| body.shift_remove("type"));
-            said::Indication::Other(indication.name().to_owned(), value)
+            node_output::Indication::Other(indication.name().to_owned(), value)
         }
     }))
 }
@@ -211,7 +211,7 @@ fn answered(asker: Asker<Client>, reply: &reply::Reply) -> Emitted<Payload> {
         reply::Reply::Refused(refused) => Reply::Refused(refused.code.into(), refused.text.clone()),
     };
     let (client, in_reply_to) = asker.client;
-    Emitted::Said(Said::Answer(said::Answer { client, in_reply_to, reply }))
+    Emitted::Said(NodeOutput::Answer(node_output::Answer { client, in_reply_to, reply }))
 }
 
 thread_local! {
@@ -253,9 +253,9 @@ mod tests {
 
     /// Keeps the last message in its file.
     #[derive(Debug)]
-    struct Keeper;
+    struct Reaper;
 
-    impl Layer for Keeper {
+    impl Layer for Reaper {
         fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
             cx.rewrite(vec![packet.payload.raw().get().into()]);
         }
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_node_that_finds_its_own_file_damaged_exits_before_anything_of_the_step_leaves() {
-        let build = || vec![Box::new(Keeper) as Box<dyn Layer>];
+        let build = || vec![Box::new(Reaper) as Box<dyn Layer>];
         let mut cluster = Simulated::new(&["n1".to_owned()], Box::new(build), PlantedBugs::default()).unwrap();
         cluster.start(0, Life { incarnation: 1, seed: 0 }, 0);
         let ask = |cluster: &mut Simulated, msg_id| {

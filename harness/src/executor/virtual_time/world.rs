@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use serde_json::Value;
 use temblor_workloads::plan::Plan;
 
-use super::agenda::Agenda;
 use super::cluster::{Cluster, Input, PeerFrame, Reaction};
 use super::inputs::Trap;
 use super::network::{Transit, VirtualNetwork};
+use super::queue::EventQueue;
 use crate::executor::inflict;
 use crate::run::client_op::Asked;
 use crate::run::commands::Command;
@@ -40,8 +40,8 @@ pub struct World<'a, C: Cluster> {
     pub is_clockless: bool,
     pub(super) plan: &'a Plan,
     pub(super) cluster: C,
-    pub(super) seats: Vec<Seat<C::Body>>,
-    pub(super) agenda: Agenda<Event<C::Body>>,
+    pub(super) node_handles: Vec<NodeHandle<C::Body>>,
+    pub(super) queue: EventQueue<Event<C::Body>>,
     /// The frames that the plan waits for: the entry and the frame, whose `nth` counts down.
     pub(super) watches: Vec<(usize, FrameAnchor)>,
     /// Faults that kill a node at its next write.
@@ -55,7 +55,7 @@ pub struct World<'a, C: Cluster> {
 
 /// The state of one node.
 #[derive(Debug)]
-pub(super) struct Seat<B> {
+pub(super) struct NodeHandle<B> {
     /// The number of its life, from 1.
     pub(super) incarnation: u32,
     /// Whether it is running.
@@ -70,7 +70,7 @@ pub(super) struct Seat<B> {
     pub(super) unsaid: Option<Reaction<B>>,
     /// The number of its inputs, in all lives.
     pub(super) taken: u64,
-    /// The time of its next wake-up; others on the agenda are obsolete.
+    /// The time of its next wake-up; others on the event queue are obsolete.
     pub(super) wake: Option<u64>,
     /// The millisecond of its last frame to itself, and the number of frames in it, by their chains.
     pub(super) own: (u64, BTreeMap<u64, u64>),
@@ -87,7 +87,7 @@ pub(super) struct Chains {
     pub(super) next: Option<u64>,
 }
 
-/// An event on the agenda.
+/// An event on the event queue.
 #[derive(Debug)]
 pub(super) enum Event<B> {
     /// A frame reaches its receiver.
@@ -100,7 +100,7 @@ pub(super) enum Event<B> {
     Served(usize, u64, &'static str, Value),
 }
 
-impl<B> Default for Seat<B> {
+impl<B> Default for NodeHandle<B> {
     fn default() -> Self {
         Self {
             incarnation: 0,
@@ -128,8 +128,8 @@ impl<'a, C: Cluster> World<'a, C> {
             is_clockless: false,
             plan,
             cluster,
-            seats: plan.nodes.iter().map(|_| Seat::default()).collect(),
-            agenda: Agenda::default(),
+            node_handles: plan.nodes.iter().map(|_| NodeHandle::default()).collect(),
+            queue: EventQueue::default(),
             watches: Vec::new(),
             traps: Vec::new(),
             chains: Chains::default(),
@@ -148,7 +148,7 @@ impl<'a, C: Cluster> World<'a, C> {
     /// phase.
     pub fn step(&mut self) {
         let due_ns = self.conductor.next_ns().unwrap_or(u64::MAX);
-        let brought_ns = self.agenda.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
+        let brought_ns = self.queue.next_ns().unwrap_or(u64::MAX).min(self.services.next_ns());
         let look_ns = self.conductor.look_ns();
         self.now_ns = due_ns.min(brought_ns).min(look_ns).max(self.now_ns);
         if look_ns < due_ns.min(brought_ns) {
@@ -157,7 +157,7 @@ impl<'a, C: Cluster> World<'a, C> {
             self.conductor.wake(self.now_ns);
         } else if self.services.next_ns() == brought_ns {
             self.serve();
-        } else if let Some(event) = self.agenda.pop() {
+        } else if let Some(event) = self.queue.pop() {
             self.happen(event);
         }
         self.obey();
@@ -191,14 +191,14 @@ impl<'a, C: Cluster> World<'a, C> {
             Order::CutPower(_) | Order::WriteBack => {}
             Order::Kill(node) => self.kill(node),
             Order::Stop { fault, node } => {
-                self.seats[node].is_stopped = true;
+                self.node_handles[node].is_stopped = true;
                 self.notify(order::Event::Stopped(Signalled { fault, seen: true, ..Signalled::default() }));
             }
             // It was certainly stopped.
             Order::Inspect { fault } => self.notify(order::Event::Inspected { fault, restless: 0 }),
             Order::Continue { fault, node } => {
                 self.notify(order::Event::Continued(Signalled { fault, seen: true, ..Signalled::default() }));
-                self.seats[node].is_stopped = false;
+                self.node_handles[node].is_stopped = false;
                 self.resume(node);
             }
             Order::Disturb { fault, kind, links } => self.disturb(fault, &kind, &links),

@@ -1,4 +1,4 @@
-//! The keeper as a guardian: a child subreaper, for systems that refuse namespaces.
+//! The reaper as a guardian: a child subreaper, for systems that refuse namespaces.
 //!
 //! A process whose parent dies becomes the child of the nearest subreaper above it, whatever its session or group. So
 //! everything that is left of the controller becomes a child of the guardian (prctl(2), PR_SET_CHILD_SUBREAPER). The outer is a

@@ -1,7 +1,7 @@
-//! The line between the outer and the keeper: a pair of connected sockets.
+//! The line between the outer and the reaper: a pair of connected sockets.
 //!
-//! The keeper sends one message: that it is ready, or why not. The outer sends one byte for each signal to forward. The end of
-//! the line matters most: the kernel closes a dead process's end, so the keeper notices the outer's death in any case. No other
+//! The reaper sends one message: that it is ready, or why not. The outer sends one byte for each signal to forward. The end of
+//! the line matters most: the kernel closes a dead process's end, so the reaper notices the outer's death in any case. No other
 //! process may hold the outer's end: each child closes it first, and so does exec.
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -12,18 +12,18 @@ use nix::sys::signal::Signal;
 
 use super::error::Unavailable;
 
-/// The first byte of a keeper that is ready; any other byte begins a reason.
+/// The first byte of a reaper that is ready; any other byte begins a reason.
 const READY: u8 = b'+';
 
 /// The outer's end.
 #[derive(Debug)]
 pub struct OuterEnd(UnixStream);
 
-/// The keeper's end.
+/// The reaper's end.
 #[derive(Debug)]
-pub struct KeeperEnd(UnixStream);
+pub struct ReaperEnd(UnixStream);
 
-/// A message to the keeper.
+/// A message to the reaper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LifelineEvent {
     /// Nothing for now.
@@ -35,43 +35,43 @@ pub enum LifelineEvent {
 }
 
 /// A new line.
-pub fn pair() -> io::Result<(OuterEnd, KeeperEnd)> {
-    let (outer, keeper) = UnixStream::pair()?;
-    keeper.set_nonblocking(true)?;
-    Ok((OuterEnd(outer), KeeperEnd(keeper)))
+pub fn pair() -> io::Result<(OuterEnd, ReaperEnd)> {
+    let (outer, reaper) = UnixStream::pair()?;
+    reaper.set_nonblocking(true)?;
+    Ok((OuterEnd(outer), ReaperEnd(reaper)))
 }
 
 impl OuterEnd {
-    /// Waits until the keeper is ready.
+    /// Waits until the reaper is ready.
     pub fn await_ready(&mut self) -> Result<(), Unavailable> {
         let mut first = [0];
         match self.0.read(&mut first) {
             Ok(1) if first[0] == READY => Ok(()),
             Ok(1) => {
                 let mut reason = first.to_vec();
-                // The keeper ends after its reason; after an error, the part that was read is the best available.
+                // The reaper ends after its reason; after an error, the part that was read is the best available.
                 let _ = self.0.read_to_end(&mut reason);
                 Err(Unavailable(String::from_utf8_lossy(&reason).into_owned()))
             }
             Ok(_) => Err(Unavailable("the process that guards the run died too early".to_owned())),
-            Err(error) => Err(Unavailable::because("failed to read from the keeper process", error)),
+            Err(error) => Err(Unavailable::because("failed to read from the reaper process", error)),
         }
     }
 
-    /// Makes the keeper send a signal to the controller. A dead keeper needs none.
+    /// Makes the reaper send a signal to the controller. A dead reaper needs none.
     pub fn pass_on(&mut self, signal: Signal) {
         let _ = self.0.write_all(&[signal as u8]);
     }
 }
 
-impl KeeperEnd {
+impl ReaperEnd {
     /// Reports that the controller is about to start; `false` if the outer is dead.
     #[must_use]
     pub fn ready(&mut self) -> bool {
         self.0.write_all(&[READY]).is_ok()
     }
 
-    /// Reports why this keeper can't work. If the outer is dead, this does not matter.
+    /// Reports why this reaper can't work. If the outer is dead, this does not matter.
     pub fn refuse(&mut self, reason: &Unavailable) {
         let _ = self.0.write_all(reason.0.as_bytes());
     }
@@ -89,7 +89,7 @@ impl KeeperEnd {
     }
 }
 
-impl AsFd for KeeperEnd {
+impl AsFd for ReaperEnd {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }

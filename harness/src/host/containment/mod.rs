@@ -6,40 +6,39 @@
 //!
 //! ```text
 //! outer        the process that the user started; passes signals on, gives the exit code
-//!   keeper     waits for the controller and for the outer's end, then ends everything
+//!   reaper     waits for the controller and for the outer's end, then ends everything
 //!     controller
 //!       nodes, and what they start
 //! ```
 //!
-//! The keeper is a separate process, because process 1 of a namespace must reap all orphans and ignores a SIGTERM without a
+//! The reaper is a separate process, because process 1 of a namespace must reap all orphans and ignores a SIGTERM without a
 //! handler. So the controller can end at any time, and only has to wait for its own children.
 //!
-//! There are two kinds of keeper. In a PID *namespace* it is process 1: when it ends for any reason, the kernel kills every
+//! There are two kinds of reaper. In a PID *namespace* it is process 1: when it ends for any reason, the kernel kills every
 //! process in the namespace (pid_namespaces(7)). If the system refuses namespaces, it is a *guardian*: a child subreaper
 //! (prctl(2)). Every orphan below it becomes its child, and it kills its children until none is left. Both kinds guarantee:
 //!
 //! | what happens | namespace | guardian |
 //! | --- | --- | --- |
 //! | the controller ends: success, error, panic, signal, SIGKILL | nothing is left when the outer returns | the same |
-//! | SIGKILL of the outer | the kernel kills the keeper, thereby all | the keeper sees the end of its line and sweeps |
-//! | SIGKILL of the keeper | the kernel kills all | the controller dies with it, the outer adopts the rest and sweeps |
-//! | SIGKILL of outer and keeper in the same instant | the kernel kills all | nodes tied by [`end_with_parent`] die, what they started stays |
+//! | SIGKILL of the outer | the kernel kills the reaper, thereby all | the reaper sees the end of its line and sweeps |
+//! | SIGKILL of the reaper | the kernel kills all | the controller dies with it, the outer adopts the rest and sweeps |
+//! | SIGKILL of outer and reaper in the same instant | the kernel kills all | nodes tied by [`end_with_parent`] die, what they started stays |
 //! | a process that forks and exits faster than it can be killed | killed | a race that the sweep may lose |
 //! | a process of another user (setuid) | killed | named on stderr and left |
 //!
 //! Neither can reach processes that another program starts for a node, such as a container started by its daemon.
 //!
 //! A node is a [`Family`]: pauses and kills reach all its descendants, wherever they went. If the kernel allows it, a family
-//! can only send signals to itself. Otherwise something might stop the controller; then the keeper continues it.
+//! can only send signals to itself. Otherwise something might stop the controller; then the reaper continues it.
 //!
-//! Keeper and controller have their own session. So signals to the user's process group (Ctrl-C, a hang-up, timeout(1)) only
+//! Reaper and controller have their own session. So signals to the user's process group (Ctrl-C, a hang-up, timeout(1)) only
 //! reach the outer, which forwards them once. Ctrl-Z stops the outer, but the run continues: the nodes would not stop with it,
 //! and a stopped harness could judge nothing.
 
 mod error;
 mod family;
 mod guardian;
-mod keeper;
 mod lifeline;
 mod mode;
 mod namespace;
@@ -48,6 +47,7 @@ mod outer;
 mod pids;
 mod probe;
 mod process;
+mod reaper;
 mod remedy;
 mod signals;
 

@@ -1,4 +1,4 @@
-//! The keeper as process 1 of a PID namespace: when it ends, the kernel kills every process in the namespace.
+//! The reaper as process 1 of a PID namespace: when it ends, the kernel kills every process in the namespace.
 //!
 //! An ordinary user needs a user namespace for this (user_namespaces(7)). Only the own user and group exist there, and files
 //! keep their owners. Root does without one, because it would lose its rights over others' files.

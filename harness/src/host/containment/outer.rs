@@ -1,4 +1,4 @@
-//! The outer process: starts the keeper, forwards signals, and returns the exit code.
+//! The outer process: starts the reaper, forwards signals, and returns the exit code.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, exit};
@@ -8,15 +8,15 @@ use nix::unistd::Pid;
 
 use super::error::Unavailable;
 use super::guardian::{self, Successor};
-use super::keeper;
-use super::lifeline::{self, KeeperEnd, OuterEnd};
+use super::lifeline::{self, OuterEnd, ReaperEnd};
 use super::namespace::{self, Owner};
 use super::orphans;
 use super::process::{self, Wait};
+use super::reaper;
 use super::signals::SignalGuard;
 use super::{Controller, FAILED, note};
 
-/// The two kinds of keeper.
+/// The two kinds of reaper.
 #[derive(Clone, Copy, Debug)]
 pub enum Shelter {
     /// Process 1 of a PID namespace.
@@ -45,14 +45,14 @@ impl Shelter {
         }
     }
 
-    /// A namespace needs no cleanup: the kernel ends it with the keeper.
+    /// A namespace needs no cleanup: the kernel ends it with the reaper.
     fn clear(self) {
         if matches!(self, Self::Guardian) {
             orphans::sweep(&[]);
         }
     }
 
-    /// The backup for a killed keeper; for a namespace, that is the kernel.
+    /// The backup for a killed reaper; for a namespace, that is the kernel.
     fn successor(self) -> Result<Option<Successor>, Unavailable> {
         match self {
             Self::Namespace(_) => Ok(None),
@@ -61,22 +61,22 @@ impl Shelter {
     }
 }
 
-/// Runs the controller under a keeper. Returns its exit code. If this containment is impossible, the controller was not called.
+/// Runs the controller under a reaper. Returns its exit code. If this containment is impossible, the controller was not called.
 pub fn run(shelter: Shelter, controller: Controller<'_>) -> Result<u8, Unavailable> {
     let held = SignalGuard::begin().map_err(|error| Unavailable::because("failed to block signals", error))?;
     let line = lifeline::pair().map_err(|error| Unavailable::because("failed to create a socket pair", error))?;
     let (mut ours, theirs) = line;
     let successor = shelter.successor()?;
-    let Some(keeper) = shelter.fork()? else {
+    let Some(reaper) = shelter.fork()? else {
         drop(ours);
         exit(process::guarded(|| serve(shelter, theirs, &held, controller)).into());
     };
     drop(theirs);
     if let Err(reason) = ours.await_ready() {
-        process::reap(keeper, Wait::Block);
+        process::reap(reaper, Wait::Block);
         return Err(reason);
     }
-    let status = watch(keeper, ours, &held);
+    let status = watch(reaper, ours, &held);
     if let (Some(_), Some(successor)) = (status.signal(), successor) {
         successor.take_over();
     }
@@ -93,17 +93,17 @@ pub fn exit_code(status: ExitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(FAILED)
 }
 
-/// The main function of the keeper.
-fn serve(shelter: Shelter, mut line: KeeperEnd, held: &SignalGuard, controller: Controller<'_>) -> u8 {
+/// The main function of the reaper.
+fn serve(shelter: Shelter, mut line: ReaperEnd, held: &SignalGuard, controller: Controller<'_>) -> u8 {
     if let Err(reason) = shelter.settle() {
         line.refuse(&reason);
         return FAILED;
     }
-    // From here on, the keeper notices the outer's death; if it died earlier, nothing has started yet.
+    // From here on, the reaper notices the outer's death; if it died earlier, nothing has started yet.
     if !line.ready() {
         return FAILED;
     }
-    let code = keeper::keep(line, held, controller);
+    let code = reaper::keep(line, held, controller);
     shelter.clear();
     code.unwrap_or_else(|error| {
         note(&format!("error: failed to supervise the controller: {error}"));
@@ -111,15 +111,15 @@ fn serve(shelter: Shelter, mut line: KeeperEnd, held: &SignalGuard, controller: 
     })
 }
 
-/// Waits for the keeper's end, and forwards signals.
-fn watch(keeper: Pid, mut line: OuterEnd, held: &SignalGuard) -> ExitStatus {
+/// Waits for the reaper's end, and forwards signals.
+fn watch(reaper: Pid, mut line: OuterEnd, held: &SignalGuard) -> ExitStatus {
     loop {
         match held.next().expect("waiting for signals that exist cannot fail") {
             Signal::SIGCHLD => {
-                if let Some((_, status)) = process::reap(keeper, Wait::Poll) {
+                if let Some((_, status)) = process::reap(reaper, Wait::Poll) {
                     return status;
                 }
-                keeper::wake(keeper);
+                reaper::wake(reaper);
             }
             request => line.pass_on(request),
         }

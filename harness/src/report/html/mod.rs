@@ -14,10 +14,10 @@ mod bars;
 mod drawing;
 mod explorer;
 mod facts;
+pub mod latency;
 mod layout;
 mod page;
 mod panels;
-pub mod pulse;
 pub mod run;
 pub mod trace;
 
@@ -29,6 +29,10 @@ pub use page::{DrawnViolation, Page, property_words, word};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::host::text::{capitalised, clipped, harmless};
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::pulse;
 
 const STYLE: &str = include_str!("style.css");
 

@@ -6,7 +6,7 @@ use temblor_checkers::table::CHECKERS;
 use temblor_checkers::verdict::{Judgement, Outcome, PropertyVerdict, Standing, Verdict, Witness};
 
 use super::facts::Facts;
-use super::pulse::LatencySeries;
+use super::latency::LatencySeries;
 use super::trace::Packed;
 use super::{bars, drawing, explorer, panels, safe_text};
 use crate::host::text::{capitalised, counted, harmless};

@@ -9,7 +9,7 @@ use temblor_checkers::options::Options;
 use temblor_checkers::verdict::Verdict;
 
 use super::trace::{Packed, TraceInfo, ViewerViolation, pack};
-use super::{DrawnViolation, Facts, Invocation, Page, pulse};
+use super::{DrawnViolation, Facts, Invocation, Page, latency};
 use crate::host::files::replace;
 use crate::report::diagram::Diagram;
 use crate::report::violations::{self, diagram, is_broken, violations};
@@ -75,14 +75,14 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
         None => Vec::new(),
     };
     let more = count.saturating_sub(drawn.len() as u64);
-    let (packed, pulse) = std::thread::scope(|scope| {
-        let pulse = scope.spawn(|| pulse::read(history.bytes()?).with_context(|| history.failed()));
-        (packed(history, shown), pulse.join().expect("reading does not panic"))
+    let (packed, latency) = std::thread::scope(|scope| {
+        let latency = scope.spawn(|| latency::read(history.bytes()?).with_context(|| history.failed()));
+        (packed(history, shown), latency.join().expect("reading does not panic"))
     });
-    let (packed, pulse) = (packed?, pulse?);
+    let (packed, latency) = (packed?, latency?);
     let verdict = &summary::with_named_faults(verdict, history);
     let page =
-        Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &pulse, trace: &packed };
+        Page { verdict, violations: &drawn, more, logged: &logged, facts: &facts, pulse: &latency, trace: &packed };
     Ok(page.html_with(
         &crate::report::reading::sentences(history),
         roster::table(history.roster()?).as_ref(),

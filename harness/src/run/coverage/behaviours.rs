@@ -124,7 +124,7 @@ impl Conductor<'_> {
         self.task.is_real && !self.heals && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
     }
 
-    /// Whether the ground has to report packets for that, or for an entry of the plan.
+    /// Whether the executor has to report packets for that, or for an entry of the plan.
     pub(crate) fn follows_bursts(&self) -> bool {
         self.records_steps() || self.triggers.await_packets()
     }

@@ -1,4 +1,4 @@
-//! Faults of links and connections. The ground affects the frames, and counts the effects.
+//! Faults of links and connections. The executor affects the frames, and counts the effects.
 //!
 //! A lasting fault is recorded with its evidence when it ends: the frames that it blocked, delayed or duplicated on each link,
 //! and the delays. A flap is a cut that comes and goes, with the time of each transition.

@@ -36,7 +36,7 @@ pub(super) struct Change {
     /// How many commands this part has run, and how the last one failed.
     attempts: usize,
     failure: Option<String>,
-    /// Whether the ground is killing the node, or erasing its disk.
+    /// Whether the executor is killing the node, or erasing its disk.
     is_ordered: bool,
     /// No command runs before the first time, the node does not start before the second, and the third is the next check, in ns.
     retry_ns: u64,

@@ -1,6 +1,6 @@
 //! Faults that stop nodes: `pause`, and `stutter`, which stops and continues a node in turns.
 //!
-//! Only the ground's observations count as evidence, because a busy machine stops a process late. So a turn of a stutter begins
+//! Only the executor's observations count as evidence, because a busy machine stops a process late. So a turn of a stutter begins
 //! with the report of its effect, and the time in which the node was stopped is measured, not taken from the plan.
 //!
 //! A stopped node writes nothing. If it writes, it runs somewhere else, in a container or on another machine, and was never

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use temblor_checkers::header::Header;
 use temblor_checkers::table::find;
 
-use crate::run::said::Indication;
+use crate::run::node_output::Indication;
 
 #[derive(Debug, Default)]
 pub(in crate::run) struct Offers {

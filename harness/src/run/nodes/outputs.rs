@@ -4,33 +4,33 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{LEADER, WRITE};
 
 use crate::run::conductor::Conductor;
+use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::phases::Phase;
-use crate::run::said::{Indication, Said};
 
 /// The most invalid lines to record for each node; all are counted.
 const NONSENSE_SHOWN: u64 = 10;
 
 impl Conductor<'_> {
     /// Handles a message from a node.
-    pub(in crate::run) fn handle_output(&mut self, node: usize, said: Said) {
+    pub(in crate::run) fn handle_output(&mut self, node: usize, output: NodeOutput) {
         let name = self.name(node);
-        if let Said::Indication(indication) = &said {
+        if let NodeOutput::Indication(indication) = &output {
             self.offers.take(indication);
         }
-        match said {
-            Said::Indication(Indication::Broadcast(message)) => {
+        match output {
+            NodeOutput::Indication(Indication::Broadcast(message)) => {
                 self.recorder.broadcast(name, message);
                 self.obligations.broadcast(node, message);
             }
-            Said::Indication(Indication::Deliver(message, position)) => {
+            NodeOutput::Indication(Indication::Deliver(message, position)) => {
                 self.recorder.delivery(name, message, position);
                 self.delivered(node, message);
             }
-            Said::Indication(Indication::Leader(term)) => {
+            NodeOutput::Indication(Indication::Leader(term)) => {
                 self.recorder.node(name, "leader", &self.claim_of(node, json!({ "term": term })));
                 self.led(node, Some(term));
             }
-            Said::Indication(Indication::Other(kind, value)) => {
+            NodeOutput::Indication(Indication::Other(kind, value)) => {
                 let is_of_election = ["leader", "follows", "vote", "term", "steps-down"].contains(&&*kind);
                 let value = if is_of_election && value.is_object() { self.claim_of(node, value) } else { value };
                 self.recorder.node(name, &kind, &value);
@@ -46,14 +46,14 @@ impl Conductor<'_> {
                     self.nodes[node].synced.insert(file.to_owned(), bytes);
                 }
             }
-            Said::Answer(answer) => {
+            NodeOutput::Answer(answer) => {
                 let last_write = self.recovery.last_write;
                 self.answered(node, answer);
                 if self.recovery.last_write > last_write {
                     self.happened(WRITE, node);
                 }
             }
-            Said::Nonsense { line, why } => self.nonsensical(node, &line, &why),
+            NodeOutput::Nonsense { line, why } => self.nonsensical(node, &line, &why),
         }
     }
 

@@ -26,7 +26,7 @@ pub(in crate::run) struct Contact {
 }
 
 impl Conductor<'_> {
-    /// Whether the ground has to report packets. A crash state has its fault within a call of the program.
+    /// Whether the executor has to report packets. A crash state has its fault within a call of the program.
     pub(crate) fn follows_contact(&self) -> bool {
         self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
     }

@@ -14,7 +14,7 @@ const OF_TESTS_NS: u64 = 5_000_000_000;
 pub(in crate::run) struct Samples {
     /// When the next one is due, in ns.
     pub next_ns: Option<u64>,
-    /// When the ground reported last, in ns.
+    /// When the executor reported last, in ns.
     reported_ns: u64,
     is_awaited: bool,
     /// The time that the awaited one is measured against, if it is for a test that hung, in ns.
@@ -58,7 +58,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Takes any report of the ground. Returns whether it was only a sample.
+    /// Takes any report of the executor. Returns whether it was only a sample.
     pub(in crate::run) fn take_sample(&mut self, lateness: Lateness) -> bool {
         let Some(span_ns) = self.sample_ns().filter(|_| self.samples.is_awaited) else { return false };
         let span_ns = self.samples.limit_ns.take().unwrap_or(span_ns);

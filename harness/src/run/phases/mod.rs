@@ -49,7 +49,7 @@ const LOOK_NS: u64 = 10_000_000;
 pub(super) enum Phase {
     /// The nodes are starting, with this deadline, in ns.
     Starting(u64),
-    /// Some are late. The ground was asked whether they had enough processor time.
+    /// Some are late. The executor was asked whether they had enough processor time.
     Excusing,
     /// The tests before the faults are running.
     Preparing {
@@ -69,14 +69,14 @@ pub(super) enum Phase {
         /// Whether nodes have their time once more, because the machine was busy.
         again: bool,
     },
-    /// A restarted node is late. The ground was asked whether it had enough processor time.
+    /// A restarted node is late. The executor was asked whether it had enough processor time.
     ExcusingRestart {
         /// As above.
         again: bool,
     },
     /// The drain.
     Draining(Drain),
-    /// The drain is over. The ground was asked whether harness or nodes were late.
+    /// The drain is over. The executor was asked whether harness or nodes were late.
     Weighing {
         /// Whether nothing is owed.
         met: bool,
@@ -85,11 +85,11 @@ pub(super) enum Phase {
     },
     /// The nodes are being read, with this deadline, in ns. Also holds the result of the drain: whether nothing is owed.
     Reading(u64, bool),
-    /// All have been read, or had their time. The ground was asked whether harness or nodes were late.
+    /// All have been read, or had their time. The executor was asked whether harness or nodes were late.
     Closing(bool),
     /// Keys are being written again. Holds the time of the next check, in ns.
     Rewriting(u64, Conclusion),
-    /// That is over. The ground was asked whether harness or nodes were late.
+    /// That is over. The executor was asked whether harness or nodes were late.
     Rewritten(Conclusion),
     /// The tests of the main phase are ending, or those after the heal are running.
     Judging {
@@ -100,7 +100,7 @@ pub(super) enum Phase {
         /// What the drain has shown.
         conclusion: Conclusion,
     },
-    /// They are over. The ground was asked whether harness or nodes were late since they began.
+    /// They are over. The executor was asked whether harness or nodes were late since they began.
     Judged(u64, Conclusion),
     /// The run is over.
     Over,
@@ -278,7 +278,7 @@ impl Conductor<'_> {
         (self.phase, self.report.aborted) = (Phase::Over, true);
     }
 
-    /// Handles the ground's report of its lateness.
+    /// Handles the executor's report of its lateness.
     pub(super) fn weighed(&mut self, lateness: Lateness) {
         if self.take_sample(lateness) {
             return;

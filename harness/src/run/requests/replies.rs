@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use temblor_workloads::workloads::request::{Record, RequestType};
 
-use crate::run::said::is_shallow;
+use crate::run::node_output::is_shallow;
 use crate::testbed::machines::address;
 
 /// The fields of a reply that belong to the protocol, and the one that the history uses.

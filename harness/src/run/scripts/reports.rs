@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use temblor_checkers::op::MAX_MESSAGE;
 
 use crate::run::conductor::Conductor;
-use crate::run::said::{Indication, Said};
+use crate::run::node_output::{Indication, NodeOutput};
 
 /// The longest id of a message or name of a group, in bytes.
 const TEXT_MAX: usize = 200;
@@ -62,7 +62,7 @@ impl Conductor<'_> {
         let value = if value.is_null() { json!({}) } else { value };
         self.check_election(&f, keys, &value)?;
         let term = value["term"].as_u64().filter(|_| f == "leader" && value.get("group").is_none());
-        self.handle_output(node, Said::Indication(term.map_or(Indication::Other(f, value), Indication::Leader)));
+        self.handle_output(node, NodeOutput::Indication(term.map_or(Indication::Other(f, value), Indication::Leader)));
         Ok(json!({}))
     }
 

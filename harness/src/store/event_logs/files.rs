@@ -179,7 +179,7 @@ impl EventLogs {
         guarantees.logs = texts.iter().map(|(key, _)| (key.name().to_owned(), names.clone())).collect();
         let resolved = self.resolve(Promised::of(&header), false, false);
         let mut writer = Writer::new(file, &self, resolved, false);
-        writer.op("nemesis", "info", "run", &guarantees.sealed_in(&header))?;
+        writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
         writer.events_until(0, 0)?;
         for name in crashed.iter().map(|node| &names[*node]) {
             writer.op("nemesis", "invoke", "kill", &json!({ "node": name }))?;

@@ -16,7 +16,7 @@ use super::words::Words;
 use super::{Claims, MemberView, Real};
 use crate::host::wildcard::Wildcard;
 use crate::testbed::machines::control::{STDOUT_LOG, STDOUT_VARIABLE};
-use crate::testbed::machines::{Blueprint, EXITED, Program, address, seen_inside};
+use crate::testbed::machines::{EXITED, MachineSpec, Program, address, seen_inside};
 
 /// The folder of daemons that are not in the usual `PATH`.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
@@ -65,18 +65,18 @@ impl Real {
     ///
     /// # Errors
     /// They can't be written.
-    pub fn blueprint(&self, cluster: Membership<'_>, data: PathBuf, logs: PathBuf) -> io::Result<Blueprint> {
-        self.blueprint_among(cluster, &MemberView::default(), data, logs)
+    pub fn machine_spec(&self, cluster: Membership<'_>, data: PathBuf, logs: PathBuf) -> io::Result<MachineSpec> {
+        self.machine_spec_among(cluster, &MemberView::default(), data, logs)
     }
 
     /// The same in a cluster whose members have changed.
-    pub(crate) fn blueprint_among(
+    pub(crate) fn machine_spec_among(
         &self,
         cluster: Membership<'_>,
         view: &MemberView,
         data: PathBuf,
         logs: PathBuf,
-    ) -> io::Result<Blueprint> {
+    ) -> io::Result<MachineSpec> {
         let Membership { names, node, is_new } = cluster;
         let (role, here) = (self.role(&names[node]), self.unpack(&logs)?);
         let is_first = self.members(role, names, view, node).first() == Some(&node);
@@ -118,7 +118,7 @@ impl Real {
             self.description.images().filter_map(|image| Some(self.image(image).ok()?.root().display().to_string()));
         adapter.environment.extend(roots.last().map(|root| (IMAGES.to_owned(), root)));
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
-        Ok(Blueprint { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
+        Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
     }
 
     /// What runs before the first start of a node whose first daemon has this name.

@@ -99,7 +99,7 @@ pub(crate) enum When {
 }
 
 impl When {
-    /// Whether such a command only prepares the ground for tests.
+    /// Whether such a command only prepares the executor for tests.
     pub fn is_helper(self) -> bool {
         matches!(self, Self::Cleanup | Self::Settled)
     }

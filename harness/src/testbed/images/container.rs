@@ -33,7 +33,7 @@ use crate::host::containment::{ANY, Wait, fork, open_pid, reap};
 use crate::host::files::replace;
 use crate::host::terminal::{note, unfiltered};
 use crate::testbed::machines::control::SDK_VARIABLE;
-use crate::testbed::machines::{UNFURNISHED, become_user};
+use crate::testbed::machines::{PROVISIONING_FAILED, become_user};
 use crate::testbed::seccomp::ignore_changes_of_identity;
 
 /// The hidden verb.
@@ -174,7 +174,7 @@ pub(super) fn main(mut words: impl Iterator<Item = String>) {
         Invocation::New(container) => run(*container, &command),
         Invocation::Beside(beside) => join(beside, &command),
     };
-    ended.map_or_else(|error| fail(&error, UNFURNISHED.into()), |status| end_as(status))
+    ended.map_or_else(|error| fail(&error, PROVISIONING_FAILED.into()), |status| end_as(status))
 }
 
 fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
@@ -193,7 +193,7 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
     let Some(first) = fork()? else {
         let built = prctl::set_pdeathsig(Signal::SIGKILL).and(dup2_stdout(&pipe)).and(dup2_stderr(&pipe));
         if let Err(error) = built.map_err(Into::into).and_then(|()| root::enter(&container)) {
-            fail(&error, UNFURNISHED.into());
+            fail(&error, PROVISIONING_FAILED.into());
         }
         if container.has_init {
             init::fork_command(report, entering)?;

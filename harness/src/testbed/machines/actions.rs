@@ -9,9 +9,9 @@ use std::process::ExitStatus;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::blueprint::{Blueprint, Program};
 use super::control::{FLOODED, JobId, Response};
 use super::init::{daemon, logged, spawn};
+use super::machine_spec::{MachineSpec, Program};
 use crate::host::containment::{begin_session, status_text};
 use crate::testbed::clock::keep_true_clock;
 
@@ -36,10 +36,16 @@ pub(super) struct Action {
 
 impl Action {
     /// Starts it; a test has a folder. The error says why that failed.
-    pub fn begin(blueprint: &Blueprint, job: JobId, program: &Program, folder: Option<&Path>) -> Result<Self, String> {
+    pub fn begin(
+        machine_spec: &MachineSpec,
+        job: JobId,
+        program: &Program,
+        folder: Option<&Path>,
+    ) -> Result<Self, String> {
         let failed = |error: io::Error| format!("failed to start {}: {error}", program.name);
         let output = tempfile::tempfile_in("/tmp").map_err(failed)?;
-        let mut command = if folder.is_some() { logged(program, &output) } else { daemon(blueprint, program, &output) };
+        let mut command =
+            if folder.is_some() { logged(program, &output) } else { daemon(machine_spec, program, &output) };
         let command = command.as_mut().map_err(|error| format!("failed to start {}: {error}", program.name))?;
         match folder {
             Some(folder) if !folder.is_dir() => return Err(format!("its folder {} does not exist", folder.display())),
@@ -47,7 +53,7 @@ impl Action {
             None => _ = command.process_group(0),
         }
         let pid = spawn(program, keep_true_clock(command))?;
-        Ok(Self { job, pid, log: blueprint.log(program), output, is_test: folder.is_some(), has_flooded: false })
+        Ok(Self { job, pid, log: machine_spec.log(program), output, is_test: folder.is_some(), has_flooded: false })
     }
 
     pub fn kill(&self) {

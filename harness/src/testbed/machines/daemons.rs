@@ -10,8 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
 
-use super::blueprint::Program;
 use super::control::Response;
+use super::machine_spec::Program;
 use crate::host::containment::status_text;
 
 /// The daemons that run, and the signals whose effects are still awaited.

@@ -4,10 +4,10 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::cable::position;
 use super::dns::{self, Zone};
 use super::envelope::Envelope;
 use super::packet::{HEADERS, Segment, TCP, UDP, checksum, reset_between};
+use super::veth::position;
 
 /// Its address.
 pub(super) const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 77, 255, 254);

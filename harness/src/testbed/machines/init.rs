@@ -22,10 +22,10 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, dup2_stdin, dup2_stdout, pipe2, sync};
 
-use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, SDK_VARIABLE, STDOUT_LOG, STDOUT_VARIABLE, VARIABLE};
-use super::furnish::{BOOT_VARIABLE, HOSTS_VARIABLE, furnish, part, seen_inside};
 use super::interception::{DISK_VARIABLE, Interceptor, has_disk};
+use super::machine_spec::{MachineSpec, Program};
+use super::provision::{BOOT_VARIABLE, HOSTS_VARIABLE, part, provision, seen_inside};
 use super::refusal::Refusal;
 use super::restarts::RESTART_VARIABLE;
 use super::reuse;
@@ -37,7 +37,7 @@ use crate::testbed::clock::{CLOCK_VARIABLE, TRIAL_COMMAND, has_own_clock, keep_t
 use crate::testbed::disk::mount::{VIEWS_VARIABLE, mount};
 
 /// The exit code of a machine that could not be set up.
-pub const UNFURNISHED: u8 = 125;
+pub const PROVISIONING_FAILED: u8 = 125;
 /// The number of lines to show from the log of a daemon that exited.
 const LOG_LINES: usize = 4;
 /// What follows the name of such a daemon.
@@ -46,43 +46,43 @@ pub(crate) const EXITED: &str = " exited by itself ";
 /// Runs the machine in this file, and returns its exit code; without a file, runs one that does nothing. Call this before there
 /// is any other thread.
 pub fn run(file: Option<&Path>) -> u8 {
-    let blueprint = match file.map_or_else(|| Ok(trial()), Blueprint::read) {
-        Ok(blueprint) => blueprint,
+    let machine_spec = match file.map_or_else(|| Ok(trial()), MachineSpec::read) {
+        Ok(machine_spec) => machine_spec,
         Err(error) => return failed(&error),
     };
     let channel = match Channel::inherited() {
         Ok(channel) => channel,
         Err(error) => return failed(&format!("failed to open the control channel: {error}")),
     };
-    begin(&blueprint, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
+    begin(&machine_spec, channel).unwrap_or_else(|refusal| failed(&refusal.to_string()))
 }
 
 /// The machine that tests whether machines work here, and their clocks if it has one.
-fn trial() -> Blueprint {
-    let mut blueprint = Blueprint::of_nothing();
+fn trial() -> MachineSpec {
+    let mut machine_spec = MachineSpec::of_nothing();
     if has_own_clock() {
-        blueprint.adapter.command = TRIAL_COMMAND.map(str::to_owned).into();
+        machine_spec.adapter.command = TRIAL_COMMAND.map(str::to_owned).into();
     }
-    blueprint
+    machine_spec
 }
 
 fn failed(why: &str) -> u8 {
     note(&format!("error: {why}"));
-    UNFURNISHED
+    PROVISIONING_FAILED
 }
 
 /// The main function of the process that the harness knows.
-fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal> {
+fn begin(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, Refusal> {
     part()?;
     if !reuse::is_wanted() {
-        mount(&blueprint.data).map_err(|error| Refusal::of("mount a disk", error))?;
+        mount(&machine_spec.data).map_err(|error| Refusal::of("mount a disk", error))?;
     }
-    let interceptor = Interceptor::install(&blueprint.data).map_err(Refusal::of_interception)?;
+    let interceptor = Interceptor::install(&machine_spec.data).map_err(Refusal::of_interception)?;
     let failed = |error| Refusal::of("start the first process", error);
     let (end, line) = pipe2(OFlag::O_CLOEXEC).map_err(failed)?;
     let Some(first) = fork().map_err(failed)? else {
         drop((line, interceptor));
-        exit(live(blueprint, &end, channel).into());
+        exit(live(machine_spec, &end, channel).into());
     };
     let _ = let_go();
     let status = match interceptor {
@@ -90,55 +90,55 @@ fn begin(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, Refusal>
         None => reap(first, Wait::Block).map(|(_, status)| status),
     };
     drop(line);
-    Ok(status.map_or(UNFURNISHED, code))
+    Ok(status.map_or(PROVISIONING_FAILED, code))
 }
 
 /// The main function of the first process. `end` shows whether its parent is alive.
-fn live(blueprint: &Blueprint, end: &OwnedFd, channel: Option<Channel>) -> u8 {
+fn live(machine_spec: &MachineSpec, end: &OwnedFd, channel: Option<Channel>) -> u8 {
     // A parent that died before this call sends no signal, but its end is closed.
     if prctl::set_pdeathsig(Signal::SIGKILL).is_err() || has_ended(end) {
-        return UNFURNISHED;
+        return PROVISIONING_FAILED;
     }
     let _ = prctl::set_name(c"temblor-machine");
-    if let Err(refusal) = furnish(blueprint) {
+    if let Err(refusal) = provision(machine_spec) {
         return failed(&refusal.to_string());
     }
     match channel {
         Some(channel) if reuse::is_wanted() => {
-            reuse::run(blueprint, channel).map_or_else(|error| failed(&error.to_string()), |()| 0)
+            reuse::run(machine_spec, channel).map_or_else(|error| failed(&error.to_string()), |()| 0)
         }
-        channel => work(blueprint, channel).unwrap_or_else(|why| failed(&why)),
+        channel => work(machine_spec, channel).unwrap_or_else(|why| failed(&why)),
     }
 }
 
 /// Starts the programs and waits until one ends. Returns the machine's exit code.
-fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
-    for program in &blueprint.preparations {
-        let status = await_end(start(blueprint, program)?);
+fn work(machine_spec: &MachineSpec, channel: Option<Channel>) -> Result<u8, String> {
+    for program in &machine_spec.preparations {
+        let status = await_end(start(machine_spec, program)?);
         if !status.success() {
-            return Err(obituary(blueprint, program, status));
+            return Err(obituary(machine_spec, program, status));
         }
     }
-    if has_disk() && !blueprint.preparations.is_empty() {
+    if has_disk() && !machine_spec.preparations.is_empty() {
         // A power failure must not undo the set-up. But what a killed life has left unsynced stays so.
         sync();
     }
-    let _ = std::fs::remove_file(blueprint.logs.join(super::preparing(&blueprint.name)));
+    let _ = std::fs::remove_file(machine_spec.logs.join(super::preparing(&machine_spec.name)));
     let daemons: Result<Vec<(Pid, &Program)>, String> =
-        blueprint.daemons.iter().map(|daemon| Ok((start(blueprint, daemon)?, daemon))).collect();
+        machine_spec.daemons.iter().map(|daemon| Ok((start(machine_spec, daemon)?, daemon))).collect();
     let daemons = daemons?;
-    let mut adapter = command(&blueprint.adapter);
+    let mut adapter = command(&machine_spec.adapter);
     // Without daemons, the adapter is itself the node.
     if !daemons.is_empty() {
         keep_true_clock(&mut adapter);
     }
-    let adapter = spawn(&blueprint.adapter, &mut adapter)?;
+    let adapter = spawn(&machine_spec.adapter, &mut adapter)?;
     let _ = let_go();
-    let ended = Supervisor::new(blueprint, adapter, daemons, channel).run();
+    let ended = Supervisor::new(machine_spec, adapter, daemons, channel).run();
     match ended.map_err(|error| format!("failed to supervise the machine: {error}"))? {
         (status, None) => Ok(code(status)),
         (status, Some(daemon)) => {
-            note(&obituary(blueprint, daemon, status));
+            note(&obituary(machine_spec, daemon, status));
             // A daemon must not exit, whatever its exit code.
             Ok(code(status).max(1))
         }
@@ -146,11 +146,11 @@ fn work(blueprint: &Blueprint, channel: Option<Channel>) -> Result<u8, String> {
 }
 
 /// Starts a program that writes to its own log.
-pub(super) fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, String> {
-    let path = blueprint.log(program);
+pub(super) fn start(machine_spec: &MachineSpec, program: &Program) -> Result<Pid, String> {
+    let path = machine_spec.log(program);
     let open = |path: &Path| File::options().append(true).create(true).open(path);
     let command = open(&path).and_then(|log| {
-        let mut command = daemon(blueprint, program, &log)?;
+        let mut command = daemon(machine_spec, program, &log)?;
         if program.environment.contains_key(STDOUT_VARIABLE) {
             command.env_remove(STDOUT_VARIABLE).stdout(open(&path.with_extension(STDOUT_LOG))?);
         }
@@ -163,8 +163,8 @@ pub(super) fn start(blueprint: &Blueprint, program: &Program) -> Result<Pid, Str
 }
 
 /// The command of a program that runs in the data directory, and writes to this file.
-pub(super) fn daemon(blueprint: &Blueprint, program: &Program, output: &File) -> io::Result<Command> {
-    let (mut command, data) = (logged(program, output)?, seen_inside(&blueprint.logs, &blueprint.data));
+pub(super) fn daemon(machine_spec: &MachineSpec, program: &Program, output: &File) -> io::Result<Command> {
+    let (mut command, data) = (logged(program, output)?, seen_inside(&machine_spec.logs, &machine_spec.data));
     command.current_dir(&data).env("HOME", program.environment.get("HOME").map_or(&*data, Path::new));
     Ok(command)
 }
@@ -217,12 +217,12 @@ fn await_end(child: Pid) -> ExitStatus {
 }
 
 /// Why the machine ends: the program, its exit status, and the end of its log.
-fn obituary(blueprint: &Blueprint, program: &Program, status: ExitStatus) -> String {
+fn obituary(machine_spec: &MachineSpec, program: &Program, status: ExitStatus) -> String {
     let how = match (status.code(), status.signal()) {
         (Some(code), _) => format!("with exit code {code}"),
         (None, signal) => format!("after signal {}", signal.unwrap_or_default()),
     };
-    let lines = last_lines(&blueprint.log(program), LOG_LINES).join("\n");
+    let lines = last_lines(&machine_spec.log(program), LOG_LINES).join("\n");
     let words = if lines.is_empty() { " and wrote nothing".to_owned() } else { format!("; its last lines:\n{lines}") };
     format!("{}{EXITED}{how}{words}", program.name)
 }
@@ -238,7 +238,7 @@ pub(crate) fn ended_daemon(stderr: &Path) -> Option<(String, String)> {
 /// The exit code for a status, as in shells: 128 + n for signal n.
 pub(super) fn code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(UNFURNISHED)
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(PROVISIONING_FAILED)
 }
 
 /// Closes stdin and stdout, which belong to the adapter.

@@ -13,55 +13,59 @@
 //! silent.
 
 mod actions;
-mod blueprint;
-mod cable;
 pub(crate) mod calls;
 mod connections;
 pub(crate) mod control;
 mod daemons;
 mod dns;
 mod envelope;
-mod furnish;
 mod gateway;
 mod init;
 pub(crate) mod interception;
 mod journal;
 mod link;
 mod localhost;
-mod lookout;
+mod machine_spec;
 mod netlink;
 mod network;
 mod packet;
 mod packet_socket;
 pub(crate) mod probe;
+mod provision;
 mod refusal;
 pub(crate) mod restarts;
 pub(crate) mod reuse;
 mod router;
 mod runtime_dir;
+mod sniffer;
 mod supervisor;
-mod switchboard;
+mod switch;
 mod syncs;
 mod tap;
 pub(crate) mod traffic;
 mod trial;
+mod veth;
 
-pub use blueprint::{Blueprint, Program};
-pub use cable::{Namespace, address, address6};
-pub use init::{UNFURNISHED, run};
+pub use init::{PROVISIONING_FAILED, run};
+pub use machine_spec::{MachineSpec, Program};
 pub use network::MachineNetwork;
 pub use packet::{Endpoint, IpVersion};
 pub use refusal::Refusal;
-pub use switchboard::{Losses, SwitchboardSettings};
+pub use switch::{Losses, SwitchSettings};
 pub use trial::{examine, examine_contained};
+pub use veth::{Namespace, address, address6};
 
 pub(crate) use dns::{RESOLV_CONF, Zone};
-pub(crate) use furnish::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, boot_id};
-pub(crate) use furnish::{seen_inside, user_inside};
 pub(crate) use init::EXITED;
 pub(crate) use init::ended_daemon;
 pub(crate) use localhost::{Protocol, PublishedPort};
+pub(crate) use provision::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, boot_id};
+pub(crate) use provision::{seen_inside, user_inside};
 pub(crate) use tap::NetworkServices;
+
+#[doc(hidden)]
+#[allow(deprecated, reason = "released names")]
+pub use crate::compat::nested::{Blueprint, SwitchboardSettings, UNFURNISHED};
 
 /// The name of the file beside the logs that exists until the preparations of this machine are complete.
 pub(crate) fn preparing(machine: &str) -> String {

@@ -8,20 +8,20 @@ use std::io;
 use serde_json::{Value, json};
 use temblor_workloads::plan::Kind;
 
-use super::cable::{Cable, Namespace};
 use super::calls::{CallNotice, CallOrder, CallProxy};
 use super::refusal::Refusal;
 use super::router::Router;
-use super::switchboard::{Losses, Switchboard, SwitchboardSettings};
+use super::switch::{Losses, Switch, SwitchSettings};
 use super::tap::NetworkServices;
 use super::traffic::Exchange;
+use super::veth::{Namespace, Veth};
 use crate::host::clock::RunClock;
 use crate::testbed::proxy::{Awaited, Bites, LinkCounters};
 
 /// The network between machines. It ends when this is dropped.
 pub struct MachineNetwork {
     router: Router,
-    /// The namespace with the router's ends of all cables.
+    /// The namespace with the router's ends of all veth pairs.
     center: Namespace,
     services: NetworkServices,
     /// Where the machines are.
@@ -43,17 +43,17 @@ impl MachineNetwork {
     ///
     /// # Errors
     /// The system refuses network namespaces.
-    pub fn open(settings: SwitchboardSettings) -> Result<Self, Refusal> {
+    pub fn open(settings: SwitchSettings) -> Result<Self, Refusal> {
         Self::open_with(settings, None)
     }
 
     /// The same with the host names and the ports of a description.
-    pub(crate) fn open_with(settings: SwitchboardSettings, services: Option<NetworkServices>) -> Result<Self, Refusal> {
+    pub(crate) fn open_with(settings: SwitchSettings, services: Option<NetworkServices>) -> Result<Self, Refusal> {
         let services = services.unwrap_or_else(|| NetworkServices::of(&settings.names));
         let refused = |error| Refusal::of("create a network namespace", error);
         let center = Namespace::create().map_err(refused)?;
         let (clock, machines) = (settings.clock, settings.names.len());
-        let router = Router::start(Switchboard::new(settings), clock).map_err(refused)?;
+        let router = Router::start(Switch::new(settings), clock).map_err(refused)?;
         let places = RefCell::new((0..machines).map(|_| None).collect());
         let network = Self { router, center, services, places, clock, calls: OnceCell::new() };
         (0..machines).try_for_each(|machine| network.plug_in(machine)).map_err(refused)?;
@@ -75,7 +75,7 @@ impl MachineNetwork {
     }
 
     fn plug_in(&self, machine: usize) -> io::Result<()> {
-        let Cable { namespace, tap } = Cable::lay(machine, &self.center, &self.services)?;
+        let Veth { namespace, tap } = Veth::lay(machine, &self.center, &self.services)?;
         self.router.with(|board| board.plug(machine, Some(tap)));
         self.places.borrow_mut()[machine] = Some(Place { namespace, is_fresh: true });
         Ok(())
@@ -127,16 +127,16 @@ impl MachineNetwork {
         let Awaited { from, to, key, nth } = frame;
         self.router.with(|board| {
             let link = board.place(from, to);
-            board.lookout.watch(link, key, nth, Box::new(call));
+            board.sniffer.watch(link, key, nth, Box::new(call));
         });
     }
 
     /// Passes new connections on these links through the proxy, which may report all their calls.
     pub(crate) fn divert(&self, links: &[(usize, usize)], records: bool) -> io::Result<()> {
         if self.calls.get().is_none() {
-            let cables = (0..self.places.borrow().len())
-                .map(|machine| Cable::lay(machine, &self.center, &NetworkServices::default()));
-            let (proxy, diversion) = CallProxy::start(cables.collect::<io::Result<_>>()?, self.clock)?;
+            let veths = (0..self.places.borrow().len())
+                .map(|machine| Veth::lay(machine, &self.center, &NetworkServices::default()));
+            let (proxy, diversion) = CallProxy::start(veths.collect::<io::Result<_>>()?, self.clock)?;
             self.calls.get_or_init(|| proxy).registry().records = records;
             self.router.with(|board| board.diversion = Some(diversion));
         }
@@ -184,11 +184,11 @@ impl MachineNetwork {
 
     /// Packets that were lost without a fault.
     pub fn losses(&self) -> Losses {
-        self.router.with(Switchboard::count_losses)
+        self.router.with(Switch::count_losses)
     }
 
     /// Writes the rest of the journal. Returns why that failed, if it did.
     pub fn finish(&self) -> Option<String> {
-        self.router.with(Switchboard::finish_journal)
+        self.router.with(Switch::finish_journal)
     }
 }

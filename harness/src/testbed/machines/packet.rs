@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use super::cable::{BROADCAST, address, address6, position, position6};
 use super::envelope::Envelope;
+use super::veth::{BROADCAST, address, address6, position, position6};
 
 /// The headers before IP: struct virtio_net_hdr and Ethernet's.
 pub const HEADERS: usize = 10 + 14;

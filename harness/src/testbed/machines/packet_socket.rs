@@ -38,12 +38,12 @@ impl PacketSocket {
         Ok(opened)
     }
 
-    /// Reads a frame; `None` if there is none, or the cable is gone.
+    /// Reads a frame; `None` if there is none, or the veth pair is gone.
     pub fn read(&self, to: &mut [u8]) -> Option<usize> {
         recv(self.socket.as_raw_fd(), to, MsgFlags::empty()).ok()
     }
 
-    /// Writes a frame; `false` if there was no room for it, or the cable is gone.
+    /// Writes a frame; `false` if there was no room for it, or the veth pair is gone.
     pub fn write(&self, frame: &[u8]) -> bool {
         send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).is_ok()
     }

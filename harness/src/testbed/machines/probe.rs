@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::control::line;
-use super::init::{UNFURNISHED, code};
+use super::init::{PROVISIONING_FAILED, code};
 use crate::host::containment::status_text;
 use crate::host::terminal::{note, unfiltered};
 use crate::host::text::{abridged, seconds};
@@ -114,7 +114,7 @@ pub(crate) fn main(mut words: impl Iterator<Item = String>) {
     exit(
         ended
             .inspect_err(|error| note(&format!("error: failed to run `ready`: {error}")))
-            .unwrap_or(UNFURNISHED)
+            .unwrap_or(PROVISIONING_FAILED)
             .into(),
     )
 }
@@ -126,7 +126,7 @@ fn once(command: &[String], timeout: Duration) -> io::Result<u8> {
         // The machine has made this process the leader of a group.
         killpg(Pid::this(), Signal::SIGKILL)?;
     }
-    Ok(status.map_or(UNFURNISHED, code))
+    Ok(status.map_or(PROVISIONING_FAILED, code))
 }
 
 fn stand_in(command: &[String], timing: &Timing, shown: &str) -> io::Result<()> {

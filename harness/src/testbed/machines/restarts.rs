@@ -11,8 +11,8 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use temblor_checkers::status::crash_signal;
 
-use super::blueprint::Program;
 use super::init::code;
+use super::machine_spec::Program;
 use crate::host::containment::status_text;
 
 /// The variable of a daemon with its policy, as JSON.

@@ -15,12 +15,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};
 use serde::{Deserialize, Serialize};
 
-use super::blueprint::Blueprint;
 use super::control::Channel;
 use super::daemons::{parents, send};
-use super::furnish::{BOOT_ID, seen_inside};
 use super::init::{command, spawn};
 use super::interception::DISK_VARIABLE;
+use super::machine_spec::MachineSpec;
+use super::provision::{BOOT_ID, seen_inside};
 use super::supervisor::{unblocked, watch_children};
 use crate::host::containment::{ANY, Wait, reap};
 use crate::testbed::disk::mount::mount_and_send;
@@ -45,11 +45,11 @@ pub(super) fn is_wanted() -> bool {
 }
 
 /// Serves requests until the channel or the adapter ends.
-pub(super) fn run(blueprint: &Blueprint, channel: Channel) -> io::Result<()> {
+pub(super) fn run(machine_spec: &MachineSpec, channel: Channel) -> io::Result<()> {
     assert_eq!(getpid().as_raw(), 1, "it kills all processes that it can see");
     let socket = std::env::var(DISK_VARIABLE).unwrap_or_default().parse().map_err(io::Error::other)?;
     let (data, furniture, children) =
-        (seen_inside(&blueprint.logs, &blueprint.data), temporary_files(), watch_children()?);
+        (seen_inside(&machine_spec.logs, &machine_spec.data), temporary_files(), watch_children()?);
     let (mut requests, mut adapter) = (BufReader::new(File::from(channel.input)), None);
     loop {
         while children.read_signal()?.is_some() {}
@@ -80,10 +80,10 @@ pub(super) fn run(blueprint: &Blueprint, channel: Channel) -> io::Result<()> {
             kill(pid, Signal::SIGUSR1)?;
             continue;
         }
-        let mut command = command(&blueprint.adapter);
+        let mut command = command(&machine_spec.adapter);
         // Without a /proc of its own, the machine could not find the forks.
         command.envs((adapter.is_none() && !parents().is_empty()).then_some((FORK_VARIABLE, "1")));
-        adapter = Some(unblocked(|| spawn(&blueprint.adapter, &mut command))?.map_err(io::Error::other)?);
+        adapter = Some(unblocked(|| spawn(&machine_spec.adapter, &mut command))?.map_err(io::Error::other)?);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The router: a thread that moves packets between the machines' cables and the [`Switchboard`].
+//! The router: a thread that moves packets between the machines' veth pairs and the [`Switch`].
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::time::TimeSpec;
 
 use super::packet::FRAME_MAX;
-use super::switchboard::Switchboard;
+use super::switch::Switch;
 use super::tap::Tap;
 use crate::host::clock::RunClock;
 
@@ -26,25 +26,25 @@ pub struct Router {
 }
 
 struct Shared {
-    board: Mutex<Switchboard>,
+    board: Mutex<Switch>,
     /// Wakes the thread after a change.
-    bell: EventFd,
+    notifier: EventFd,
     is_over: AtomicBool,
     clock: RunClock,
 }
 
 impl Router {
     /// Starts it.
-    pub fn start(board: Switchboard, clock: RunClock) -> io::Result<Self> {
-        let bell = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
-        let shared = Arc::new(Shared { board: Mutex::new(board), bell, is_over: AtomicBool::new(false), clock });
+    pub fn start(board: Switch, clock: RunClock) -> io::Result<Self> {
+        let notifier = EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
+        let shared = Arc::new(Shared { board: Mutex::new(board), notifier, is_over: AtomicBool::new(false), clock });
         let its = Arc::clone(&shared);
         let thread = Builder::new().name("router".to_owned()).spawn(move || route(&its))?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// Reads or changes the switchboard, and wakes the thread.
-    pub fn with<T>(&self, f: impl FnOnce(&mut Switchboard) -> T) -> T {
+    /// Reads or changes the switch, and wakes the thread.
+    pub fn with<T>(&self, f: impl FnOnce(&mut Switch) -> T) -> T {
         let value = f(&mut self.shared.lock());
         self.shared.ring();
         value
@@ -64,13 +64,13 @@ impl Drop for Router {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Switchboard> {
+    fn lock(&self) -> MutexGuard<'_, Switch> {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn ring(&self) {
         // This only fails after 2^64 calls, and then the thread wakes anyway.
-        let _ = self.bell.write(1);
+        let _ = self.notifier.write(1);
     }
 }
 
@@ -96,15 +96,15 @@ fn route(shared: &Shared) {
     }
 }
 
-/// Waits until a machine sends a packet, the bell rings, or the time is up. Returns these machines.
+/// Waits until a machine sends a packet, the notifier rings, or the time is up. Returns these machines.
 fn ready<'t>(shared: &Shared, taps: &'t [(usize, Arc<Tap>)], wait: Option<Duration>) -> Vec<(usize, &'t Arc<Tap>)> {
-    let bell = [shared.bell.as_fd()].into_iter();
-    let all = bell.chain(taps.iter().map(|(_, tap)| tap.as_fd()));
+    let notifier = [shared.notifier.as_fd()].into_iter();
+    let all = notifier.chain(taps.iter().map(|(_, tap)| tap.as_fd()));
     let mut polled: Vec<PollFd<'_>> = all.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
     // An interrupt counts as an event.
     let _ = ppoll(&mut polled, wait.map(TimeSpec::from), None);
     if polled[0].any() == Some(true) {
-        let _ = shared.bell.read();
+        let _ = shared.notifier.read();
     }
     let rung = polled[1..].iter().zip(taps).filter(|(polled, _)| polled.any() == Some(true));
     rung.map(|(_, (machine, tap))| (*machine, tap)).collect()

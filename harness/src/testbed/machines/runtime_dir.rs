@@ -9,8 +9,8 @@ use std::{env, io};
 use nix::libc::O_PATH;
 use nix::mount::{MsFlags, mount};
 
-use super::blueprint::Blueprint;
-use super::furnish::bind_again;
+use super::machine_spec::MachineSpec;
+use super::provision::bind_again;
 
 pub(super) const RUN: &str = "/run";
 /// Its older name, which is a link on most hosts.
@@ -19,11 +19,11 @@ const VAR_RUN: &str = "/var/run";
 const DEPTH: usize = 2;
 
 /// Covers the host's `/run`, if it has one.
-pub(super) fn mount_own(blueprint: &Blueprint) -> io::Result<()> {
+pub(super) fn mount_own(machine_spec: &MachineSpec) -> io::Result<()> {
     let Ok(run) = fs::canonicalize(RUN) else { return Ok(()) };
     let entries = skeleton(&run, DEPTH);
     let open = |path: PathBuf| Some((File::options().read(true).custom_flags(O_PATH).open(&path).ok()?, path));
-    let shown = Vec::from_iter(visible(blueprint, &run).into_iter().filter_map(open));
+    let shown = Vec::from_iter(visible(machine_spec, &run).into_iter().filter_map(open));
     mount(Some("tmpfs"), &run, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some("mode=755"))?;
     for (path, target) in entries {
         match target {
@@ -59,16 +59,16 @@ fn skeleton(folder: &Path, depth: usize) -> Vec<(PathBuf, Option<PathBuf>)> {
 }
 
 /// What the machine needs of the host's `/run`. No path lies below another.
-fn visible(blueprint: &Blueprint, run: &Path) -> Vec<PathBuf> {
+fn visible(machine_spec: &MachineSpec, run: &Path) -> Vec<PathBuf> {
     let real = |path: PathBuf| fs::canonicalize(path).ok().filter(|path| path.starts_with(run) && path != run);
-    let named = [RUN, VAR_RUN].into_iter().flat_map(|folder| blueprint.paths_in(Path::new(folder)));
+    let named = [RUN, VAR_RUN].into_iter().flat_map(|folder| machine_spec.paths_in(Path::new(folder)));
     // A script needs the files beside it.
     let with_siblings = |path: PathBuf| match path.parent() {
         Some(folder) if folder != run && path.is_file() => folder.to_owned(),
         _ => path,
     };
     let named = named.filter_map(real).filter(|path| !is_daemon_state(path, run)).map(with_siblings);
-    let mut needed = vec![blueprint.data.clone(), blueprint.logs.clone(), "/etc/resolv.conf".into()];
+    let mut needed = vec![machine_spec.data.clone(), machine_spec.logs.clone(), "/etc/resolv.conf".into()];
     needed.extend(env::current_dir().into_iter().chain(env::current_exe()));
     needed.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
     let all = BTreeSet::from_iter(needed.into_iter().filter_map(real).chain(named));

@@ -16,10 +16,10 @@ use nix::unistd::Pid;
 use temblor_checkers::status::crash_signal;
 
 use super::actions::Action;
-use super::blueprint::{Blueprint, Program};
 use super::control::{Channel, DaemonOrder, JobId, Request, Response, line};
 use super::daemons::{Daemons, parents, send};
 use super::init::start;
+use super::machine_spec::{MachineSpec, Program};
 use super::restarts::Restarts;
 use crate::host::containment::{ANY, Wait, reap, status_text};
 
@@ -32,7 +32,7 @@ const LOOK_MS: u8 = 10;
 
 /// A running machine.
 pub(super) struct Supervisor<'a> {
-    blueprint: &'a Blueprint,
+    machine_spec: &'a MachineSpec,
     adapter: Pid,
     daemons: Daemons<'a>,
     restarts: Restarts<'a>,
@@ -59,7 +59,7 @@ struct Shutdown {
 
 impl<'a> Supervisor<'a> {
     pub fn new(
-        blueprint: &'a Blueprint,
+        machine_spec: &'a MachineSpec,
         adapter: Pid,
         daemons: Vec<(Pid, &'a Program)>,
         channel: Option<Channel>,
@@ -67,7 +67,7 @@ impl<'a> Supervisor<'a> {
         let channel = channel.map(|channel| (channel.input.into(), channel.output.into()));
         let daemons = Daemons::new(daemons);
         Self {
-            blueprint,
+            machine_spec,
             adapter,
             daemons,
             restarts: Restarts::new(),
@@ -132,7 +132,7 @@ impl<'a> Supervisor<'a> {
         for program in &due {
             // The harness reads logs all the time, so the new life is announced before it can write.
             self.respond(&Response::Restarted { daemon: program.name.clone() });
-            let pid = unblocked(|| start(self.blueprint, program))?.map_err(io::Error::other)?;
+            let pid = unblocked(|| start(self.machine_spec, program))?.map_err(io::Error::other)?;
             self.daemons.running.push((pid, program));
         }
         Ok(!due.is_empty())
@@ -203,7 +203,7 @@ impl<'a> Supervisor<'a> {
 
     /// Returns the effect of an order, unless that has to be awaited.
     fn carry_out(&mut self, fault: u32, name: &str, order: DaemonOrder) -> io::Result<Option<Result<String, String>>> {
-        let program = self.blueprint.daemons.iter().find(|daemon| daemon.name == name);
+        let program = self.machine_spec.daemons.iter().find(|daemon| daemon.name == name);
         Ok(match (order, program) {
             (DaemonOrder::Continue, _) => Some(self.daemons.resume(fault)),
             _ if self.shutdown.is_some() => Some(Err("its node is shutting down".to_owned())),
@@ -211,7 +211,7 @@ impl<'a> Supervisor<'a> {
             (DaemonOrder::Kill, _) => self.daemons.signal(fault, name, Signal::SIGKILL).err().map(Err),
             (DaemonOrder::Stop, _) => self.daemons.signal(fault, name, Signal::SIGSTOP).err().map(Err),
             (DaemonOrder::Start, Some(program)) => {
-                let started = unblocked(|| start(self.blueprint, program))?;
+                let started = unblocked(|| start(self.machine_spec, program))?;
                 self.daemons.running.extend(started.iter().map(|pid| (*pid, program)));
                 Some(started.map(|_| "started".to_owned()))
             }
@@ -220,7 +220,7 @@ impl<'a> Supervisor<'a> {
 
     /// Begins the command of an action, or a test in its folder.
     fn begin(&mut self, job: JobId, program: &Program, folder: Option<&Path>) -> io::Result<()> {
-        match unblocked(|| Action::begin(self.blueprint, job, program, folder))? {
+        match unblocked(|| Action::begin(self.machine_spec, job, program, folder))? {
             Ok(action) => self.actions.push(action),
             Err(why) => self.respond(&Response::Ran { job, status: None, output: why }),
         }

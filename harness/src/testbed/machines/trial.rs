@@ -5,9 +5,9 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
-use super::cable::{Cable, Namespace};
 use super::refusal::Refusal;
 use super::tap::NetworkServices;
+use super::veth::{Namespace, Veth};
 use crate::host::containment::{ContainmentMode, contain};
 
 /// Sets up a machine that does nothing. This takes some ten milliseconds. This program must be temblor.
@@ -17,7 +17,7 @@ use crate::host::containment::{ContainmentMode, contain};
 pub fn examine() -> Result<(), Refusal> {
     let refused = |error| Refusal::of("create a network namespace", error);
     let center = Namespace::create().map_err(refused)?;
-    let Cable { namespace, .. } = Cable::lay(0, &center, &NetworkServices::default()).map_err(refused)?;
+    let Veth { namespace, .. } = Veth::lay(0, &center, &NetworkServices::default()).map_err(refused)?;
     let failed = |error| Refusal::of("start a process in a network namespace", error);
     let mut command = Command::new(env::current_exe().map_err(failed)?);
     command.arg("machine").stdin(Stdio::null()).stdout(Stdio::null());

@@ -1,6 +1,6 @@
 //! A connection: one task that moves frames from the sender's connection to another one to the receiver.
 //!
-//! The task is a single hand-written future. Whenever something wakes it (bytes, room, a timer, the bell), it writes frames
+//! The task is a single hand-written future. Whenever something wakes it (bytes, room, a timer, the notifier), it writes frames
 //! that are due, reads new ones, and sleeps again. So a frame needs no task, channel or system call of its own. A sender may
 //! open several connections; each has its own queue and its own order.
 //!
@@ -18,10 +18,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, Sleep};
 
-use super::adrift::drift;
-use super::bell::{Bell, BreakCause};
+use super::half_open::drift;
 use super::inlet::Inlet;
 use super::link::ProxyLink;
+use super::notifier::{BreakCause, Notifier};
 use super::outlet::Outlet;
 
 /// The number of reads before other connections get their turn.
@@ -61,10 +61,10 @@ pub async fn accept(link: Rc<ProxyLink>, listener: TcpListener) {
 /// Carries frames from one accepted connection until it ends.
 async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
     link.count(|tally| tally.connections += 1);
-    let place = Place { bell: link.enter(), link };
+    let place = Place { notifier: link.enter(), link };
     let dialled = tokio::select! {
         biased;
-        cause = place.bell.doomed() => Err(cause),
+        cause = place.notifier.doomed() => Err(cause),
         // A refused connection is mirrored as a reset.
         dialled = place.link.target.dial() => dialled.map_err(|_| BreakCause::Down),
     };
@@ -76,8 +76,8 @@ async fn carry(link: Rc<ProxyLink>, stream: TcpStream) {
         }
         (Ok(dialled), Some(back)) => match (twin(&stream), twin(&dialled)) {
             (Ok(returning), Ok(answering)) => {
-                let back = Place { bell: back.enter(), link: back };
-                place.bell.pair(&back.bell);
+                let back = Place { notifier: back.enter(), link: back };
+                place.notifier.pair(&back.notifier);
                 let forth = Connection::new(place, Inlet::new(stream, framing), Outlet::one_way(dialled));
                 let back = Connection::new(back, Inlet::new(answering, framing), Outlet::one_way(returning));
                 tokio::join!(forth.run(), back.run());
@@ -109,12 +109,12 @@ async fn end(place: Place, mut inlet: Inlet, cause: BreakCause) {
 /// A connection's place on its link, released when it ends for any reason.
 pub(super) struct Place {
     pub link: Rc<ProxyLink>,
-    pub bell: Rc<Bell>,
+    pub notifier: Rc<Notifier>,
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.link.leave(&self.bell);
+        self.link.leave(&self.notifier);
     }
 }
 
@@ -139,7 +139,7 @@ impl Connection {
             polled
         });
         if let Err(cause) = ended.await {
-            self.place.bell.doom_other();
+            self.place.notifier.doom_other();
             // Waiting frames came before those that have not been read yet.
             self.outlet.reset(&self.place.link, cause);
             end(self.place, self.inlet, cause).await;
@@ -148,7 +148,7 @@ impl Connection {
 
     /// Does everything that is possible now.
     fn turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BreakCause>> {
-        self.place.bell.listen(cx);
+        self.place.notifier.listen(cx);
         self.heed()?;
         self.outlet.flush(cx, &self.place.link)?;
         let mut reads = 0;
@@ -167,11 +167,11 @@ impl Connection {
 
     /// Applies changes from control.
     fn heed(&mut self) -> Result<(), BreakCause> {
-        if !self.place.bell.has_rung() {
+        if !self.place.notifier.take_notification() {
             return Ok(());
         }
         self.outlet.reconsider(&self.place.link);
-        self.place.bell.cause().map_or(Ok(()), Err)
+        self.place.notifier.cause().map_or(Ok(()), Err)
     }
 
     /// Whether to continue reading. Frames that will be lost take no room, so a full queue does not protect frames from a

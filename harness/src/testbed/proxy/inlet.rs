@@ -8,10 +8,10 @@ use nix::sys::socket::{MsgFlags, recv};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::bell::BreakCause;
 use super::frames::{Oversized, Splitter};
 use super::framing::FrameFormat;
 use super::link::{FrameBatch, ProxyLink};
+use super::notifier::BreakCause;
 
 /// The most bytes of one read.
 pub const READ_MAX: usize = 64 << 10;

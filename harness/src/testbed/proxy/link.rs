@@ -1,6 +1,6 @@
 //! A link: one ordered pair of nodes. It decides the fate of frames and counts them.
 //!
-//! Control and connections meet here. Control changes the state in one step and rings the bells of the connections; a
+//! Control and connections meet here. Control changes the state in one step and notifies it the notifiers of the connections; a
 //! connection asks about each frame that it reads. Neither ever waits for the other, so a heal can't hang because of a paused
 //! receiver, and the state is never borrowed across an `await`.
 
@@ -10,11 +10,11 @@ use std::rc::{Rc, Weak};
 use temblor_workloads::link::{ActiveFault, Decision, FaultEffect, Frame};
 use temblor_workloads::plan::PartitionMode;
 
-use super::bell::{Bell, BreakCause};
 use super::buffer::{Buffer, Release};
 use super::counters::{LinkCounters, LinkTotals};
 use super::frames;
 use super::framing::FrameFormat;
+use super::notifier::{BreakCause, Notifier};
 use super::policy::{Marks, Policy};
 use super::queue::{After, Gate, Label};
 use super::room::Room;
@@ -90,7 +90,7 @@ pub struct ProxyLink {
     pub back: OnceCell<Weak<ProxyLink>>,
     ends: Box<[u8]>,
     state: RefCell<State>,
-    bells: RefCell<Vec<Rc<Bell>>>,
+    notifiers: RefCell<Vec<Rc<Notifier>>>,
     seen: RefCell<Vec<FrameCallback>>,
 }
 
@@ -116,8 +116,8 @@ impl ProxyLink {
     /// A link without faults; `target` is the receiver's address.
     pub fn new(from: LinkEnd<'_>, to: LinkEnd<'_>, network: Rc<SharedState>, target: Rc<Target>) -> Self {
         let ends = ends(from.name, to.name);
-        let (state, bells, seen) = (RefCell::default(), RefCell::default(), RefCell::default());
-        Self { from: from.at, to: to.at, target, network, back: OnceCell::new(), ends, state, bells, seen }
+        let (state, notifiers, seen) = (RefCell::default(), RefCell::default(), RefCell::default());
+        Self { from: from.at, to: to.at, target, network, back: OnceCell::new(), ends, state, notifiers, seen }
     }
 
     /// Begins a fault. If it resets connections, the open ones break; if it leaves them half open, the receivers' sides close.
@@ -130,12 +130,12 @@ impl ProxyLink {
                 self.state.borrow_mut().policy.close(id, broken);
             }
             FaultEffect::HalfOpen => {
-                let bells = self.bells.borrow();
-                let open = bells.iter().filter(|bell| bell.cause().is_none());
-                let closed = open.map(|bell| bell.set_adrift(id)).count() as u64;
+                let notifiers = self.notifiers.borrow();
+                let open = notifiers.iter().filter(|notifier| notifier.cause().is_none());
+                let closed = open.map(|notifier| notifier.set_half_open(id)).count() as u64;
                 self.state.borrow_mut().policy.close(id, closed);
             }
-            _ => self.ring(),
+            _ => self.notify(),
         }
     }
 
@@ -143,8 +143,8 @@ impl ProxyLink {
     /// learn that their connections are gone.
     pub fn lift(&self, id: u32) -> Option<Marks> {
         let marks = self.state.borrow_mut().policy.remove(id)?;
-        for bell in &*self.bells.borrow() {
-            if bell.adrift() == Some(id) { bell.doom(BreakCause::Fault(id)) } else { bell.ring() }
+        for notifier in &*self.notifiers.borrow() {
+            if notifier.half_open() == Some(id) { notifier.doom(BreakCause::Fault(id)) } else { notifier.notify() }
         }
         Some(marks)
     }
@@ -162,9 +162,9 @@ impl ProxyLink {
 
     /// Breaks every open connection. Returns their number.
     pub fn break_connections(&self, cause: BreakCause) -> u64 {
-        let bells = self.bells.borrow();
-        bells.iter().for_each(|bell| bell.doom(cause));
-        bells.len() as u64
+        let notifiers = self.notifiers.borrow();
+        notifiers.iter().for_each(|notifier| notifier.doom(cause));
+        notifiers.len() as u64
     }
 
     /// The link's counters.
@@ -177,18 +177,18 @@ impl ProxyLink {
         count(&mut self.state.borrow_mut().counters.tally);
     }
 
-    /// Registers a new connection. Returns its bell.
-    pub fn enter(&self) -> Rc<Bell> {
-        let bell = Rc::new(Bell::default());
+    /// Registers a new connection. Returns its notifier.
+    pub fn enter(&self) -> Rc<Notifier> {
+        let notifier = Rc::new(Notifier::default());
         let half_open = self.state.borrow().policy.half_open();
-        half_open.into_iter().for_each(|fault| bell.set_adrift(fault));
-        self.bells.borrow_mut().push(Rc::clone(&bell));
-        bell
+        half_open.into_iter().for_each(|fault| notifier.set_half_open(fault));
+        self.notifiers.borrow_mut().push(Rc::clone(&notifier));
+        notifier
     }
 
     /// Removes a connection.
-    pub fn leave(&self, bell: &Rc<Bell>) {
-        self.bells.borrow_mut().retain(|other| !Rc::ptr_eq(other, bell));
+    pub fn leave(&self, notifier: &Rc<Notifier>) {
+        self.notifiers.borrow_mut().retain(|other| !Rc::ptr_eq(other, notifier));
     }
 
     /// Whether every frame passes.
@@ -207,7 +207,7 @@ impl ProxyLink {
         state.counters.tally.frames_in += self.network.count(run);
         state.counters.tally.bytes_in += run.len() as u64;
         if !state.watches.is_empty() {
-            let calls = look_out(&mut state.watches, self.network.framing, run);
+            let calls = sniff(&mut state.watches, self.network.framing, run);
             self.seen.borrow_mut().extend(calls);
         }
     }
@@ -364,13 +364,13 @@ impl ProxyLink {
             .add(&TraceEntry { ends: &self.ends, in_ns, out_ns, what, fault, framing: self.network.framing }, run);
     }
 
-    fn ring(&self) {
-        self.bells.borrow().iter().for_each(|bell| bell.ring());
+    fn notify(&self) {
+        self.notifiers.borrow().iter().for_each(|notifier| notifier.notify());
     }
 }
 
 /// Counts watched frames. Returns the calls that are due, in the order of the frames, and removes them.
-fn look_out(watches: &mut Vec<Watch>, framing: FrameFormat, run: &[u8]) -> Vec<FrameCallback> {
+fn sniff(watches: &mut Vec<Watch>, framing: FrameFormat, run: &[u8]) -> Vec<FrameCallback> {
     let (mut calls, mut hex) = (Vec::new(), [0; 16]);
     for frame in frames::each(framing, run) {
         let key = frames::key(frame, &mut hex);

@@ -14,20 +14,20 @@
 //! | `policy` | the faults in force on a link |
 //! | `queue`, `buffer` | frames that wait, in their order and out of it |
 //! | `link` | one ordered pair: decides and counts |
-//! | `connection` | the task that moves frames, with its `inlet` and `outlet`; `adrift`: one that is half open |
-//! | `bell` | how control reaches a connection |
+//! | `connection` | the task that moves frames, with its `inlet` and `outlet`; `half_open`: one that is half open |
+//! | `notifier` | how control reaches a connection |
 //! | `target` | where a node listens |
 //! | `trace`, `counters`, `residence` | what is known afterwards |
 
-mod adrift;
-mod bell;
 mod buffer;
 mod connection;
 mod counters;
 pub(crate) mod frames;
 pub(crate) mod framing;
+mod half_open;
 mod inlet;
 mod link;
+mod notifier;
 mod outlet;
 pub(crate) mod policy;
 pub(crate) mod queue;
@@ -53,8 +53,8 @@ pub use framing::FrameFormat;
 pub use residence::{Residence, ResidenceSummary};
 
 use crate::host::clock::RunClock;
-use bell::BreakCause;
 use link::{LinkEnd, ProxyLink, SharedState};
+use notifier::BreakCause;
 use policy::Marks;
 use room::Room;
 use target::{AddressState, Target};

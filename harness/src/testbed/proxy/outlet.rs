@@ -6,9 +6,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::bell::BreakCause;
 use super::buffer::Buffer;
 use super::link::{Departure, FrameBatch, ProxyLink};
+use super::notifier::BreakCause;
 use super::queue::Label;
 
 /// The most bytes that may wait for a receiver that does not read. This is less than a fault may delay, because a slow receiver

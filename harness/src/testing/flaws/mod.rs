@@ -1,6 +1,6 @@
 //! The conductor's rules for real systems, in virtual time: under every workload a flawed store is not OK, and a correct one is.
 
-mod ground;
+mod executor;
 mod promises;
 mod store;
 
@@ -44,7 +44,7 @@ fn serving(workload: &str) -> (System, Plan) {
 /// The exit code and the history of a run with this fault.
 fn run((system, plan): &(System, Plan), fault: &Value, flaw: &str) -> (u8, String) {
     let plan = Plan { faults: vec![serde_json::from_value(fault.clone()).unwrap()], ..plan.clone() };
-    let history = ground::history(system, &plan, Store::new(&plan.workload, flaw));
+    let history = executor::history(system, &plan, Store::new(&plan.workload, flaw));
     let verdict = check(|| Ok(history.as_slice()), &Options::default()).unwrap();
     (Exit::from(&verdict).code(), String::from_utf8(history).unwrap())
 }

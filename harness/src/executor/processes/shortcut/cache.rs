@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use crate::run::said::Reply;
+use crate::run::node_output::Reply;
 use crate::testbed::disk::served::{Digest, DiskState, Footprint};
 
 /// The most bytes of one transcript, and of all.

@@ -11,16 +11,16 @@ use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use temblor_workloads::plan::Plan;
 
-use super::super::berth::Berth;
-use super::super::child::{LINE_MAX, LifeSetup, furnish};
+use super::super::child::{LINE_MAX, LifeSetup, provision};
 use super::super::logs::Log;
 use super::super::orders::{introduction, request_line};
+use super::super::sandbox::Sandbox;
 use super::super::{Disks, Network, Setup, network};
 use crate::host::clock::RunClock;
 use crate::host::containment::{Family, pass_on};
 use crate::run::envelope::{self, CONTROLLER};
+use crate::run::node_output::{self, Reply};
 use crate::run::order::{Life, OutgoingRequest};
-use crate::run::said::{self, Reply};
 use crate::systems::daemons::{Extent, MemberView, Membership, Sign};
 use crate::testbed::disk::served::{DiskState, Footprint, ServedDisk};
 use crate::testbed::machines::control::{self, Channel};
@@ -59,11 +59,11 @@ impl ReusedMachine {
         let _ = std::fs::remove_file(folder.file("messages.jsonl"));
         let (network, disks) = (network::open(setup, RunClock::start())?, Disks::single(plan)?);
         disks.of(0).inspect(|disk| disk.restore(files));
-        let mut command = Berth::prepare(&network, &disks, setup, (launch, view), 0)?
+        let mut command = Sandbox::prepare(&network, &disks, setup, (launch, view), 0)?
             .context("it is not a machine")?
             .without_disk()
             .command()?;
-        furnish(&mut command, launch, &place);
+        provision(&mut command, launch, &place);
         let (command, (mounts, there), stderr) =
             (command.as_std_mut(), UnixStream::pair()?, File::create(&place.stderr)?);
         mounts.set_read_timeout(Some(MOUNTING))?;
@@ -119,7 +119,7 @@ impl ReusedMachine {
         let line = self.exchange(&request_line(plan, 0, request))?;
         let (envelope, body) = envelope::read(&line).ok()?;
         (envelope.dest == format!("c{client}") && body.in_reply_to == Some(msg_id))
-            .then(|| (said::answer(client, envelope.body, &body).reply, line.len()))
+            .then(|| (node_output::answer(client, envelope.body, &body).reply, line.len()))
     }
 
     /// The pages that this life has read; `None` if its log shows trouble.

@@ -8,14 +8,14 @@ mod machine;
 
 use std::sync::{Arc, Mutex};
 
-use super::berth::boot_id_after;
+use super::sandbox::boot_id_after;
 use super::{Continuation, Setup, conductor};
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::inputs::Input;
+use crate::run::node_output::{Answer, NodeOutput, Reply};
 use crate::run::order::{Event, Lateness, Life, Order, OutgoingRequest};
 use crate::run::requests::large_values::wire_body;
-use crate::run::said::{Answer, Reply, Said};
 pub(crate) use cache::ReplyCache;
 use cache::{Exchange, Transcript};
 use machine::ReusedMachine;
@@ -107,7 +107,7 @@ fn conduct(setup: &Setup<'_>, mut conductor: Conductor<'_>, store: &mut dyn Stor
                         (request.client, request.msg_id, wire_body(request.asked, setup.plan, 0));
                     Event::Said {
                         node,
-                        said: Said::Answer(Answer { client, in_reply_to, reply: store.ask(request, text)? }),
+                        said: NodeOutput::Answer(Answer { client, in_reply_to, reply: store.ask(request, text)? }),
                     }
                 }
                 Order::Weigh => Event::Weighed(Lateness::default()),

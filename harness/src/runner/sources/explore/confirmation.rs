@@ -60,7 +60,7 @@ impl<'w> Worker<'w, '_> {
         let ready_us = Some(self.explorer.ready_us());
         // A name that came back in another first start is not random.
         let is_stable = state.recording.lineage.faults.is_empty()
-            && self.explorer.agenda().first_starts_with.get(&*state.call().pattern) > Some(&1);
+            && self.explorer.queue().first_starts_with.get(&*state.call().pattern) > Some(&1);
         if is_stable || has_met_its_calls(suspect, &self.run(suspect, None, trial.plan.clone(), ready_us)?)? {
             return Ok(trial);
         }

@@ -166,7 +166,7 @@ impl<'w> Worker<'w, '_> {
                 drop(causes);
                 for state in waiting {
                     if !is_real {
-                        self.explorer.agenda().again.push(state);
+                        self.explorer.queue().again.push(state);
                         continue;
                     }
                     self.part.counts.items_of(state.period(), state.fault()).count(Outcome::Failed);

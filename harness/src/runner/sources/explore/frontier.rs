@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use temblor_workloads::plan::Call;
 
-use super::agenda::START_MS;
+use super::queue::START_MS;
 use super::states::{Recording, State};
 use super::ways::{Ways, power};
 use crate::testbed::disk::served::{Digest, Period};

@@ -4,7 +4,6 @@
 //! it has an ordinary plan and an ordinary history. Such runs are hasty; a failure that more time could mend is tried again with patience.
 
 mod account;
-mod agenda;
 mod blame;
 mod confirmation;
 mod counts;
@@ -12,6 +11,7 @@ mod errors;
 mod failures;
 mod frontier;
 mod plans;
+mod queue;
 mod recordings;
 mod shortcuts;
 mod states;
@@ -39,11 +39,11 @@ use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
 pub(crate) use account::{ACCOUNT, DATA};
-use agenda::{Agenda, SHORTCUT_MS, START_MS, Task};
 pub(crate) use counts::{Explored, Items, add_all};
 use failures::{Causes, Suspect};
 use frontier::Draw;
 use plans::Lineage;
+use queue::{SHORTCUT_MS, START_MS, Task, WorkQueue};
 use recordings::FIRSTS;
 use shortcuts::Shortcuts;
 use states::State;
@@ -79,7 +79,7 @@ pub(crate) struct Explorer<'a> {
     trials: Trials<'a>,
     ways: Ways,
     seed: u64,
-    agenda: Mutex<Agenda>,
+    queue: Mutex<WorkQueue>,
     causes: Mutex<Causes>,
     shortcuts: Shortcuts,
     /// The longest first start, and the time of an operation, in us.
@@ -159,13 +159,13 @@ impl<'a> Explorer<'a> {
         let ways = Ways::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
         let lineage = Lineage::draw(store.system, store.profile, FIRSTS[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, ways.last(0, lineage.name())), Executor::Processes)?;
-        let (agenda, causes, start_us, operation_us) = Default::default();
+        let (queue, causes, start_us, operation_us) = Default::default();
         Ok(Self {
             trials: Trials::new(store, scratch)?,
             ways,
             seed,
             shortcuts: Shortcuts::of(&store),
-            agenda,
+            queue,
             causes,
             start_us,
             operation_us,
@@ -179,16 +179,16 @@ impl<'a> Explorer<'a> {
         while worker.part.kept.is_none() && !self.is_done() && interrupts.count() == 0 {
             worker.is_late = is_enough(&worker.part);
             // States that have failed are decided even when the time is up.
-            if worker.is_late && self.agenda().again.is_empty() {
+            if worker.is_late && self.queue().again.is_empty() {
                 break;
             }
-            let task = self.agenda().next(self.ways);
+            let task = self.queue().next(self.ways);
             match task {
                 Some(Task::Draw(draw)) => worker.draw(&draw)?,
                 Some(Task::Reopen(state)) => worker.reopen(*state)?,
                 Some(Task::Record(number, source)) => {
                     let recorded = worker.record(number, source);
-                    self.agenda().under_way -= 1;
+                    self.queue().under_way -= 1;
                     recorded?;
                 }
                 None => std::thread::sleep(PATIENCE),
@@ -203,18 +203,18 @@ impl<'a> Explorer<'a> {
 
     /// Whether more work would be of no use.
     pub fn is_done(&self) -> bool {
-        let agenda = self.agenda();
-        let has_enough = self.trials.store.states_max.is_some_and(|most| agenda.total.states >= most);
-        agenda.is_hopeless || has_enough && agenda.again.is_empty()
+        let queue = self.queue();
+        let has_enough = self.trials.store.states_max.is_some_and(|most| queue.total.states >= most);
+        queue.is_hopeless || has_enough && queue.again.is_empty()
     }
 
     /// The counts of all its parts so far.
     pub fn total(&self) -> Explored {
-        self.agenda().total.clone()
+        self.queue().total.clone()
     }
 
-    fn agenda(&self) -> MutexGuard<'_, Agenda> {
-        self.agenda.lock().expect("a panic ends the process")
+    fn queue(&self) -> MutexGuard<'_, WorkQueue> {
+        self.queue.lock().expect("a panic ends the process")
     }
 
     /// How long a store may take to open in a hasty run, in us.
@@ -231,11 +231,11 @@ impl<'w> Worker<'w, '_> {
         let state = State::new(recording, *point, ways.crash(turn, *number), *number);
         let (digest, mut counts) = (state.disk.digest(), Explored::default());
         let cost = state.cost() + if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
-        let mut agenda = self.explorer.agenda();
-        let drawn = agenda.frontier.admit(&state, digest, cost, ways);
-        let is_new = drawn.is_new && !agenda.is_known(&state, digest);
-        is_new.then(|| agenda.count(&state, digest, cost, &mut counts));
-        drop(agenda);
+        let mut queue = self.explorer.queue();
+        let drawn = queue.frontier.admit(&state, digest, cost, ways);
+        let is_new = drawn.is_new && !queue.is_known(&state, digest);
+        is_new.then(|| queue.count(&state, digest, cost, &mut counts));
+        drop(queue);
         if ways.is_first_of_its_kind(turn, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
         }
@@ -253,14 +253,14 @@ impl<'w> Worker<'w, '_> {
             if let Some((verdict, is_cached)) = self.by_shortcut(&state)?.filter(|(verdict, _)| has_held(verdict)) {
                 (counts.shortcuts, counts.cached) = (1, is_cached.into());
                 self.explorer.shortcuts.count(true);
-                self.explorer.agenda().offer(&state);
+                self.explorer.queue().offer(&state);
                 self.count_chances(&verdict);
                 Outcome::Held
             } else {
                 let trial = self.try_state(&state)?;
                 if trial.finding == Finding::Held {
                     self.explorer.shortcuts.count(false);
-                    self.explorer.agenda().offer(&state);
+                    self.explorer.queue().offer(&state);
                 }
                 self.follow_up(Suspect::State(Box::new(state)), trial)?
             };
@@ -281,7 +281,7 @@ impl<'w> Worker<'w, '_> {
 
     fn count(&mut self, counts: &Explored) {
         self.part.counts.add(counts);
-        self.explorer.agenda().total.add(counts);
+        self.explorer.queue().total.add(counts);
     }
 
     /// Counts the chances to fail in a run that has held.

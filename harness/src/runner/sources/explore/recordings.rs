@@ -9,10 +9,10 @@ use temblor_workloads::chance::mix;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{CloseBy, Kind, Plan};
 
-use super::agenda::Source;
 use super::counts::Explored;
 use super::failures::{Suspect, comes_after_points};
 use super::plans::Lineage;
+use super::queue::Source;
 use super::states::{Recording, State};
 use super::trials::{Finding, Trial};
 use super::ways::Ways;
@@ -105,7 +105,7 @@ impl Worker<'_, '_> {
         let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), trial)?;
         if let Source::Error(item) = source {
             let mut counts = Explored::default();
-            explorer.agenda().errors.end(*item, if is_missed { Outcome::NotMet } else { outcome }, &mut counts);
+            explorer.queue().errors.end(*item, if is_missed { Outcome::NotMet } else { outcome }, &mut counts);
             self.count(&counts);
         }
         Ok(())
@@ -124,20 +124,20 @@ impl Worker<'_, '_> {
             explorer.start_us.fetch_max(first.at_us, Ordering::Relaxed);
             explorer.operation_us.store((last.at_us - first.at_us) / last.sent as u64, Ordering::Relaxed);
         }
-        let mut agenda = explorer.agenda();
+        let mut queue = explorer.queue();
         for file in counts.files.keys().filter(|_| base.is_none()) {
-            *agenda.first_starts_with.entry(file.clone()).or_default() += 1;
+            *queue.first_starts_with.entry(file.clone()).or_default() += 1;
         }
-        agenda.is_hopeless |= recording.number == 0 && !is_sound;
+        queue.is_hopeless |= recording.number == 0 && !is_sound;
         if is_sound {
             let limit = trial.plan.surroundings.disk.and_then(|disk| disk.limit_bytes).unwrap_or(LIMIT);
-            counts.kind_hashes = agenda.frontier.add(recording, limit / 2);
+            counts.kind_hashes = queue.frontier.add(recording, limit / 2);
             (counts.points, counts.kinds) = (points.points.len() as u64, counts.kind_hashes.len() as u64);
             counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
-            agenda.errors.add(recording, base, explorer.ways, &mut counts);
+            queue.errors.add(recording, base, explorer.ways, &mut counts);
         }
-        agenda.is_hopeless |= agenda.total.points + counts.points == 0 && agenda.total.recordings + 1 >= EMPTY_MAX;
-        drop(agenda);
+        queue.is_hopeless |= queue.total.points + counts.points == 0 && queue.total.recordings + 1 >= EMPTY_MAX;
+        drop(queue);
         self.count(&counts);
     }
 }

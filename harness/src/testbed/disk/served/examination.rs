@@ -10,7 +10,7 @@ use temblor_workloads::plan::{Kind, Profile};
 
 use super::{DiskSettings, LIMIT, ServedDisk};
 use crate::testbed::disk::mount::DEVICE;
-use crate::testbed::machines::Blueprint;
+use crate::testbed::machines::MachineSpec;
 
 /// The command that opens the device to all users, as most distributions do.
 pub(crate) const REMEDY: &str = "sudo modprobe fuse && sudo chmod 666 /dev/fuse";
@@ -39,10 +39,10 @@ fn try_one() -> io::Result<()> {
     let folder = tempfile::tempdir()?;
     let (data, file) = (folder.path().canonicalize()?.join("data"), folder.path().join("machine.json"));
     fs::create_dir(&data)?;
-    let mut blueprint = Blueprint { data: data.clone(), ..Blueprint::of_nothing() };
+    let mut machine_spec = MachineSpec { data: data.clone(), ..MachineSpec::of_nothing() };
     let script = r#"cd "$0" && echo > kept && sync && echo > lost"#;
-    blueprint.adapter.command = ["/bin/sh", "-c", script, &data.to_string_lossy()].map(str::to_owned).into();
-    fs::write(&file, serde_json::to_vec(&blueprint)?)?;
+    machine_spec.adapter.command = ["/bin/sh", "-c", script, &data.to_string_lossy()].map(str::to_owned).into();
+    fs::write(&file, serde_json::to_vec(&machine_spec)?)?;
     let settings =
         DiskSettings { profile: Profile::Ext4, sync: Duration::ZERO, limit: LIMIT, seed: 0, revalidates: false };
     let disk = ServedDisk::new(settings, || {})?;

@@ -18,8 +18,8 @@ use super::diversion::{Diversion, Opening};
 use super::registry::{Registry, Route};
 use super::relay::{CALLER, End, Relay, SERVER};
 use crate::host::clock::RunClock;
-use crate::testbed::machines::cable::{Cable, Namespace};
 use crate::testbed::machines::packet::Endpoint;
+use crate::testbed::machines::veth::{Namespace, Veth};
 
 /// Linux gives up a handshake after about this time.
 const HANDSHAKE: Duration = Duration::from_secs(65);
@@ -46,10 +46,10 @@ struct Twins {
 }
 
 impl CallProxy {
-    /// Starts it with a second cable for each machine.
-    pub fn start(cables: Vec<Cable>, clock: RunClock) -> io::Result<(Self, Diversion)> {
+    /// Starts it with a second veth pair for each machine.
+    pub fn start(veths: Vec<Veth>, clock: RunClock) -> io::Result<(Self, Diversion)> {
         let (namespaces, taps): (Vec<_>, Vec<_>) =
-            cables.into_iter().map(|cable| (cable.namespace, Arc::new(cable.tap))).unzip();
+            veths.into_iter().map(|veth| (veth.namespace, Arc::new(veth.tap))).unzip();
         let (proxy, (sender, mut openings)) = (Self { registry: Arc::default(), clock }, mpsc::unbounded_channel());
         let (listening, awaited) = Default::default();
         let twins = Twins { proxy: proxy.clone(), namespaces, listening, awaited, buffer: vec![0; PIECE].into() };

@@ -18,15 +18,15 @@ use nix::libc::{
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use serde::Deserialize;
 
-use super::cable::{Namespace, address};
 use super::netlink::{LOOPBACK, Netlink};
 use super::packet::TCP;
 use super::packet_socket::{PacketSocket, attach_filter};
+use super::veth::{Namespace, address};
 use datagrams::Relay;
 use flows::Flows;
 
 /// What is readable. Lower numbers belong to the relay.
-const CABLE: u64 = u64::MAX;
+const VETH: u64 = u64::MAX;
 const SEGMENTS: u64 = u64::MAX - 1;
 /// The last instructions of a filter.
 const DROP: sock_filter = instruction(BPF_RET, 0);
@@ -52,7 +52,7 @@ pub(crate) enum Protocol {
 /// The published ports of one machine.
 #[derive(Debug)]
 pub(super) struct Localhost {
-    /// All sockets to read from, with the machine's cable.
+    /// All sockets to read from, with the machine's veth pair.
     readable: Epoll,
     loopback: PacketSocket,
     flows: Mutex<Flows>,
@@ -66,7 +66,7 @@ impl Localhost {
         machine: usize,
         ports: &[PublishedPort],
         namespace: &Namespace,
-        cable: BorrowedFd<'_>,
+        veth: BorrowedFd<'_>,
     ) -> io::Result<Self> {
         let (tcp, udp): (Vec<PublishedPort>, Vec<_>) = ports.iter().partition(|of| of.protocol == Protocol::Tcp);
         let mut listeners = Vec::new();
@@ -77,7 +77,7 @@ impl Localhost {
         Netlink::open()?.allow_loopback_addresses(LOOPBACK)?;
         let (loopback, readable) = (PacketSocket::open(LOOPBACK)?, Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?);
         attach_filter(loopback.as_fd(), &mut segments_to(&tcp))?;
-        readable.add(cable, EpollEvent::new(EpollFlags::EPOLLIN, CABLE))?;
+        readable.add(veth, EpollEvent::new(EpollFlags::EPOLLIN, VETH))?;
         readable.add(&loopback, EpollEvent::new(EpollFlags::EPOLLIN, SEGMENTS))?;
         let relay = Mutex::new(Relay::open(&udp, namespace.another()?, &readable)?);
         Ok(Self {
@@ -89,12 +89,12 @@ impl Localhost {
         })
     }
 
-    /// Serves the socket whose turn it is. Returns the length of a frame for the switchboard, if that gave one.
-    pub fn read(&self, to: &mut [u8], read_cable: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
+    /// Serves the socket whose turn it is. Returns the length of a frame for the switch, if that gave one.
+    pub fn read(&self, to: &mut [u8], read_veth: impl FnOnce(&mut [u8]) -> Option<usize>) -> Option<usize> {
         let mut events = [EpollEvent::empty()];
         self.readable.wait(&mut events, EpollTimeout::ZERO).ok().filter(|count| *count == 1)?;
         match events[0].data() {
-            CABLE => read_cable(to),
+            VETH => read_veth(to),
             SEGMENTS => {
                 let length = self.loopback.read(to)?;
                 let frame = lock(&self.flows).outgoing(&to[..length])?;

@@ -1,4 +1,4 @@
-//! The lookout: finds frames of temblor's own protocol (`node/PROTOCOL.md`) in packets.
+//! The sniffer: finds frames of temblor's own protocol (`node/PROTOCOL.md`) in packets.
 //!
 //! Packets have no frames. But a node writes the key of a frame with its name before it, which a search can find anywhere. A
 //! frame that TCP resends counts again, and one whose key is split over two packets is missed. That is good enough to trigger a
@@ -8,7 +8,7 @@ use memchr::memmem;
 
 /// The watched frames.
 #[derive(Default)]
-pub struct Lookout {
+pub struct Sniffer {
     watches: Vec<Watch>,
 }
 
@@ -26,7 +26,7 @@ struct Watch {
 /// The function to call when it arrives.
 pub type PacketCallback = Box<dyn FnOnce() + Send>;
 
-impl Lookout {
+impl Sniffer {
     /// Calls `call` when the `nth` frame with this key from now on arrives on a link, counted from 1.
     pub fn watch(&mut self, link: usize, key: &str, nth: u64, call: PacketCallback) {
         let text = format!("\"key\":{}", serde_json::json!(key)).into_bytes();
@@ -52,20 +52,20 @@ impl Lookout {
 mod tests {
     use std::sync::mpsc::channel;
 
-    use super::Lookout;
+    use super::Sniffer;
 
     #[test]
     fn the_nth_frame_of_a_key_is_seen_on_its_link_once() {
         let (said, heard) = channel();
-        let mut lookout = Lookout::default();
-        lookout.watch(3, "relay/1", 3, Box::new(move || said.send(()).unwrap()));
+        let mut sniffer = Sniffer::default();
+        sniffer.watch(3, "relay/1", 3, Box::new(move || said.send(()).unwrap()));
         let packet = br#"..{"src":"n1","dest":"n2","key":"relay/1","body":{}}..{"key":"relay/17"}..{"key":"relay/1","#;
-        lookout.look(2, packet);
-        lookout.look(3, packet);
+        sniffer.look(2, packet);
+        sniffer.look(3, packet);
         assert!(heard.try_recv().is_err());
-        lookout.look(3, packet);
+        sniffer.look(3, packet);
         assert!(heard.try_recv().is_ok());
-        lookout.look(3, packet);
+        sniffer.look(3, packet);
         assert!(heard.try_recv().is_err());
     }
 }

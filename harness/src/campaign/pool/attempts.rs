@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
-use super::{Crew, is_kept};
+use super::{WorkerPool, is_kept};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::RunLine;
@@ -41,20 +41,20 @@ pub(super) struct Attempt {
     pub awaited: Option<Awaited>,
 }
 
-impl Crew<'_> {
+impl WorkerPool<'_> {
     /// Repeats a run until it counts; `None` if a person interrupted it before any violation.
     pub(super) fn attempts(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Option<Attempt>> {
         let mut again = 0;
         loop {
             let begun = Instant::now();
-            self.ground.folder.remove(&CampaignFolder::run(k))?;
+            self.context.folder.remove(&CampaignFolder::run(k))?;
             let made = self.attempt(k, cell, plan);
             let Attempt { mut line, is_late: late, lacks_coverage, observed, awaited } = match made {
                 Ok(made) => made,
                 // Another attempt would only fill it again.
                 Err(error) if error.is::<DiskFull>() => {
                     self.end_if(true);
-                    self.ground.folder.remove(&CampaignFolder::run(k))?;
+                    self.context.folder.remove(&CampaignFolder::run(k))?;
                     self.book(RunLine::failed(k, cell, plan, &error.to_string()))?;
                     return Ok(None);
                 }
@@ -67,7 +67,7 @@ impl Crew<'_> {
                 },
             };
             if self.is_over() && line.mark != RunMark::Violation {
-                self.ground.folder.remove(&CampaignFolder::run(k))?;
+                self.context.folder.remove(&CampaignFolder::run(k))?;
                 return Ok(None);
             }
             // A search fills the machine on purpose. That is only too much if it costs verdicts.
@@ -93,10 +93,10 @@ impl Crew<'_> {
 
     /// Makes a run once.
     fn attempt(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Attempt> {
-        let (keep_all, is_searched) = (self.ground.definition.keep == Keep::All, cell.system.search.is_some());
+        let (keep_all, is_searched) = (self.context.definition.keep == Keep::All, cell.system.search.is_some());
         let expected = cell.system.expected_failures();
         if cell.executor == Executor::Sim && !keep_all {
-            let (scratch, mut sequences) = (self.ground.folder.path(), is_searched.then(Sequences::default));
+            let (scratch, mut sequences) = (self.context.folder.path(), is_searched.then(Sequences::default));
             let (trial, facts) =
                 Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
                     .judged_by(options(cell))
@@ -128,7 +128,7 @@ impl Crew<'_> {
         if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) {
             line.folder = Some(CampaignFolder::run(k));
         } else {
-            self.ground.folder.remove(&CampaignFolder::run(k))?;
+            self.context.folder.remove(&CampaignFolder::run(k))?;
         }
         let awaited = (execution.ended.aborted && self.board().slots.of(k).interrupts.count() > 0).then(|| {
             let said = serde_json::from_value(execution.ended.facts[OBSERVED]["awaited"].clone());
@@ -152,7 +152,7 @@ impl Crew<'_> {
 
     /// Makes a run with all its files.
     fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
-        let path = self.ground.folder.below(&CampaignFolder::run(k));
+        let path = self.context.folder.below(&CampaignFolder::run(k));
         let interrupts = self.board().slots.of(k).interrupts.clone();
         cell.settings().runner()?.run_at(plan, &path, &interrupts).execution
     }

@@ -1,4 +1,4 @@
-//! A machine's network: a namespace with `lo` and `eth0`, and a cable to the router.
+//! A machine's network: a namespace with `lo` and `eth0`, and a veth pair to the router.
 
 use std::fs::{self, File};
 use std::io;
@@ -58,10 +58,10 @@ pub struct Namespace(OwnedFd);
 
 /// A connected machine.
 #[derive(Debug)]
-pub struct Cable {
+pub struct Veth {
     /// The namespace for its processes.
     pub namespace: Namespace,
-    /// The router's end of its cable.
+    /// The router's end of its veth pair.
     pub tap: Tap,
 }
 
@@ -102,8 +102,8 @@ impl Namespace {
     }
 }
 
-impl Cable {
-    /// Creates the network for the machine at this position, with a cable to the router's namespace. This takes some
+impl Veth {
+    /// Creates the network for the machine at this position, with a veth pair to the router's namespace. This takes some
     /// milliseconds.
     pub(super) fn lay(position: usize, router: &Namespace, services: &NetworkServices) -> io::Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(ROUTER_ENDS);

@@ -24,7 +24,7 @@ const RESERVED: &[&str] =
 
 /// A message from a node to the harness or a client.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Said {
+pub enum NodeOutput {
     /// An event.
     Indication(Indication),
     /// A reply to a client.
@@ -165,8 +165,8 @@ fn make_whole(value: &mut Value) {
 }
 
 /// An invalid line: an excerpt, and what is wrong with it.
-pub fn nonsense(line: &[u8], why: String) -> Said {
-    Said::Nonsense { line: excerpt(line), why }
+pub fn nonsense(line: &[u8], why: String) -> NodeOutput {
+    NodeOutput::Nonsense { line: excerpt(line), why }
 }
 
 /// An excerpt of a line, for a message.

@@ -13,10 +13,6 @@ use temblor_checkers::reader::{HistoryError, Reader};
 use super::safe_text;
 use crate::host::sort::SortCold;
 
-#[doc(hidden)]
-#[allow(deprecated, reason = "a released name")]
-pub use crate::compat::nested::Pulse;
-
 /// The number of slices.
 const SLICES: usize = 120;
 /// The most latencies to keep per slice; if there are more, every other one is dropped.
@@ -49,19 +45,19 @@ pub struct LatencySeries {
 /// A line is no op.
 pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
     let mut reader = Reader::new(input);
-    let mut pulse = LatencySeries { every: 1, ..LatencySeries::default() };
+    let mut latency = LatencySeries { every: 1, ..LatencySeries::default() };
     let (mut asked, mut open) = (HashMap::<u64, u64>::new(), HashMap::<u64, (String, u64)>::new());
     let mut count = 0_u64;
     while let Some(op) = reader.next()? {
-        pulse.length = pulse.length.max(op.time);
+        latency.length = latency.length.max(op.time);
         match (&op.process, &op.event) {
             (Process::Client(client), _) => match op.kind {
                 Kind::Invoke => drop(asked.insert(u64::from(*client), op.time)),
                 Kind::Ok => {
                     if let Some(begun) = asked.remove(&u64::from(*client)) {
                         count += 1;
-                        if count.is_multiple_of(pulse.every) {
-                            pulse.note(op.time, op.time - begun);
+                        if count.is_multiple_of(latency.every) {
+                            latency.note(op.time, op.time - begun);
                         }
                     }
                 }
@@ -75,16 +71,16 @@ pub fn read(input: impl Read) -> Result<LatencySeries, HistoryError> {
                     open.entry(id).or_insert((name, op.time));
                 } else if other.f != "pause" || op.kind == Kind::Fail {
                     let over = open.remove(&id);
-                    pulse.faults.extend(over.map(|(name, from)| (format!("{name} #{id}"), from, op.time)));
+                    latency.faults.extend(over.map(|(name, from)| (format!("{name} #{id}"), from, op.time)));
                 }
             }
             _ => {}
         }
     }
-    let length = pulse.length;
-    pulse.faults.extend(open.into_iter().map(|(id, (name, from))| (format!("{name} #{id}"), from, length)));
-    pulse.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
-    Ok(pulse)
+    let length = latency.length;
+    latency.faults.extend(open.into_iter().map(|(id, (name, from))| (format!("{name} #{id}"), from, length)));
+    latency.faults.sort_cold_by_key(|(_, from, to)| (*from, *to));
+    Ok(latency)
 }
 
 impl LatencySeries {
@@ -214,19 +210,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_history_has_a_pulse() {
+    fn a_history_has_a_latency_series() {
         let header = r#"{"index":0,"time":0,"process":"nemesis","type":"info","f":"run","value":{"format":1,"system":"x","nodes":["n1"],"crashes":"stop","faulty_max":0,"ok":"taken","promises":{}}}"#;
         let rest = [
             r#"{"index":1,"time":1000000,"process":1,"type":"invoke","f":"broadcast","value":{"node":"n1","message":1}}"#,
             r#"{"index":2,"time":2000000,"process":"nemesis","type":"invoke","f":"kill","value":{"id":4,"node":"n1"}}"#,
             r#"{"index":3,"time":4000000,"process":1,"type":"ok","f":"broadcast","value":{"node":"n1","message":1}}"#,
         ];
-        let pulse = read(format!("{header}\n{}\n", rest.join("\n")).as_bytes()).unwrap();
-        assert_eq!(pulse.answers, [(4_000_000, 3_000_000)]);
-        assert_eq!(pulse.faults, [("kill #4".to_owned(), 2_000_000, 4_000_000)]);
-        assert!(pulse.charts().into_string().is_empty(), "one answer is no line");
+        let latency = read(format!("{header}\n{}\n", rest.join("\n")).as_bytes()).unwrap();
+        assert_eq!(latency.answers, [(4_000_000, 3_000_000)]);
+        assert_eq!(latency.faults, [("kill #4".to_owned(), 2_000_000, 4_000_000)]);
+        assert!(latency.charts().into_string().is_empty(), "one answer is no line");
         let charts =
-            LatencySeries { answers: vec![(4_000_000, 3_000_000); WORTH_A_CHART], ..pulse }.charts().into_string();
+            LatencySeries { answers: vec![(4_000_000, 3_000_000); WORTH_A_CHART], ..latency }.charts().into_string();
         assert!(charts.contains("kill #4, 2 to 4 ms"), "{charts}");
     }
 

@@ -1,4 +1,4 @@
-//! The agenda: the next events in virtual time.
+//! The event queue: the next events in virtual time.
 //!
 //! Events at the same time are ordered by a hash of the seed and the event. So different seeds explore different orders,
 //! independent of the order of entry.
@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 
 /// Events by their times.
 #[derive(Debug)]
-pub struct Agenda<E> {
+pub struct EventQueue<E> {
     entries: BinaryHeap<Entry<E>>,
     entered: u64,
 }
@@ -23,13 +23,13 @@ struct Entry<E> {
     event: Box<E>,
 }
 
-impl<E> Default for Agenda<E> {
+impl<E> Default for EventQueue<E> {
     fn default() -> Self {
         Self { entries: BinaryHeap::new(), entered: 0 }
     }
 }
 
-impl<E> Agenda<E> {
+impl<E> EventQueue<E> {
     /// Adds an event; `tie` decides the order of events at the same time.
     pub fn enter(&mut self, at_ns: u64, tie: u64, event: E) {
         self.entered += 1;
@@ -86,17 +86,17 @@ impl<E> Eq for Entry<E> {}
 
 #[cfg(test)]
 mod tests {
-    use super::Agenda;
+    use super::EventQueue;
 
     #[test]
     fn events_come_by_time_then_by_tie_then_as_entered() {
-        let mut agenda = Agenda::default();
+        let mut queue = EventQueue::default();
         for (at_ns, tie, name) in [(2, 1, "d"), (1, 9, "b"), (1, 9, "c"), (1, 3, "a")] {
-            agenda.enter(at_ns, tie, name);
+            queue.enter(at_ns, tie, name);
         }
-        assert_eq!(agenda.next_ns(), Some(1));
-        assert_eq!(agenda.take(|at_ns, name| at_ns == 1 && *name != "b"), [(1, "a"), (1, "c")]);
-        let order: Vec<&str> = std::iter::from_fn(|| agenda.pop()).collect();
+        assert_eq!(queue.next_ns(), Some(1));
+        assert_eq!(queue.take(|at_ns, name| at_ns == 1 && *name != "b"), [(1, "a"), (1, "c")]);
+        let order: Vec<&str> = std::iter::from_fn(|| queue.pop()).collect();
         assert_eq!(order, ["b", "d"]);
     }
 }

@@ -1,4 +1,4 @@
-//! A rehearsal: starts a single node, waits for its reply to `init`, stops and continues it, and ends it.
+//! A start check: starts a single node, waits for its reply to `init`, stops and continues it, and ends it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -24,15 +24,15 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The results; each `Err` has the problem in words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rehearsal {
+pub struct StartCheck {
     /// The time from the start of the process until its reply to `init`.
     pub answered: Result<Duration, String>,
     /// The time until the kernel reported that the process had stopped after SIGSTOP, and continued after SIGCONT.
     pub stopped: Result<(Duration, Duration), String>,
 }
 
-/// Rehearses with a node, whose files go to `folder`. Call this in a `LocalSet`.
-pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
+/// Starts and ends a node, whose files go to `folder`. Call this in a `LocalSet`.
+pub async fn check_start(launch: &Launch, folder: &Path) -> StartCheck {
     let begun = Instant::now();
     let (sender, mut events) = mpsc::channel(super::EVENTS_MAX);
     let stderr = folder.join(format!("{NODE}.stderr"));
@@ -41,7 +41,7 @@ pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
         Ok(life) => life,
         Err(error) => {
             let answered = Err(format!("{} cannot be started: {error}", launch.program.display()));
-            return Rehearsal { answered, stopped: Err("no process found to stop".to_owned()) };
+            return StartCheck { answered, stopped: Err("no process found to stop".to_owned()) };
         }
     };
     let answered = answer(&life, &mut events).await.map(|()| begun.elapsed());
@@ -51,7 +51,7 @@ pub async fn rehearse(launch: &Launch, folder: &Path) -> Rehearsal {
     let _ = signals::send(life.pid, Signal::SIGKILL);
     let gone = async { while !matches!(events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
     let _ = timeout(PATIENCE, gone).await;
-    Rehearsal { answered, stopped }
+    StartCheck { answered, stopped }
 }
 
 /// Sends `init` and waits for the reply.

@@ -8,7 +8,7 @@ use crate::campaign::settings::shard::Shard;
 use crate::executor::processes::Interrupts;
 
 /// The state of a campaign.
-pub struct Ground<'a> {
+pub struct CampaignContext<'a> {
     /// The definition.
     pub definition: &'a Definition,
     /// The seed of all plans.
@@ -21,7 +21,7 @@ pub struct Ground<'a> {
     pub interrupts: Interrupts,
 }
 
-impl Ground<'_> {
+impl CampaignContext<'_> {
     /// Whether a person ended it.
     pub fn is_interrupted(&self) -> bool {
         self.interrupts.count() > 0

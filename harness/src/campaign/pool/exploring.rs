@@ -7,7 +7,7 @@ use anyhow::Result;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Plan;
 
-use super::Crew;
+use super::WorkerPool;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::reached::Reached;
@@ -22,19 +22,19 @@ use crate::runner::sources::explore::{Explorer, Kept, Part};
 const PART_TIME: Duration = Duration::from_secs(10);
 const PART_STATES: u64 = 2_000;
 
-impl<'a> Crew<'a> {
+impl<'a> WorkerPool<'a> {
     /// The same with an explorer for each combination that is explored.
     ///
     /// # Errors
     /// This host can't serve disks.
     pub(crate) fn exploring(mut self) -> Result<Self> {
-        let (ground, done) = (self.ground, self.board().done.len() as u64);
-        for (at, cell) in ground.definition.cells.iter().enumerate() {
+        let (context, done) = (self.context, self.board().done.len() as u64);
+        for (at, cell) in context.definition.cells.iter().enumerate() {
             // Other shards and later sessions make other recordings.
-            let first = (0..).find(|k| ground.shard.has(*k)).expect("each shard has runs");
-            let seed = mix(ground.seed, &[at as u64, first, done]);
+            let first = (0..).find(|k| context.shard.has(*k)).expect("each shard has runs");
+            let seed = mix(context.seed, &[at as u64, first, done]);
             if let Some(store) = cell.store() {
-                self.explorers.insert(at, Explorer::new(store, seed, ground.scratch()?)?);
+                self.explorers.insert(at, Explorer::new(store, seed, context.scratch()?)?);
             }
         }
         Ok(self)
@@ -42,7 +42,7 @@ impl<'a> Crew<'a> {
 
     /// Whether no combination has anything left to explore.
     pub(super) fn has_explored_all(&self) -> bool {
-        self.explorers.len() == self.ground.definition.cells.len() && self.explorers.values().all(Explorer::is_done)
+        self.explorers.len() == self.context.definition.cells.len() && self.explorers.values().all(Explorer::is_done)
     }
 
     /// Makes run `k`; `None` if it got to do nothing.
@@ -54,13 +54,13 @@ impl<'a> Crew<'a> {
         stop: &Interrupts,
     ) -> Result<Option<RunLine>> {
         let (begun, folder) = (Instant::now(), CampaignFolder::run(k));
-        self.ground.folder.remove(&folder)?;
+        self.context.folder.remove(&folder)?;
         let is_enough = |part: &Part| {
             let is_whole =
                 part.counts.reopened >= PART_STATES || part.counts.reopened > 0 && begun.elapsed() >= PART_TIME;
             is_whole || self.is_over() || self.left_to_search(&self.board()).is_zero()
         };
-        let part = match explorer.work(&self.ground.folder.below(&folder), stop, is_enough) {
+        let part = match explorer.work(&self.context.folder.below(&folder), stop, is_enough) {
             Ok(part) if part.counts == Default::default() && part.kept.is_none() => return Ok(None),
             part => part,
         };

@@ -1,7 +1,7 @@
-//! The common part of both keepers: start the controller, wait for its end or the outer's, continue it if something stops it,
+//! The common part of both reapers: start the controller, wait for its end or the outer's, continue it if something stops it,
 //! and reap dead processes.
 //!
-//! An orphan below the keeper becomes its child, and stays a zombie until the keeper waits for it.
+//! An orphan below the reaper becomes its child, and stays a zombie until the reaper waits for it.
 
 use std::os::fd::AsFd;
 use std::process::exit;
@@ -14,7 +14,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getpid};
 
-use super::lifeline::{KeeperEnd, LifelineEvent};
+use super::lifeline::{LifelineEvent, ReaperEnd};
 use super::outer::exit_code;
 use super::process::{self, ANY, Wait};
 use super::signals::SignalGuard;
@@ -25,14 +25,14 @@ const STOPS_MAX: u32 = 100;
 
 /// Runs the controller as a child. Returns its exit code, or that of a SIGKILL if the outer died first. The caller then ends
 /// all remaining processes.
-pub fn keep(mut line: KeeperEnd, held: &SignalGuard, controller: Controller<'_>) -> nix::Result<u8> {
-    // A keeper ignores signals; the outer sends those for the controller over the line.
+pub fn keep(mut line: ReaperEnd, held: &SignalGuard, controller: Controller<'_>) -> nix::Result<u8> {
+    // A reaper ignores signals; the outer sends those for the controller over the line.
     SigSet::all().thread_block()?;
     let ends = SignalFd::with_flags(&SigSet::from(Signal::SIGCHLD), SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
-    let keeper = getpid();
+    let reaper = getpid();
     let Some(pid) = process::fork()? else {
         drop((line, ends));
-        exit(process::guarded(|| conduct(keeper, held, controller)).into());
+        exit(process::guarded(|| conduct(reaper, held, controller)).into());
     };
     let mut stops = 0;
     loop {
@@ -62,17 +62,17 @@ pub fn wake(child: Pid) -> bool {
 }
 
 /// The main function of the controller.
-fn conduct(keeper: Pid, held: &SignalGuard, controller: Controller<'_>) -> u8 {
+fn conduct(reaper: Pid, held: &SignalGuard, controller: Controller<'_>) -> u8 {
     // A separate name, so that killing all processes named `temblor` does not interrupt a run twice.
     let named = prctl::set_name(c"temblor-control");
-    if named.and_then(|()| process::die_with(keeper)).and_then(|()| held.release()).is_err() {
+    if named.and_then(|()| process::die_with(reaper)).and_then(|()| held.release()).is_err() {
         return FAILED;
     }
     controller()
 }
 
 /// Waits until a child has ended or something has come over the line.
-fn doze(ends: &SignalFd, line: &KeeperEnd) -> nix::Result<()> {
+fn doze(ends: &SignalFd, line: &ReaperEnd) -> nix::Result<()> {
     let both = [ends.as_fd(), line.as_fd()];
     let mut polled = both.map(|fd| PollFd::new(fd, PollFlags::POLLIN));
     match poll(&mut polled, PollTimeout::NONE) {

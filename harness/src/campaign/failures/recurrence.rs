@@ -1,4 +1,4 @@
-//! The search for a relapse. A fix may only mend the one plan that was kept, so new plans with the same faults must hold too.
+//! The search for a recurrence. A fix may only mend the one plan that was kept, so new plans with the same faults must hold too.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ const PATIENCES: u64 = 7;
 
 /// A new plan that breaks the promise of an old failure.
 #[derive(Debug)]
-pub struct Relapse {
+pub struct Recurrence {
     /// The violation in words.
     pub sentence: String,
     /// The command that runs this plan.
@@ -48,7 +48,7 @@ pub struct Relapse {
 #[derive(Debug)]
 pub enum NewPlans {
     /// One broke the same promise.
-    Relapse(Relapse),
+    Recurrence(Recurrence),
     /// None did, but they broke these other promises.
     Kept(BTreeSet<String>),
 }
@@ -68,7 +68,7 @@ impl Regression {
     ///
     /// # Errors
     /// They can't be run, or the user interrupts.
-    pub fn relapse(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
+    pub fn recurrence(&self, launch: &Launch, scratch: &Path, plans: u64, interrupts: &Interrupts) -> Result<NewPlans> {
         let runner = self.settings(launch.clone(), None)?.runner()?;
         let settings = &runner.settings;
         let mut others = BTreeSet::new();
@@ -86,7 +86,7 @@ impl Regression {
                     continue;
                 }
             };
-            return Ok(NewPlans::Relapse(Relapse { sentence, command: self.command(settings, seed) }));
+            return Ok(NewPlans::Recurrence(Recurrence { sentence, command: self.command(settings, seed) }));
         }
         Ok(NewPlans::Kept(others))
     }

@@ -4,9 +4,9 @@
 use std::future::poll_fn;
 use std::task::{Context, Poll};
 
-use super::bell::BreakCause;
 use super::connection::Place;
 use super::inlet::Inlet;
+use super::notifier::BreakCause;
 
 /// The number of reads before other tasks get their turn.
 const TURN_READS: usize = 16;
@@ -14,7 +14,7 @@ const TURN_READS: usize = 16;
 /// Discards what the sender writes, until the connection breaks (returns the cause) or the sender closes it (`None`).
 pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<BreakCause> {
     poll_fn(|cx| {
-        place.bell.listen(cx);
+        place.notifier.listen(cx);
         let polled = turn(place, inlet, cx);
         place.link.call_watchers();
         polled
@@ -25,7 +25,7 @@ pub async fn drift(place: &Place, inlet: &mut Inlet) -> Option<BreakCause> {
 fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<BreakCause>> {
     let link = &*place.link;
     for _ in 0..TURN_READS {
-        if let Some(cause) = place.bell.doom_cause() {
+        if let Some(cause) = place.notifier.doom_cause() {
             return Poll::Ready(Some(cause));
         }
         let mut scratch = link.network.scratch.borrow_mut();
@@ -33,7 +33,7 @@ fn turn(place: &Place, inlet: &mut Inlet, cx: &mut Context<'_>) -> Poll<Option<B
         if inlet.has_ended() {
             return Poll::Ready(None);
         }
-        let Some(fault) = place.bell.adrift() else { return Poll::Ready(Some(BreakCause::Down)) };
+        let Some(fault) = place.notifier.half_open() else { return Poll::Ready(Some(BreakCause::Down)) };
         if let Err(cause) = inlet.feed(link, &scratch[..count], |run| link.forget(run, fault)) {
             return Poll::Ready(Some(cause));
         }

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::furnish::entry_of;
+use super::provision::entry_of;
 
 /// One machine, for one life.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Blueprint {
+pub struct MachineSpec {
     /// Its host name.
     pub name: String,
     /// The names and addresses of all machines, for its /etc/hosts.
@@ -45,7 +45,7 @@ pub struct Program {
     pub environment: BTreeMap<String, String>,
 }
 
-impl Blueprint {
+impl MachineSpec {
     /// Reads one.
     ///
     /// # Errors
@@ -104,7 +104,7 @@ impl Blueprint {
 mod tests {
     use std::path::{Path, PathBuf};
 
-    use super::{Blueprint, Program};
+    use super::{MachineSpec, Program};
 
     #[test]
     fn what_a_machine_speaks_of_is_found_in_any_word() {
@@ -113,7 +113,7 @@ mod tests {
             command: words.iter().map(|word| (*word).to_owned()).collect(),
             environment: [("P".to_owned(), "/bin:/tmp/tools/bin:/tmp/more".to_owned())].into(),
         };
-        let blueprint = Blueprint {
+        let machine_spec = MachineSpec {
             name: "n1".to_owned(),
             hosts: [].into(),
             data: "/tmp/run/nodes/n1".into(),
@@ -123,13 +123,13 @@ mod tests {
             adapter: program(&["/tmp/run/a"]),
         };
         let expected = ["d.conf", "more", "run", "tools"].map(|entry| PathBuf::from("/tmp").join(entry));
-        assert_eq!(blueprint.named_in(Path::new("/tmp")), expected);
+        assert_eq!(machine_spec.named_in(Path::new("/tmp")), expected);
 
         let (hidden, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (folder, link) = (hidden.path().canonicalize().unwrap(), other.path().join("link"));
         std::fs::create_dir(folder.join("target")).unwrap();
         std::os::unix::fs::symlink(folder.join("target"), &link).unwrap();
-        let linked = Blueprint { adapter: program(&[link.to_str().unwrap()]), ..blueprint };
+        let linked = MachineSpec { adapter: program(&[link.to_str().unwrap()]), ..machine_spec };
         assert_eq!(linked.named_in(&folder), [folder.join("target")]);
     }
 }

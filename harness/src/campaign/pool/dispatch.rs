@@ -4,25 +4,25 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::{Crew, LOOK};
+use super::{LOOK, WorkerPool};
 use crate::campaign::search::status::Status;
 use crate::host::load::Load;
 use crate::runner::engine::pool::{self, Job, Source};
 
 struct Dispatch<'a> {
-    crew: &'a Crew<'a>,
+    pool: &'a WorkerPool<'a>,
     width: usize,
     /// The load of the host, and when it was measured last, if the campaign adapts its pace to it.
     load: Option<(Load, Instant)>,
     error: Option<anyhow::Error>,
 }
 
-/// Makes the runs of a crew, at most so many at once.
-pub(super) fn run(crew: &Crew<'_>, width: usize) -> Result<()> {
-    let mut dispatch = Dispatch { crew, width, load: None, error: None };
-    if crew.searcher.is_some() || !crew.explorers.is_empty() {
+/// Makes the runs of a pool, at most so many at once.
+pub(super) fn run(pool: &WorkerPool<'_>, width: usize) -> Result<()> {
+    let mut dispatch = Dispatch { pool, width, load: None, error: None };
+    if pool.searcher.is_some() || !pool.explorers.is_empty() {
         dispatch.load = Some((Load::begin(), Instant::now()));
-        crew.show_status();
+        pool.show_status();
     }
     let ran = pool::run(&mut dispatch);
     if dispatch.load.is_some() {
@@ -35,28 +35,28 @@ impl<'a> Source<'a> for Dispatch<'a> {
     type Output = Result<()>;
 
     fn next(&mut self, running: usize) -> Option<Job<'a, Result<()>>> {
-        let crew = self.crew;
+        let pool = self.pool;
         if let Some((load, measured)) = &mut self.load
             && measured.elapsed() >= LOOK
         {
             *measured = Instant::now();
-            crew.adapt(load.look());
-            crew.show_status();
+            pool.adapt(load.look());
+            pool.show_status();
         }
         if running >= self.width {
             return None;
         }
-        let k = crew.begin_run()?;
-        Some(Job::new(k, move |stop| crew.make(k, stop)))
+        let k = pool.begin_run()?;
+        Some(Job::new(k, move |stop| pool.make(k, stop)))
     }
 
     fn wants(&self, k: u64) -> bool {
-        !self.crew.is_over() && !self.crew.is_out_of_time(k)
+        !self.pool.is_over() && !self.pool.is_out_of_time(k)
     }
 
     fn finished(&mut self, k: u64, result: Result<()>) {
-        self.crew.end_if(result.is_err());
-        self.crew.board().slots.runs.remove(&k);
+        self.pool.end_if(result.is_err());
+        self.pool.board().slots.runs.remove(&k);
         self.error = self.error.take().or(result.err());
     }
 }

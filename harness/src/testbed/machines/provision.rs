@@ -10,9 +10,9 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid, sethostname};
 
-use super::blueprint::Blueprint;
 use super::control::{CONTROL_FOLDER, CONTROL_INSIDE};
 use super::dns::{RESOLV_CONF, Zone};
+use super::machine_spec::MachineSpec;
 use super::refusal::Refusal;
 use super::runtime_dir;
 
@@ -73,10 +73,10 @@ pub(crate) fn become_user(inside: (u32, u32), namespaces: CloneFlags) -> Result<
 }
 
 /// Gives the machine its name and its own files. Its first process calls this.
-pub fn furnish(blueprint: &Blueprint) -> Result<(), Refusal> {
-    let own = own_hosts().remove(&blueprint.name).and_then(|hosts| hosts.into_iter().next());
-    sethostname(own.as_ref().unwrap_or(&blueprint.name)).map_err(|error| Refusal::of("set the host name", error))?;
-    own_files(blueprint).map_err(|(path, error)| Refusal::of_mount(&path, error))
+pub fn provision(machine_spec: &MachineSpec) -> Result<(), Refusal> {
+    let own = own_hosts().remove(&machine_spec.name).and_then(|hosts| hosts.into_iter().next());
+    sethostname(own.as_ref().unwrap_or(&machine_spec.name)).map_err(|error| Refusal::of("set the host name", error))?;
+    own_files(machine_spec).map_err(|(path, error)| Refusal::of_mount(&path, error))
 }
 
 /// The user and the group of a machine's programs.
@@ -89,7 +89,7 @@ fn ordinary(id: u32) -> u32 {
 }
 
 /// /run, /tmp, /dev/shm, /proc with a boot id, the names of hosts, and an /etc/passwd with the user. Returns the failed step, if any.
-fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
+fn own_files(machine_spec: &MachineSpec) -> Result<(), (PathBuf, io::Error)> {
     let at = |path: &str| {
         let path = PathBuf::from(path);
         move |error: nix::Error| (path, error.into())
@@ -99,15 +99,15 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none).map_err(at("/"))?;
     let tmp = Path::new("/tmp");
     // The machine's paths must stay valid, and the run's folder may be inside this one.
-    let mut shown = blueprint.named_in(tmp);
+    let mut shown = machine_spec.named_in(tmp);
     shown.extend(std::env::current_dir().ok().and_then(|folder| entry_of(tmp, &folder)));
     shown.extend(std::env::current_exe().ok().and_then(|program| entry_of(tmp, &program)));
-    shown.extend(blueprint.named_in(Path::new(SHARED)));
+    shown.extend(machine_spec.named_in(Path::new(SHARED)));
     shown.sort_unstable();
     shown.dedup();
     let shown: Vec<(PathBuf, File)> =
         shown.into_iter().filter_map(|path| Some((path.clone(), File::open(path).ok()?))).collect();
-    runtime_dir::mount_own(blueprint).map_err(|error| (runtime_dir::RUN.into(), error))?;
+    runtime_dir::mount_own(machine_spec).map_err(|error| (runtime_dir::RUN.into(), error))?;
     // A program with a sandbox may mount /proc only while the machine has one in which no file is replaced. This one gets covered.
     if mount(Some("tmpfs"), SHARED, Some("tmpfs"), MsFlags::empty(), none).is_ok() {
         let whole = Path::new(SHARED).join("proc");
@@ -120,17 +120,17 @@ fn own_files(blueprint: &Blueprint) -> Result<(), (PathBuf, io::Error)> {
     for (path, file) in shown {
         bind_again(&path, &file).map_err(|error| (path, error))?;
     }
-    let plain = seen_inside(&blueprint.logs, &blueprint.logs);
-    if plain != blueprint.logs {
-        File::open(&blueprint.logs).and_then(|logs| bind_again(&plain, &logs)).map_err(|error| (plain, error))?;
+    let plain = seen_inside(&machine_spec.logs, &machine_spec.logs);
+    if plain != machine_spec.logs {
+        File::open(&machine_spec.logs).and_then(|logs| bind_again(&plain, &logs)).map_err(|error| (plain, error))?;
     }
-    if let Ok(control) = File::open(blueprint.logs.join(CONTROL_FOLDER)) {
+    if let Ok(control) = File::open(machine_spec.logs.join(CONTROL_FOLDER)) {
         bind_again(Path::new(CONTROL_INSIDE), &control).map_err(|error| (CONTROL_INSIDE.into(), error))?;
     }
-    replace(Path::new("/etc/hosts"), &hosts(blueprint)).map_err(|error| ("/etc/hosts".into(), error))?;
+    replace(Path::new("/etc/hosts"), &hosts(machine_spec)).map_err(|error| ("/etc/hosts".into(), error))?;
     // A minimal host may not have these, and its programs then do without them.
     for (path, text) in
-        [("/etc/passwd", &*passwd(blueprint)), ("/etc/group", &group()), ("/etc/resolv.conf", RESOLV_CONF)]
+        [("/etc/passwd", &*passwd(machine_spec)), ("/etc/group", &group()), ("/etc/resolv.conf", RESOLV_CONF)]
     {
         if Path::new(path).is_file() {
             replace(Path::new(path), text).map_err(|error| (path.into(), error))?;
@@ -177,8 +177,8 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     fs::remove_file(own)
 }
 
-fn hosts(blueprint: &Blueprint) -> String {
-    Zone::new(blueprint.hosts.iter().map(|(name, address)| (name, *address)), &own_hosts()).hosts_file()
+fn hosts(machine_spec: &MachineSpec) -> String {
+    Zone::new(machine_spec.hosts.iter().map(|(name, address)| (name, *address)), &own_hosts()).hosts_file()
 }
 
 fn own_hosts() -> BTreeMap<String, Vec<String>> {
@@ -186,8 +186,8 @@ fn own_hosts() -> BTreeMap<String, Vec<String>> {
 }
 
 /// The system's users, with the same name for this user in every machine, because databases name their first user after it.
-fn passwd(blueprint: &Blueprint) -> String {
-    let data = seen_inside(&blueprint.logs, &blueprint.data);
+fn passwd(machine_spec: &MachineSpec) -> String {
+    let data = seen_inside(&machine_spec.logs, &machine_spec.data);
     let (uid, gid, home) = (geteuid(), getegid(), data.display());
     with_entry("/etc/passwd", uid.as_raw(), &format!("{NAME}:x:{uid}:{gid}::{home}:/bin/sh\n"))
 }

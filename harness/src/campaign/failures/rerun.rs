@@ -65,7 +65,7 @@ impl TimeLeft {
 /// What some runs of a plan showed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct RetrialResult {
+pub struct RerunResult {
     /// How often it broke the property.
     pub tries: Tries,
     /// The first violation in words, or why there is none.
@@ -169,7 +169,7 @@ impl Regression {
         plan: &Plan,
         times: u32,
         time: &TimeLeft,
-    ) -> Result<RetrialResult> {
+    ) -> Result<RerunResult> {
         let interrupts = self.interrupts()?;
         let saved = self.cause();
         let probe = Probe { saved: &saved, settings: &runner.settings, plan, needed: &NeededFaults::Any };
@@ -189,7 +189,7 @@ impl Regression {
             (!is_stopped).then_some(evidence)
         })?;
         anyhow::ensure!(interrupts.count() == 0, "interrupted by {}", interrupts.name());
-        let mut result = RetrialResult::default();
+        let mut result = RerunResult::default();
         for evidence in all.into_iter().flatten() {
             result.add(evidence?);
         }
@@ -197,7 +197,7 @@ impl Regression {
     }
 }
 
-impl RetrialResult {
+impl RerunResult {
     fn add(&mut self, evidence: Evidence) {
         self.tries.of += u32::from(!matches!(evidence, Evidence::Undecided(_)));
         let Evidence::Returned(now) = evidence else { return };

@@ -1,4 +1,4 @@
-//! The switchboard: every packet between machines passes here, and meets its fate. The harness changes its state and the router
+//! The switch: every packet between machines passes here, and meets its fate. The harness changes its state and the router
 //! reads it, under one lock.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +13,8 @@ use super::calls::Diversion;
 use super::connections::{Connections, ResetTarget, RouterFrame};
 use super::journal::{PacketJournal, PacketOutcome};
 use super::link::{Forwarding, MachineLink};
-use super::lookout::Lookout;
 use super::packet::{EVERYONE, HEADERS, PacketHeaders};
+use super::sniffer::Sniffer;
 use super::tap::Tap;
 use super::traffic::Traffic;
 use crate::host::clock::RunClock;
@@ -23,7 +23,7 @@ use crate::testbed::proxy::trace::{FrameFate, Trace};
 use crate::testbed::proxy::{Bites, FaultImpact, LinkCounters};
 
 /// The settings of a network between machines.
-pub struct SwitchboardSettings {
+pub struct SwitchSettings {
     /// The machines' names, in the plan's order.
     pub names: Vec<String>,
     /// The seed of all chances.
@@ -35,7 +35,7 @@ pub struct SwitchboardSettings {
 }
 
 /// The state of the network between machines.
-pub struct Switchboard {
+pub struct Switch {
     names: Vec<String>,
     seed: u64,
     clock: RunClock,
@@ -54,7 +54,7 @@ pub struct Switchboard {
     /// Absent until a run needs the proxy for calls.
     pub(super) diversion: Option<Diversion>,
     /// The watched frames.
-    pub lookout: Lookout,
+    pub sniffer: Sniffer,
     /// Packets that temblor itself lost.
     pub losses: Losses,
 }
@@ -70,10 +70,10 @@ pub struct Losses {
     pub strangers: u64,
 }
 
-impl Switchboard {
+impl Switch {
     /// A network without machines.
-    pub fn new(settings: SwitchboardSettings) -> Self {
-        let SwitchboardSettings { names, seed, clock, trace } = settings;
+    pub fn new(settings: SwitchSettings) -> Self {
+        let SwitchSettings { names, seed, clock, trace } = settings;
         let count = names.len();
         Self {
             seed,
@@ -83,7 +83,7 @@ impl Switchboard {
             waiting: BTreeSet::new(),
             connections: Connections::default(),
             ports: BTreeMap::new(),
-            lookout: Lookout::default(),
+            sniffer: Sniffer::default(),
             traffic: None,
             diversion: None,
             journal: PacketJournal::new(Trace::new(trace), &names),
@@ -113,7 +113,7 @@ impl Switchboard {
         }
     }
 
-    /// Whether this is the current cable of a machine.
+    /// Whether this is the current veth pair of a machine.
     pub fn has_plugged(&self, machine: usize, tap: &Arc<Tap>) -> bool {
         machine >= self.taps.len() || self.taps[machine].as_ref().is_some_and(|now| Arc::ptr_eq(now, tap))
     }
@@ -158,7 +158,7 @@ impl Switchboard {
     fn forward(&mut self, packet: PacketHeaders, in_ns: u64, frame: &[u8]) {
         let (machine, bytes) = (packet.from.machine, (frame.len() - HEADERS) as u64);
         let (to, at) = (packet.to.machine, self.place(machine, packet.to.machine));
-        self.lookout.look(at, frame);
+        self.sniffer.look(at, frame);
         self.traffic.iter_mut().for_each(|traffic| traffic.note(&packet, in_ns));
         let is_open = self.connections.note(&packet, in_ns);
         // Packets have no keys, so random decisions depend on their number.

@@ -24,7 +24,7 @@ const EARLY: u64 = 100;
 
 /// The state that those threads share.
 #[derive(Debug, Default)]
-pub(super) struct Agenda {
+pub(super) struct WorkQueue {
     pub frontier: Frontier,
     pub total: Explored,
     /// The states that have to be tried again.
@@ -67,7 +67,7 @@ pub(super) enum Source {
     Error(Box<Item>),
 }
 
-impl Agenda {
+impl WorkQueue {
     /// `None` if it has to wait for a recording.
     pub fn next(&mut self, ways: Ways) -> Option<Task> {
         if let Some(state) = self.again.pop() {

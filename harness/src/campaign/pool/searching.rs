@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::attempts::Attempt;
-use super::{Board, Crew, LOOK, PATIENCE, SEEDS};
+use super::{Board, LOOK, PATIENCE, SEEDS, WorkerPool};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::notes::RECORDING;
 use crate::campaign::records::record::RunLine;
@@ -54,7 +54,7 @@ impl Board {
     }
 }
 
-impl Crew<'_> {
+impl WorkerPool<'_> {
     /// Whether a run has to be cut short. Until a system has a verdict, its first run gets the time that a healthy system needs.
     /// A run that was cut before gets the time for a verdict.
     pub(super) fn is_out_of_time(&self, k: u64) -> bool {
@@ -70,7 +70,7 @@ impl Crew<'_> {
         if slot.was_cut {
             return false;
         }
-        let cells = &self.ground.definition.cells;
+        let cells = &self.context.definition.cells;
         let at = schedule::cell(k, cells.len());
         let group = || board.tallies[at].group.iter().map(|at| &board.tallies[*at]);
         if !slot.is_first || group().any(|tally| tally.has_verdict) {
@@ -82,7 +82,7 @@ impl Crew<'_> {
 
     /// How long the nodes of a run that is under way took to start, if they have: the time of its first request.
     fn start_of(&self, k: u64) -> Option<Duration> {
-        let history = File::open(self.ground.folder.below(&CampaignFolder::run(k)).join("history.jsonl")).ok()?;
+        let history = File::open(self.context.folder.below(&CampaignFolder::run(k)).join("history.jsonl")).ok()?;
         let mut ops = BufReader::new(history)
             .lines()
             .take(START_LINES)
@@ -93,10 +93,10 @@ impl Crew<'_> {
 
     /// Makes run `k` of a search. A random plan that has tested nothing is replaced by another one.
     pub(super) fn search(&self, searcher: &Searcher, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
-        let (cells, mut last) = (self.ground.definition.cells.len(), None::<RunLine>);
+        let (cells, mut last) = (self.context.definition.cells.len(), None::<RunLine>);
         let is_first = self.board().slots.of(k).is_first;
         for attempt in 0..SEEDS {
-            let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.ground.seed, k, attempt));
+            let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
             let left = self.left_to_search(&self.board());
             let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
             let would_be_cut = left <= CLOSING && !is_first && cell.executor != Executor::Sim;
@@ -149,7 +149,7 @@ impl Crew<'_> {
                     .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
                 match undecided.or(hang) {
                     Some(why) => self.book(RunLine { mark: RunMark::Undecided, why, ..attempt.line })?,
-                    None => self.ground.folder.remove(&CampaignFolder::run(k))?,
+                    None => self.context.folder.remove(&CampaignFolder::run(k))?,
                 }
                 return Ok(None);
             }
@@ -158,7 +158,7 @@ impl Crew<'_> {
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
             if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates || *lacks_coverage) {
                 (line.mark, line.folder) = (RunMark::Idle, None);
-                self.ground.folder.remove(&CampaignFolder::run(k))?;
+                self.context.folder.remove(&CampaignFolder::run(k))?;
             }
             let is_repeatable = observed.is_some() && undecided.is_none() && turn.cell.executor == Executor::Processes;
             if line.mark != RunMark::Undecided || !is_repeatable || !self.make_room(k, chosen.expected) {

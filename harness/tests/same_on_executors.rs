@@ -1,7 +1,7 @@
-//! One plan for each fault of the table, on every ground: the same ops of the nemesis in the same order, the same requests at each node
+//! One plan for each fault of the table, on every executor: the same ops of the nemesis in the same order, the same requests at each node
 //! with the same ends, and the same deliveries.
 //!
-//! There are gaps between the entries of a plan, so that a busy machine does not change their order. Facts that only one ground knows (times,
+//! There are gaps between the entries of a plan, so that a busy machine does not change their order. Facts that only one executor knows (times,
 //! how often a fault bit) are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +62,7 @@ fn plan(name: &str) -> Value {
             "length_us": 3_000_000, "operations": operations, "faults": [entry] })
 }
 
-/// A run's result, as far as every ground has to agree.
+/// A run's result, as far as every executor has to agree.
 #[derive(Debug, Default, PartialEq)]
 struct Course {
     /// By the node that they name: which of several nodes ends first is up to the machine.
@@ -118,7 +118,7 @@ fn run(temblor: &Temblor, name: &str, executor: &str) -> Course {
 
 /// A trial for each fault.
 pub fn trials() -> Vec<Trial> {
-    // Only real systems have operators and members. They have one ground, and so have machines and upgrades.
+    // Only real systems have operators and members. They have one executor, and so have machines and upgrades.
     let faults = FAULTS.iter().filter(|fault| !["admin", "membership", "version"].contains(&fault.class));
     let names = faults.filter(|fault| !fault.needs_machines()).map(|fault| fault.name);
     names.map(|name| Trial::needing(&[], format!("{name} takes the same course"), move || compare(name))).collect()

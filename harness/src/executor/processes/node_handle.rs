@@ -12,7 +12,7 @@ use crate::testbed::machines::control::Response;
 
 /// One node.
 #[derive(Debug, Default)]
-pub struct Seat {
+pub struct NodeHandle {
     /// Its process, if it has one.
     pub life: Option<NodeProcess>,
     /// The outside pid of its last process.
@@ -47,7 +47,7 @@ pub struct Seat {
     pub shim: Option<Shim>,
 }
 
-impl Seat {
+impl NodeHandle {
     /// Begins a life with this outside pid.
     pub fn begin(&mut self, life: NodeProcess, pid: i32, begun_ns: u64) {
         *self = Self { life: Some(life), pid: Some(pid), begun_ns, boots: self.boots, ..Self::default() };

@@ -1,6 +1,6 @@
-//! The bell: control uses it to reach a connection without waiting for it.
+//! The notifier: control uses it to reach a connection without waiting for it.
 //!
-//! Control changes the state of a link and rings; the connection's task reads the state when it runs next. The bell itself
+//! Control changes the state of a link and notifies it; the connection's task reads the state when it runs next. The notifier itself
 //! keeps the one thing that must not be lost if more changes follow: that the connection must break.
 
 use std::cell::{Cell, RefCell};
@@ -21,21 +21,21 @@ pub enum BreakCause {
     Oversized,
 }
 
-/// A connection's bell.
+/// A connection's notifier.
 #[derive(Debug, Default)]
-pub struct Bell {
+pub struct Notifier {
     waker: RefCell<Option<Waker>>,
-    rung: Cell<bool>,
+    is_notified: Cell<bool>,
     doom: Cell<Option<BreakCause>>,
-    adrift: Cell<Option<u32>>,
-    /// The bell of the other direction, if one connection carries both. If one breaks, so does the other.
-    other: RefCell<Weak<Bell>>,
+    half_open: Cell<Option<u32>>,
+    /// The notifier of the other direction, if one connection carries both. If one breaks, so does the other.
+    other: RefCell<Weak<Notifier>>,
 }
 
-impl Bell {
+impl Notifier {
     /// Something has changed.
-    pub fn ring(&self) {
-        self.rung.set(true);
+    pub fn notify(&self) {
+        self.is_notified.set(true);
         if let Some(waker) = &*self.waker.borrow() {
             waker.wake_by_ref();
         }
@@ -44,7 +44,7 @@ impl Bell {
     /// Breaks the connection; the first cause counts.
     pub fn doom(&self, cause: BreakCause) {
         self.doom.set(self.doom.get().or(Some(cause)));
-        self.ring();
+        self.notify();
         let other = std::mem::take(&mut *self.other.borrow_mut());
         if let Some(other) = other.upgrade() {
             other.doom(BreakCause::Down);
@@ -64,17 +64,17 @@ impl Bell {
     }
 
     /// Leaves the connection half open because of this fault; the first one counts.
-    pub fn set_adrift(&self, fault: u32) {
-        self.adrift.set(self.adrift.get().or(Some(fault)));
-        self.ring();
+    pub fn set_half_open(&self, fault: u32) {
+        self.half_open.set(self.half_open.get().or(Some(fault)));
+        self.notify();
     }
 
     /// The fault that left it half open, if any.
-    pub fn adrift(&self) -> Option<u32> {
-        self.adrift.get()
+    pub fn half_open(&self) -> Option<u32> {
+        self.half_open.get()
     }
 
-    /// Wakes the current task at the next ring.
+    /// Wakes the current task at the next notification.
     pub fn listen(&self, cx: &Context<'_>) {
         let mut waker = self.waker.borrow_mut();
         if !waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
@@ -83,8 +83,8 @@ impl Bell {
     }
 
     /// Whether it has rung since the last call.
-    pub fn has_rung(&self) -> bool {
-        self.rung.replace(false)
+    pub fn take_notification(&self) -> bool {
+        self.is_notified.replace(false)
     }
 
     /// Why the connection must break, if it must.
@@ -94,7 +94,7 @@ impl Bell {
 
     /// Why the connection to the receiver has ended, if it has.
     pub fn cause(&self) -> Option<BreakCause> {
-        self.doom.get().or(self.adrift.get().map(BreakCause::HalfOpen))
+        self.doom.get().or(self.half_open.get().map(BreakCause::HalfOpen))
     }
 
     /// Waits until the connection to the receiver ends.

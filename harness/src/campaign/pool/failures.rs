@@ -1,12 +1,12 @@
-//! What the crew does with the failures of a run, and the time that it keeps for new ones.
+//! What the pool does with the failures of a run, and the time that it keeps for new ones.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
-use super::Crew;
+use super::WorkerPool;
 use crate::campaign::failures::progress::Progress;
-use crate::campaign::failures::retrial::TRIES_MAX;
+use crate::campaign::failures::rerun::TRIES_MAX;
 use crate::campaign::failures::situations;
 use crate::campaign::failures::triage::{Triaged, of_cause};
 use crate::campaign::records::folder::CampaignFolder;
@@ -22,7 +22,7 @@ use crate::runner::replay::PastRun;
 /// Shrinking on real processes takes about as long as so many runs in a row.
 const SHRINKING: u32 = 12;
 
-impl Crew<'_> {
+impl WorkerPool<'_> {
     /// Examines the failure of a recorded run.
     ///
     /// # Errors
@@ -44,19 +44,19 @@ impl Crew<'_> {
         // The triage of a real system makes no runs. One at a time, each knows the failures of the others.
         let board = cell.system.real().map(|_| self.board());
         let bound = self.time.map(|(_, until)| until).filter(|_| cell.system.search.is_some());
-        let triaged = of_cause(self.ground, (k, cell), cause, &self.earlier, bound);
-        if self.ground.is_interrupted() {
+        let triaged = of_cause(self.context, (k, cell), cause, &self.earlier, bound);
+        if self.context.is_interrupted() {
             // The next session examines it.
             return Ok(());
         }
         let Triaged { mut line, regression } = triaged?;
-        let (mut board, folder) = (board.unwrap_or_else(|| self.board()), &self.ground.definition.regressions);
+        let (mut board, folder) = (board.unwrap_or_else(|| self.board()), &self.context.definition.regressions);
         line.is_new = regression.keep(folder)?;
         if regression.is_real() && regression.found.is_none() {
             // An earlier campaign may have had no time for it.
             board.to_retry = (board.to_retry + u32::from(line.is_new)).max(1);
         }
-        let (name, run) = (regression.name(), self.ground.folder.below(&CampaignFolder::run(k)));
+        let (name, run) = (regression.name(), self.context.folder.below(&CampaignFolder::run(k)));
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
         if regression.is_real() && (line.is_new || is_first) {
             let mut progress = Progress::read(folder, &name).reopened();

@@ -1,4 +1,4 @@
-//! The pulse: whether the harness itself is on time.
+//! The lag monitor: whether the harness itself is on time.
 //!
 //! A controller without a processor must not blame a node for being late. So it sets a timer every few milliseconds and records
 //! the delays; liveness is only judged if these were small.
@@ -14,18 +14,18 @@ const BEAT: Duration = Duration::from_millis(5);
 
 /// The largest delay seen since the last reset.
 #[derive(Clone, Debug)]
-pub struct Pulse {
+pub struct LagMonitor {
     clock: RunClock,
     worst_ns: Rc<Cell<u64>>,
     /// When the next beat is due, in ns.
     due_ns: Rc<Cell<u64>>,
 }
 
-impl Pulse {
-    /// Starts the timer on the current `LocalSet`, until the pulse and all its clones are dropped.
+impl LagMonitor {
+    /// Starts the timer on the current `LocalSet`, until the lag monitor and all its clones are dropped.
     pub fn start(clock: RunClock) -> Self {
-        let pulse = Self { clock, worst_ns: Rc::default(), due_ns: Rc::new(Cell::new(u64::MAX)) };
-        let (worst, due) = (Rc::downgrade(&pulse.worst_ns), Rc::clone(&pulse.due_ns));
+        let lag_monitor = Self { clock, worst_ns: Rc::default(), due_ns: Rc::new(Cell::new(u64::MAX)) };
+        let (worst, due) = (Rc::downgrade(&lag_monitor.worst_ns), Rc::clone(&lag_monitor.due_ns));
         tokio::task::spawn_local(async move {
             while let Some(cell) = worst.upgrade() {
                 let asked = clock.now_ns();
@@ -38,7 +38,7 @@ impl Pulse {
                 }
             }
         });
-        pulse
+        lag_monitor
     }
 
     /// Resets the delays.

@@ -1,4 +1,4 @@
-//! The berth of a node: where its processes start. A node with its own machine has a network, and a file that describes the
+//! The sandbox of a node: where its processes start. A node with its own machine has a network, and a file that describes the
 //! machine.
 
 use std::ffi::OsString;
@@ -17,15 +17,17 @@ use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::disk::served::ServedDisk;
 use crate::testbed::images::WritableLayers;
-use crate::testbed::machines::{self, BOOT_VARIABLE, Blueprint, HOSTS_VARIABLE, Namespace, Program, address, boot_id};
+use crate::testbed::machines::{
+    self, BOOT_VARIABLE, HOSTS_VARIABLE, MachineSpec, Namespace, Program, address, boot_id,
+};
 
 /// The variable that tells adapters and commands the workload.
 pub(super) const WORKLOAD: &str = "TEMBLOR_WORKLOAD";
 
-/// The berth of a machine.
-pub struct Berth<'a> {
+/// The sandbox of a machine.
+pub struct Sandbox<'a> {
     network: Namespace,
-    blueprint: PathBuf,
+    machine_spec: PathBuf,
     /// The variables of the user that must not reach it.
     unset: Vec<OsString>,
     /// The host names of all machines that have some of their own, as JSON.
@@ -38,7 +40,7 @@ pub struct Berth<'a> {
     seed: u64,
 }
 
-impl<'a> Berth<'a> {
+impl<'a> Sandbox<'a> {
     /// Connects the machine of a node, and writes its description; `None` if nodes are not machines.
     pub(super) fn prepare(
         network: &Network,
@@ -63,13 +65,13 @@ impl<'a> Berth<'a> {
             }
             let is_new = disk.map_or_else(is_empty, ServedDisk::is_empty);
             std::fs::create_dir_all(&data)?;
-            let mut blueprint =
-                real.blueprint_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
-            if !blueprint.preparations.is_empty() && plan.surroundings.from_first_start {
+            let mut machine_spec =
+                real.machine_spec_among(Membership { names: &plan.nodes, node, is_new }, view, data, logs)?;
+            if !machine_spec.preparations.is_empty() && plan.surroundings.from_first_start {
                 std::fs::write(mark, "")?;
             }
-            blueprint.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
-            disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&blueprint.data))?;
+            machine_spec.adapter.environment.insert(WORKLOAD.to_owned(), plan.workload.clone());
+            disk.filter(|_| is_new).map_or(Ok(()), |disk| disk.import(&machine_spec.data))?;
             let (unset, hosts) = (real.unset(), serde_json::to_string(&real.hosts(&plan.nodes))?);
             let mut views = Vec::new();
             for other in real.description.nodes_read_by(name) {
@@ -77,10 +79,16 @@ impl<'a> Berth<'a> {
                 let at = plan.nodes.iter().position(|its| its == other).ok_or_else(absent)?;
                 views.extend(disks.of(at).map(|disk| (other.to_owned(), disk)));
             }
-            return Ok(Some(Self { unset, hosts, disk, views, ..Self::begin(network, plan.seed, node, &blueprint)? }));
+            return Ok(Some(Self {
+                unset,
+                hosts,
+                disk,
+                views,
+                ..Self::begin(network, plan.seed, node, &machine_spec)?
+            }));
         }
         let command = [vec![launch.program.to_string_lossy().into_owned()], launch.arguments.clone()].concat();
-        let blueprint = Blueprint {
+        let machine_spec = MachineSpec {
             name: name.clone(),
             hosts: plan.nodes.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect(),
             data,
@@ -89,15 +97,20 @@ impl<'a> Berth<'a> {
             adapter: Program { name: "node".to_owned(), command, environment: launch.environment.clone() },
             logs,
         };
-        Ok(Some(Self { disk, ..Self::begin(network, plan.seed, node, &blueprint)? }))
+        Ok(Some(Self { disk, ..Self::begin(network, plan.seed, node, &machine_spec)? }))
     }
 
-    fn begin(network: &machines::MachineNetwork, seed: u64, node: usize, blueprint: &Blueprint) -> io::Result<Self> {
-        let path = blueprint.logs.join(format!("{}.machine.json", blueprint.name));
-        std::fs::write(&path, serde_json::to_vec_pretty(blueprint)?)?;
+    fn begin(
+        network: &machines::MachineNetwork,
+        seed: u64,
+        node: usize,
+        machine_spec: &MachineSpec,
+    ) -> io::Result<Self> {
+        let path = machine_spec.logs.join(format!("{}.machine.json", machine_spec.name));
+        std::fs::write(&path, serde_json::to_vec_pretty(machine_spec)?)?;
         let (network, seed) = (network.begin_life(node)?, mix(seed, &[node as u64]));
         let (unset, hosts, disk, views, clock) = Default::default();
-        Ok(Self { network, blueprint: path, unset, hosts, disk, views, clock, seed })
+        Ok(Self { network, machine_spec: path, unset, hosts, disk, views, clock, seed })
     }
 
     /// The same, with a clock of its own if there is one.
@@ -118,7 +131,7 @@ impl<'a> Berth<'a> {
     /// The command that starts the machine.
     pub fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("machine").arg(self.blueprint).env(HOSTS_VARIABLE, self.hosts);
+        command.arg("machine").arg(self.machine_spec).env(HOSTS_VARIABLE, self.hosts);
         command.env(BOOT_VARIABLE, boot_id_of(self.seed));
         for name in self.unset {
             command.env_remove(name);

@@ -9,10 +9,10 @@ use super::store::Store;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::inputs::Input;
+use crate::run::node_output::{Answer, NodeOutput, Reply};
 use crate::run::order::{Event, Lateness, Order, Outcome, OutgoingRequest};
 use crate::run::recorder::Recorder;
 use crate::run::requests::large_values::wire_body;
-use crate::run::said::{Answer, Reply, Said};
 use crate::systems::System;
 
 /// How long everything takes: a start, a request, a test. In ns.
@@ -21,7 +21,7 @@ const LATENCY_NS: u64 = 1_000_000;
 /// The history of a plan.
 pub fn history(system: &System, plan: &Plan, mut store: Store<'_>) -> Vec<u8> {
     let (header, description) = (system.header(plan).unwrap(), &system.real().unwrap().description);
-    let recorder = Recorder::begin_with(None, 0, &description.guarantees().sealed_in(&header)).unwrap();
+    let recorder = Recorder::begin_with(None, 0, &description.guarantees().header_with_checksum(&header)).unwrap();
     let task =
         Task { plan, header: &header, bound_ms: system.bound_ms(plan), init_timeout_us: 10_000_000, is_real: true };
     let layout = description.layout(plan, &header.spares, &description.test);
@@ -68,7 +68,7 @@ fn obey(command: Command, plan: &Plan, store: &mut Store<'_>, now_ns: u64) -> Ve
                 Ok(fields) => Reply::Told(format!("{kind}_ok"), fields),
                 Err(code) => Reply::Refused(code, String::new()),
             };
-            vec![Event::Said { node, said: Said::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
+            vec![Event::Said { node, said: NodeOutput::Answer(Answer { client, in_reply_to: msg_id, reply }) }]
         }
         Some(Order::Weigh) => vec![Event::Weighed(Lateness::default())],
         Some(Order::Watch | Order::Explain { .. }) => Vec::new(),
