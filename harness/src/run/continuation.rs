@@ -44,18 +44,20 @@ impl Conductor<'_> {
 
     /// Makes the run end as soon as nothing is owed, and give up early. What is missing then proves nothing.
     pub(crate) fn hasten(&mut self, ready_us: u64) {
-        self.is_hasty = true;
+        self.phases.set_hasty(true);
         (self.task.bound_ms, self.task.init_timeout_us) = (self.task.bound_ms.min(HASTY_BOUND_MS), ready_us);
     }
 
     /// Makes the writes after the heal the same in plans of any length.
     pub(crate) fn number_probes_alike(&mut self) {
-        self.extent.last_number = self.extent.last_number.max(PROBES_FROM);
+        self.phases.number_probes_from(PROBES_FROM);
     }
 
     /// Gives it these times back.
     pub(crate) fn slow_down(&mut self, bound_ms: u64, ready_us: u64) {
-        (self.is_hasty, self.task.bound_ms, self.task.init_timeout_us) = (false, bound_ms, ready_us);
+        self.phases.set_hasty(false);
+        self.task.bound_ms = bound_ms;
+        self.task.init_timeout_us = ready_us;
     }
 
     /// The machines of clients keep nothing, so they begin again without a new incarnation.

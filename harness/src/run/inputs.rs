@@ -195,9 +195,9 @@ impl Conductor<'_> {
                 self.set_time(now_ns);
                 self.end_by_harness(&reason);
             }
-            Input::Delayed(delay_ns) => self.samples.add_delay(delay_ns),
+            Input::Delayed(delay_ns) => self.phases.note_delay(delay_ns),
             Input::Offered(reports) => self.offers.add(reports),
-            Input::Dispatch => self.excuse_executions(),
+            Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
             Input::NewExecutor => self.start_the_others(),
             Input::NodeStep { node, count } => {
                 let leads = self.leader_of(0) == Some(node);
@@ -206,11 +206,11 @@ impl Conductor<'_> {
             Input::Follow { delay_ns, due } => self.follow_input(now_ns, delay_ns, due),
             Input::JobEnded { job, outcome } => self.job_ended(now_ns, job, outcome),
             Input::TestFiles { execution, junit, has_torn_assertion } => {
-                self.add_files(execution, junit, has_torn_assertion)
+                self.own_tests.add_files(execution, junit, has_torn_assertion)
             }
             Input::Traffic(exchanges) => self.exchanged(&exchanges),
             Input::Call(notice) => self.noticed_call(now_ns, notice),
-            Input::SharedSocket => self.contact.has_bypass = true,
+            Input::SharedSocket => self.own_tests.note_bypass(),
             Input::LogLine { node, line } => self.wrote_line(now_ns, node, &line),
             Input::ForbiddenLine { node, hit } => self.logged(now_ns, node, hit),
             Input::LastError { node, error } => self.set_error(node, error),

@@ -271,7 +271,9 @@ fn a_users_node_may_lose_a_request_under_faults_however_short_the_drain() {
     history_with(false, fields, |conductor| {
         introduce(conductor);
         (1..=2).for_each(|message| conductor.ask(0, Asked::Broadcast(message)));
-        let [(_, lost), (client, later)] = conductor.clients.unanswered(None)[..] else { panic!("two are open") };
+        let [(_, lost), (client, later)] = conductor.requests.clients().unanswered(None)[..] else {
+            panic!("two are open")
+        };
         assert!(conductor.is_missed(&lost));
         conductor.answered(0, Answer { client, in_reply_to: later.msg_id, reply: Reply::Done });
         assert!(!conductor.is_missed(&lost));

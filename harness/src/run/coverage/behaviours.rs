@@ -108,8 +108,8 @@ impl Conductor<'_> {
     pub(in crate::run) fn called(&mut self, now_ns: u64, node: usize, (call, path): (Call, &str), times: u64) {
         self.set_time(now_ns);
         // The files of a test that has servers are only its notes.
-        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.executions.is_degraded(node) {
-            self.used(node, now_ns, now_ns);
+        if self.layout.roles.iter().all(|role| !role.has_daemons) || self.own_tests.is_degraded(node) {
+            self.own_tests.used(node, now_ns, now_ns);
         }
         self.happened_if(node, |event| matches!(Behaviour::parse(event), Some(Behaviour::Calls(its, file)) if its == call && is_meant(file, path)));
         self.count_for_stalls(node, (call, path), times);
@@ -121,7 +121,9 @@ impl Conductor<'_> {
 
     /// Whether the steps of the nodes are recorded.
     fn records_steps(&self) -> bool {
-        self.task.is_real && !self.heals && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
+        self.task.is_real
+            && !self.phases.heals()
+            && self.task.plan.scenes.iter().take(2).any(|scene| scene.until.is_some())
     }
 
     /// Whether the executor has to report packets for that, or for an entry of the plan.
@@ -143,7 +145,7 @@ impl Conductor<'_> {
         // A talkative log must leave room for the calls.
         let most = if event.starts_with("log:") { STEPS_MAX / 2 } else { STEPS_MAX };
         if self.records_steps() && self.sightings.steps.len() < most {
-            let key = (self.scenes.begun, self.meant(self.name(node)), event.to_owned());
+            let key = (self.phases.scenes_begun(), self.meant(self.name(node)), event.to_owned());
             self.sightings.steps.entry(key).or_insert((self.now_ns / 1_000, 0)).1 += times;
         }
     }
@@ -216,13 +218,13 @@ impl Conductor<'_> {
                 .collect(),
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.is_in_first_start(),
-            has_mistake: self.turns.has_mistake,
+            has_mistake: self.own_tests.has_failed_before_faults(),
             crashes: self.sightings.crashes.clone(),
-            tests: self.executions.results.passed_cases.clone(),
-            assertions: self.assertions.checked.clone(),
+            tests: self.own_tests.passed_cases().clone(),
+            assertions: self.own_tests.checked_assertions().clone(),
             steps: self.sightings.steps.iter().map(step).collect(),
-            scenes: self.scenes.begun,
-            calls: self.calls.steps(),
+            scenes: self.phases.scenes_begun(),
+            calls: self.nemesis.calls().steps(),
             awaited: self.sightings.awaited.clone(),
         })
     }

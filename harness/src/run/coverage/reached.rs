@@ -73,15 +73,7 @@ impl Conductor<'_> {
             declared.actions.iter().map(|of| (&of.name, succeeded(&of.name))).collect();
         let events: BTreeMap<&String, &u64> = declared.events.iter().map(|name| (name, &0)).chain(events).collect();
         facts["reached"] = json!({ "restarts": restarts, "actions": actions, "events": events });
-        if !self.assertions.reached.is_empty() {
-            facts["reached"]["assertions"] = json!(self.assertions.reached);
-        }
-        if let Some(evaluated) = self.assertions.evaluated() {
-            facts["reached"]["always_evaluated"] = evaluated.into();
-        }
-        if !self.executions.results.load.is_empty() {
-            facts["reached"]["load_failures"] = json!(self.executions.results.load);
-        }
+        self.own_tests.add_reached(&mut facts["reached"]);
         if let exits @ 1.. = self.exit_count() {
             facts["reached"]["exits"] = json!(exits);
         }
@@ -92,7 +84,7 @@ impl Conductor<'_> {
         if !off_target.is_empty() {
             facts["off_target_faults"] = json!(off_target);
         }
-        facts["unsent_requests"] = json!(self.waiting.shed);
-        facts["skipped_faults"] = json!(self.skipped.values().sum::<u64>());
+        facts["unsent_requests"] = json!(self.requests.waiting().shed);
+        facts["skipped_faults"] = json!(self.nemesis.skipped_faults());
     }
 }

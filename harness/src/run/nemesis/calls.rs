@@ -88,7 +88,7 @@ impl Conductor<'_> {
 
     /// Lets a fault wait for its call. Its op has begun with this value.
     pub(super) fn await_remote_call(&mut self, id: u32, fault: Call, links: Places, value: Value) {
-        let ports = self.aim.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
+        let ports = self.nemesis.aim.as_ref().map(|aim| aim.ports.clone()).unwrap_or_default();
         self.orders.push(Command::Call(id, CallOrder::Arm { fault: Box::new(fault.clone()), links, ports }));
         self.faults.insert(
             id,
@@ -100,12 +100,12 @@ impl Conductor<'_> {
         self.set_time(now_ns);
         match notice {
             CallNotice::Seen { route: Route { from, to, port }, during, name, times }
-                if self.is_in_main_phase() && self.calls.seen.len() < SEEN_MAX =>
+                if self.is_in_main_phase() && self.nemesis.calls.seen.len() < SEEN_MAX =>
             {
                 let (mut call, role) =
                     (RemoteCall::default(), |node| self.layout.roles[self.layout.role_of(node)].name.clone());
                 (call.roles, call.port, call.during, call.name) = ((role(from), role(to)), port, during, name);
-                *self.calls.seen.entry((self.scenes.begun, call)).or_default() += times;
+                *self.nemesis.calls.seen.entry((self.phases.scenes_begun(), call)).or_default() += times;
             }
             CallNotice::Held { id, caller } => self.begin_hold(id, caller),
             CallNotice::Written(id)
@@ -127,17 +127,19 @@ impl Conductor<'_> {
             Some(Hold::Write) => {
                 let nodes = (0..self.nodes.len())
                     .filter(|node| self.takes_requests(*node) && !self.task.plan.operations.is_empty());
-                let (node, since) =
-                    (nodes.min_by_key(|node| (*node == caller, self.clients.busy_at(*node))), self.clients.latest());
+                let (node, since) = (
+                    nodes.min_by_key(|node| (*node == caller, self.requests.clients().busy_at(*node))),
+                    self.requests.clients().latest(),
+                );
                 node.inspect(|node| self.write_beside(*node));
                 Wait::Write { node, since, until_ns: self.now_ns + WRITE_NS }
             }
             Some(Hold::Action(name)) => {
                 let (id, node) = (
-                    fault_ids::unused(self.task.plan, ID_GAP + self.calls.actions),
+                    fault_ids::unused(self.task.plan, ID_GAP + self.nemesis.calls.actions),
                     self.node_for_action(&name, caller),
                 );
-                self.calls.actions += 1;
+                self.nemesis.calls.actions += 1;
                 self.inject(
                     &Fault {
                         id,
@@ -173,7 +175,7 @@ impl Conductor<'_> {
     /// Ends a hold whose wait is over.
     pub(super) fn turn_call(&mut self, id: u32) {
         let has_happened = match self.call_fault(id).and_then(|of| of.wait) {
-            Some(Wait::Write { since, .. }) if self.recovery.last_write > since => true,
+            Some(Wait::Write { since, .. }) if self.phases.last_write() > since => true,
             Some(Wait::Write { node, since, until_ns })
                 if self.now_ns >= until_ns || node.is_some_and(|node| !self.is_asked_since(node, since)) =>
             {
@@ -213,7 +215,7 @@ impl Conductor<'_> {
             Ok(_) => value["hit"] = evidence.clone(),
             Err(why) => value["reason"] = json!(why),
         }
-        self.calls.hits.insert(id, evidence);
+        self.nemesis.calls.hits.insert(id, evidence);
         self.conclude(id, hit.is_ok());
         if let (Ok(hit), Response::Kill) = (hit, fault.caller) {
             self.restart_running(id, Call::NAME, hit.route.from);

@@ -98,7 +98,7 @@ impl Conductor<'_> {
             (Outcome::Done(_), Some(hit_ns)) => {
                 value["lasted_us"] = json!((self.now_ns - hit_ns) / 1_000);
                 if fault.ending == DaemonOrder::Start {
-                    self.daemons_ready_ns = ready_ns;
+                    self.phases.await_daemons_until(ready_ns);
                     self.reached.restarts += 1;
                     fault.is_restarted = self.layout.roles[self.layout.role_of(fault.node)].has_ready;
                 }

@@ -47,7 +47,7 @@ impl Conductor<'_> {
         let links = self.links_of(kind)?;
         let named: Vec<(&str, &str)> = links.iter().map(|(from, to)| (self.name(*from), self.name(*to))).collect();
         let mut value = described(id, kind, &json!(named));
-        if let Some(aim) = self.aim.as_ref().filter(|aim| !aim.ports.is_empty()) {
+        if let Some(aim) = self.nemesis.aim.as_ref().filter(|aim| !aim.ports.is_empty()) {
             value["ports"] = json!(aim.ports);
         }
         self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
@@ -187,7 +187,7 @@ impl Conductor<'_> {
         let has_true_names = matches!(kind, Kind::Partition { around_leader: Some(_), .. } | Kind::Bites { .. });
         let at = |name: &String| if has_true_names { position(plan, name) } else { self.meant(name) };
         let mut unique: BTreeSet<(usize, usize)> = links.iter().map(|(from, to)| (at(from), at(to))).collect();
-        if let Some((aim, peer)) = self.aim.as_ref().and_then(|aim| Some((aim, aim.peer.as_ref()?))) {
+        if let Some((aim, peer)) = self.nemesis.aim.as_ref().and_then(|aim| Some((aim, aim.peer.as_ref()?))) {
             let ends = [self.role_named(&aim.role), self.role_named(peer)];
             let roles = |(from, to): &(usize, usize)| [self.layout.role_of(*from), self.layout.role_of(*to)];
             unique.retain(|link| roles(link) == ends || roles(link) == [ends[1], ends[0]]);

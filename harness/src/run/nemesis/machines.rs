@@ -50,7 +50,7 @@ impl Conductor<'_> {
         let (node, state) = (degradation.node, &self.nodes[degradation.node]);
         // Programs read their files while they start, and some take long until then.
         let is_starting = state.stage == Stage::Starting && self.now_ns - state.started_ns < AWAITED_MAX_NS;
-        if *f == "read-error" && is_starting && !degradation.has_failed && !self.heals {
+        if *f == "read-error" && is_starting && !degradation.has_failed && !self.phases.heals() {
             return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id));
         }
         self.orders.push(Order::Restore { fault: id, node });
@@ -111,7 +111,8 @@ impl Conductor<'_> {
         // A node may take a moment to give up. But it gets one more start for each error, not an endless loop of them.
         let is_error = fault.is_some_and(|kind| !kind.damages());
         let is_first = self.nodes[node].stopped_after.replace(cause) != Some(cause);
-        let is_in_time = !self.heals || restored_ns.is_some() && matches!(self.phase, Phase::Healing { .. });
+        let is_in_time =
+            !self.phases.heals() || restored_ns.is_some() && matches!(self.phases.current(), Phase::Healing { .. });
         let is_due = is_first || restored_ns.is_some();
         if is_error && is_due && !is_awaited && is_in_time && self.task.header.crashes == Crashes::Recover {
             self.restart_stopped(cause, f, node);

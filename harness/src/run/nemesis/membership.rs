@@ -126,7 +126,9 @@ impl Conductor<'_> {
     pub(super) fn turn_change(&mut self, id: u32) {
         let now_ns = self.now_ns;
         // Before the heal, that would let the next change begin.
-        if self.heals && self.change(id).map(|change| change.node).is_some_and(|node| self.has_failed_to_join(node)) {
+        if self.phases.heals()
+            && self.change(id).map(|change| change.node).is_some_and(|node| self.has_failed_to_join(node))
+        {
             self.give_up_change();
         } else if self.change(id).is_some_and(|change| change.look_ns <= now_ns) {
             self.go_on_with_change(id);

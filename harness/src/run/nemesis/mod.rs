@@ -17,6 +17,8 @@ mod reboots;
 mod upgrade_commands;
 mod versions;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Value, json};
 use temblor_checkers::header::Crashes;
 use temblor_workloads::faults::{FaultEntry, class_of, find, name_of};
@@ -32,7 +34,7 @@ use crate::host::text::counted;
 use crate::testbed::machines::calls::CallOrder;
 use actions::Action;
 use calls::CallFault;
-pub(super) use calls::Calls;
+use calls::Calls;
 use daemons::DaemonFault;
 use links::Flap;
 use machines::Degradation;
@@ -40,7 +42,40 @@ use membership::Change;
 use pauses::{Pause, Stutter};
 use probation::Probation;
 use reboots::Reboot;
-pub(super) use versions::Rollout;
+use versions::Rollout;
+
+/// What the nemesis keeps beside the faults in force.
+#[derive(Debug, Default)]
+pub(super) struct Nemesis {
+    /// The aim of the fault that is beginning.
+    aim: Option<Aim>,
+    /// How many faults of the plan were impossible, by name and reason.
+    skipped: BTreeMap<(&'static str, String), u64>,
+    /// The changes of members and versions that are due and wait, in their order, by their positions in the plan.
+    queued: Vec<usize>,
+    /// The upgrades and downgrades that still waited at the heal, by their positions in the plan.
+    late_versions: BTreeSet<usize>,
+    rollout: Rollout,
+    calls: Calls,
+}
+
+impl Nemesis {
+    pub fn skipped_faults(&self) -> u64 {
+        self.skipped.values().sum()
+    }
+
+    pub fn queued_changes(&self) -> &[usize] {
+        &self.queued
+    }
+
+    pub fn has_late_version_changes(&self) -> bool {
+        !self.late_versions.is_empty()
+    }
+
+    pub fn calls(&self) -> &Calls {
+        &self.calls
+    }
+}
 
 /// A fault in force.
 #[derive(Clone, Debug)]
@@ -85,21 +120,28 @@ impl Conductor<'_> {
     /// Begins the fault at this position in the plan.
     pub(super) fn begin_fault(&mut self, at: usize) {
         let fault = &self.task.plan.faults[at];
-        if self.scenes.faults.lifted.contains(&fault.id) {
-            return self.queued.retain(|other| *other != at);
+        if self.phases.is_lifted_by_scene(fault.id) {
+            return self.nemesis.queued.retain(|other| *other != at);
         }
-        self.aim.clone_from(&fault.on);
+        self.nemesis.aim.clone_from(&fault.on);
         if self.is_queued_behind(at)
             || self.is_awaited(fault)
             || self.is_put_off(&fault.fault)
             || self.prepares_for(&fault.fault)
         {
-            self.aim = None;
+            self.nemesis.aim = None;
             return self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Fault(at));
         }
-        self.queued.retain(|other| *other != at);
-        self.scenes.faults.begun.insert(fault.id);
+        self.nemesis.queued.retain(|other| *other != at);
+        self.phases.note_fault_begun(fault.id);
         self.inject(fault, fault.on.as_ref());
+    }
+
+    /// Schedules the end of every fault in force.
+    pub(super) fn lift_all_faults(&mut self) {
+        for id in self.faults.keys() {
+            self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
+        }
     }
 
     /// Whether a fault waits for the end of a pause that a test has asked for. Later faults depend on a change.
@@ -138,16 +180,13 @@ impl Conductor<'_> {
     pub(super) fn inject(&mut self, fault: &Fault, aim: Option<&Aim>) {
         let (id, kind) = (fault.id, &fault.fault);
         self.resume_load();
-        self.closed_loop.faults += 1;
-        if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
-            self.closed_loop.done_ns = Some(self.now_ns);
-        }
+        self.count_fault_in_loop(kind);
         let begun = match self.is_quiet() {
             true => Err("a test has asked for a pause of the faults".to_owned()),
             false => self.try_to_inject(fault, aim),
         };
         let Err(why) = begun else { return };
-        self.aim = aim.cloned();
+        self.nemesis.aim = aim.cloned();
         let mut value = json!({ "id": id, "class": class_of(kind) });
         if let Some(node) = kind.target().and_then(|name| self.named(name).ok()) {
             value["node"] = json!(self.name(node));
@@ -158,15 +197,15 @@ impl Conductor<'_> {
         self.recorder.nemesis(Type::Invoke, name_of(kind), &value);
         value["reason"] = json!(why);
         self.recorder.nemesis(Type::Fail, name_of(kind), &value);
-        *self.skipped.entry((name_of(kind), why)).or_default() += 1;
+        *self.nemesis.skipped.entry((name_of(kind), why)).or_default() += 1;
         self.schedule.fault_ended(self.now_ns, id);
-        self.aim = None;
+        self.nemesis.aim = None;
     }
 
     /// Begins a fault, or says why that is impossible.
     pub(super) fn try_to_inject(&mut self, fault: &Fault, aim: Option<&Aim>) -> Result<(), String> {
         let (id, kind) = (fault.id, &fault.fault);
-        self.aim = aim.cloned();
+        self.nemesis.aim = aim.cloned();
         aim.filter(|aim| !aim.role.is_empty()).inspect(|aim| self.recorder.aim(id, aim.to_string()));
         let begun = match kind {
             _ if fault.process().is_some() => self.hit_daemon(fault),
@@ -185,13 +224,13 @@ impl Conductor<'_> {
         if let (Ok(()), Some(for_us)) = (&begun, fault.for_us) {
             self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id));
         }
-        self.aim = None;
+        self.nemesis.aim = None;
         begun
     }
 
     /// Whether no fault is in force, and no command of an upgrade is under way.
     pub(super) fn is_nemesis_idle(&self) -> bool {
-        self.faults.is_empty() && self.rollout.command.is_none()
+        self.faults.is_empty() && self.nemesis.rollout.command.is_none()
     }
 
     /// Whether all faults in force are crashes, or wait for their moment to be one.
@@ -215,8 +254,8 @@ impl Conductor<'_> {
 
     /// Notes the faults of the plan that were impossible.
     pub(super) fn note_skipped_faults(&mut self) {
-        let (skipped, planned) = (self.skipped.values().sum::<u64>(), self.task.plan.faults.len());
-        let each = self.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})"));
+        let (skipped, planned) = (self.nemesis.skipped.values().sum::<u64>(), self.task.plan.faults.len());
+        let each = self.nemesis.skipped.iter().map(|((name, why), count)| format!("{count} {name} ({why})"));
         if skipped > 0 {
             let (planned, each) = (counted(planned, "planned fault", "planned faults"), each.collect::<Vec<_>>());
             self.report.notes.push(format!("{skipped} of {planned} did not happen: {}", each.join(", ")));
@@ -226,11 +265,11 @@ impl Conductor<'_> {
     /// Whether this is a change of the members or of a version, and another of its class was due before it.
     fn is_queued_behind(&mut self, at: usize) -> bool {
         let kind = |at: usize| &self.task.plan.faults[at].fault;
-        if self.heals || !kind(at).changes_members() && !kind(at).changes_version() {
+        if self.phases.heals() || !kind(at).changes_members() && !kind(at).changes_version() {
             return false;
         }
-        let first = self.queued.iter().copied().find(|other| class_of(kind(*other)) == class_of(kind(at)));
-        self.queued.extend((!self.queued.contains(&at)).then_some(at));
+        let first = self.nemesis.queued.iter().copied().find(|other| class_of(kind(*other)) == class_of(kind(at)));
+        self.nemesis.queued.extend((!self.nemesis.queued.contains(&at)).then_some(at));
         first.is_some_and(|first| first != at)
     }
 
@@ -318,7 +357,7 @@ impl Conductor<'_> {
 
     /// The nodes that the beginning fault hits if it names none.
     fn all_aimed_at(&self) -> Vec<usize> {
-        self.aim.as_ref().filter(|aim| !aim.role.is_empty()).map_or_else(
+        self.nemesis.aim.as_ref().filter(|aim| !aim.role.is_empty()).map_or_else(
             || (0..self.nodes.len()).collect(),
             |aim| self.layout.roles[self.role_named(&aim.role)].nodes.clone(),
         )
@@ -327,7 +366,7 @@ impl Conductor<'_> {
     /// The position of a node or of the leader.
     fn named(&self, name: &str) -> Result<usize, String> {
         if name == LEADER {
-            let role = self.aim.as_ref().map_or(0, |aim| self.role_named(&aim.role));
+            let role = self.nemesis.aim.as_ref().map_or(0, |aim| self.role_named(&aim.role));
             return self.leader_of(role).ok_or_else(|| "no node has claimed to lead".to_owned());
         }
         Ok(self.meant(name))

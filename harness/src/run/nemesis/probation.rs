@@ -30,9 +30,9 @@ impl Conductor<'_> {
 
     /// Begins that time, after the fault with this id and name.
     pub(super) fn begin_probation(&mut self, id: u32, f: &'static str, node: usize) {
-        let what = What::Probation(Probation { node, since: self.clients.latest() });
+        let what = What::Probation(Probation { node, since: self.requests.clients().latest() });
         self.faults.insert(id, Active { f, value: Value::Null, what });
-        self.schedule.push(self.now_ns + if self.heals { 0 } else { PROBATION_NS }, ScheduleEntry::Lift(id));
+        self.schedule.push(self.now_ns + if self.phases.heals() { 0 } else { PROBATION_NS }, ScheduleEntry::Lift(id));
     }
 
     /// Ends it, with a restart if the node needs one.

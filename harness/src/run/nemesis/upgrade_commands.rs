@@ -42,7 +42,7 @@ impl Conductor<'_> {
     pub(super) fn prepares_for(&mut self, kind: &Kind) -> bool {
         let Some(node) = kind.changes_version().then(|| self.next_to_change(kind).ok()).flatten() else { return false };
         let [key, _] = keys(matches!(kind, Kind::Upgrade { .. }));
-        self.rollout.prepared.replace(key) != Some(key) && self.begin_upgrade_command(key, node)
+        self.nemesis.rollout.prepared.replace(key) != Some(key) && self.begin_upgrade_command(key, node)
     }
 
     /// Begins the last command, if this fault has changed the last node. It waits for that node.
@@ -76,7 +76,7 @@ impl Conductor<'_> {
             calm_ns,
             failure: None,
         };
-        let earlier = self.rollout.command.replace(command);
+        let earlier = self.nemesis.rollout.command.replace(command);
         assert!(earlier.is_none(), "one command runs at a time");
         self.job_timers.set(JobId::Upgrade, self.now_ns);
         true
@@ -86,7 +86,7 @@ impl Conductor<'_> {
     pub(in crate::run) fn turn_upgrade_command(&mut self) {
         let Some(mut command) = self.upgrade_command().cloned() else { return };
         if self.is_in_a_hurry() || self.stopped_rollout().is_some() {
-            self.rollout.failure = self.stopped_rollout().or(Some("the run has ended early".to_owned()));
+            self.nemesis.rollout.failure = self.stopped_rollout().or(Some("the run has ended early".to_owned()));
             return self.drop_upgrade_command();
         }
         let limit_ns = self.layout.upgrade.limit.map_or(self.ready_ns(), |us| us.saturating_mul(1_000));
@@ -127,7 +127,7 @@ impl Conductor<'_> {
             let (name, attempts) = (command.key, command.attempts);
             let value = json!({ "name": name, "at": self.name(node), "attempts": attempts, "output": output });
             self.recorder.nemesis(Type::Info, "upgrade-command", &value);
-            self.rollout.command = None;
+            self.nemesis.rollout.command = None;
         }
     }
 
@@ -153,7 +153,7 @@ impl Conductor<'_> {
         };
         let reason = format!("upgrade.{key} did not succeed {when}; {last}");
         self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
-        self.rollout.failure = Some(format!("upgrade.{key} has failed"));
+        self.nemesis.rollout.failure = Some(format!("upgrade.{key} has failed"));
         self.drop_upgrade_command();
     }
 
@@ -161,10 +161,10 @@ impl Conductor<'_> {
         if let Some((node, _)) = self.upgrade_command().and_then(|command| command.running) {
             self.order_job(JobId::Upgrade, node, Admin::Cancel);
         }
-        self.rollout.command = None;
+        self.nemesis.rollout.command = None;
     }
 
     fn upgrade_command(&mut self) -> Option<&mut UpgradeCommand> {
-        self.rollout.command.as_mut()
+        self.nemesis.rollout.command.as_mut()
     }
 }

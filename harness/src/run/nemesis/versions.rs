@@ -32,7 +32,7 @@ impl Conductor<'_> {
     pub(super) fn change_version(&mut self, id: u32, kind: &Kind) -> Result<(), String> {
         let node = self.next_to_change(kind)?;
         self.nodes[node].is_upgraded = matches!(kind, Kind::Upgrade { .. });
-        self.rollout.changed.insert(node);
+        self.nemesis.rollout.changed.insert(node);
         self.reboot_of(id, kind, Some(node), None)?;
         self.finish_after(id, node);
         Ok(())
@@ -41,9 +41,9 @@ impl Conductor<'_> {
     /// Why an operator would not go on, if so.
     pub(super) fn stopped_rollout(&self) -> Option<String> {
         let has_failed = |node: &&usize| self.nodes[**node].is_troubled || self.nodes[**node].refusal.is_some();
-        let failed = self.rollout.changed.iter().find(has_failed);
+        let failed = self.nemesis.rollout.changed.iter().find(has_failed);
         let failed = failed.map(|node| format!("{} has failed since its version changed", self.name(*node)));
-        self.rollout.failure.clone().or(failed)
+        self.nemesis.rollout.failure.clone().or(failed)
     }
 
     /// Whether such a fault has to wait: an operator goes on when the last node is back, and stops only a node that runs.
@@ -57,16 +57,16 @@ impl Conductor<'_> {
                 || self.has_daemon_fault(node)
         };
         self.faults.values().any(|active| matches!(active.f, "upgrade" | "downgrade"))
-            || self.rollout.command.is_some()
+            || self.nemesis.rollout.command.is_some()
             || self.next_to_change(kind).is_ok_and(is_busy)
     }
 
     /// Keeps the changes that still wait when the main phase ends. A run must not pass with half an upgrade because restarts are slow.
     pub(in crate::run) fn keep_version_changes(&mut self) {
         let plan = self.task.plan;
-        self.late_versions = self.schedule.take_faults(|at| plan.faults[at].fault.changes_version());
-        if !self.late_versions.is_empty() {
-            let changes = counted(self.late_versions.len(), "version change", "version changes");
+        self.nemesis.late_versions = self.schedule.take_faults(|at| plan.faults[at].fault.changes_version());
+        if !self.nemesis.late_versions.is_empty() {
+            let changes = counted(self.nemesis.late_versions.len(), "version change", "version changes");
             self.report
                 .notes
                 .push(format!("{changes} had to wait until the main phase was over; try a longer --time-limit"));
@@ -77,12 +77,12 @@ impl Conductor<'_> {
     pub(in crate::run) fn change_version_late(&mut self) {
         let plan = self.task.plan;
         self.orders.push(Order::Watch);
-        self.phase = Phase::Healing { until_ns: self.now_ns + STOP_NS + self.ready_ns(), again: false };
+        self.phases.enter(Phase::Healing { until_ns: self.now_ns + STOP_NS + self.ready_ns(), again: false });
         if let Some(at) =
-            self.late_versions.pop_first().filter(|at| !self.awaits_version_change(&plan.faults[*at].fault))
+            self.nemesis.late_versions.pop_first().filter(|at| !self.awaits_version_change(&plan.faults[*at].fault))
         {
             if self.prepares_for(&plan.faults[at].fault) {
-                self.late_versions.insert(at);
+                self.nemesis.late_versions.insert(at);
             } else {
                 self.begin_fault(at);
             }

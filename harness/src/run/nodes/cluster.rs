@@ -67,7 +67,7 @@ impl Conductor<'_> {
         let is_unseen = self.layout.has_event_logs
             || self.scripts.has_messages()
             || judges(self.task.header, "one-leader-in-the-end");
-        is_unseen && !self.is_interrupted
+        is_unseen && !self.phases.is_interrupted()
     }
 
     /// All such nodes.

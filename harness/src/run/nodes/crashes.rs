@@ -53,7 +53,7 @@ impl Conductor<'_> {
 
     /// The members that should be ready, and are not.
     pub(crate) fn unready(&self) -> Vec<usize> {
-        let is_owed = |node: usize| self.heals && self.is_member(node) && !self.stays_faulty(node);
+        let is_owed = |node: usize| self.phases.heals() && self.is_member(node) && !self.stays_faulty(node);
         (0..self.nodes.len()).filter(|node| is_owed(*node) && self.nodes[*node].stage != Stage::Ready).collect()
     }
 
@@ -63,7 +63,7 @@ impl Conductor<'_> {
     }
 
     /// Takes the status with which a node has exited.
-    pub(in crate::run) fn note_crash_in_join(&mut self, node: usize, status: &str, how: &str) {
+    pub(super) fn note_crash_in_join(&mut self, node: usize, status: &str, how: &str) {
         if self.counts_crashes(node) && crash_signal(status).is_some() {
             self.crashed_in_join(node, how);
         }

@@ -5,7 +5,6 @@ use temblor_workloads::plan::{LEADER, WRITE};
 
 use crate::run::conductor::Conductor;
 use crate::run::node_output::{Indication, NodeOutput};
-use crate::run::phases::Phase;
 
 /// The most invalid lines to record for each node; all are counted.
 const NONSENSE_SHOWN: u64 = 10;
@@ -47,9 +46,9 @@ impl Conductor<'_> {
                 }
             }
             NodeOutput::Answer(answer) => {
-                let last_write = self.recovery.last_write;
+                let last_write = self.phases.last_write();
                 self.answered(node, answer);
-                if self.recovery.last_write > last_write {
+                if self.phases.last_write() > last_write {
                     self.happened(WRITE, node);
                 }
             }
@@ -63,7 +62,7 @@ impl Conductor<'_> {
         let rank = term.unwrap_or(latest.map_or(1, |(rank, _)| rank + 1));
         // Without terms, a leader that repeats its claim looks like one that was elected again.
         let is_new = latest.is_none_or(|(latest, leader)| rank > latest && (term.is_some() || leader != node));
-        if is_new && !matches!(self.phase, Phase::Starting(_) | Phase::Excusing) {
+        if is_new && !self.phases.is_starting() {
             self.reached.elections += 1;
             self.happened(LEADER, node);
         }

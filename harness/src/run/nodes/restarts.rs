@@ -7,7 +7,6 @@ use crate::host::text::counted;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::order::Lateness;
-use crate::run::phases::Phase;
 
 /// The shortest time for which a restarted daemon is watched, in ns.
 const WATCH_NS: u64 = 1_000_000_000;
@@ -54,7 +53,7 @@ impl Conductor<'_> {
         let state = self.nodes[node].supervised.entry(daemon.clone()).or_default();
         state.lived_ns = now_ns.saturating_sub(state.started_ns.max(booted_ns));
         (state.exits, state.exited_ns, state.is_down) = (state.exits + 1, now_ns, true);
-        state.is_watched = !matches!(self.phase, Phase::Starting(_) | Phase::Excusing);
+        state.is_watched = !self.phases.is_starting();
         state.how = error.as_ref().map_or(status.clone(), |error| format!("{status}: {error}"));
         if state.exits == 1 && (is_scripted || !state.is_watched) {
             self.orders
@@ -83,16 +82,18 @@ impl Conductor<'_> {
 
     /// Whether the drain has to go on: until each such daemon has run for the time to settle and is ready, or one has exited too late.
     pub(in crate::run) fn watches_restarts(&mut self) -> bool {
-        let (healed_ns, settle_ns) = (self.readiness.drain_ns, self.task.bound_ms * 1_000_000);
-        let is_owed = |node: usize| self.is_member(node) && self.is_reached(node) && !self.is_interrupted;
+        let (healed_ns, settle_ns) = (self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
+        let is_owed = |node: usize| self.is_member(node) && self.is_reached(node) && !self.phases.is_interrupted();
         let watched = Vec::from_iter(
             self.exited_daemons().filter(|(node, _, of)| is_owed(*node) && (of.is_watched || of.is_down)),
         );
         let Some((node, daemon, last)) = watched.iter().max_by_key(|(.., of)| of.started_ns) else { return false };
-        if self.turns.has_mistake || watched.iter().any(|(.., of)| of.exited_ns > healed_ns + settle_ns) {
+        if self.own_tests.has_failed_before_faults()
+            || watched.iter().any(|(.., of)| of.exited_ns > healed_ns + settle_ns)
+        {
             return false;
         }
-        let span_ns = |of: &Supervised| match self.is_hasty {
+        let span_ns = |of: &Supervised| match self.phases.is_hasty() {
             true => WATCH_NS,
             // Its lives may be longer than the time to settle.
             false => (2 * of.lived_ns).clamp(settle_ns, 3 * settle_ns).max(WATCH_NS),
@@ -104,15 +105,15 @@ impl Conductor<'_> {
         let reason = format!("not all nodes got ready after {daemon} on {} was restarted", self.name(*node));
         let is_ready = self.are_all_ready();
         if !is_ready && !has_time {
-            self.unready_daemon.get_or_insert(reason);
+            self.phases.note_unready_daemon(reason);
         }
         !is_ready && has_time
     }
 
     /// Records the lateness of the drain, if it may be why a daemon exited after the time to settle.
     pub(in crate::run) fn excuse_exits(&mut self, lateness: Lateness) {
-        if self.exited_daemons().any(|(.., of)| of.exited_ns > self.readiness.drain_ns) {
-            self.record_lateness(lateness, self.readiness.drain_ns, self.task.bound_ms * 1_000_000);
+        if self.exited_daemons().any(|(.., of)| of.exited_ns > self.phases.drain_begun_ns()) {
+            self.record_lateness(lateness, self.phases.drain_begun_ns(), self.task.bound_ms * 1_000_000);
         }
     }
 

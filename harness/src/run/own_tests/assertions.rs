@@ -46,40 +46,42 @@ impl Conductor<'_> {
     /// Takes a line that a process has written.
     pub(in crate::run) fn sdk_wrote(&mut self, now_ns: u64, node: usize, process: &str, line: &[u8]) {
         self.set_time(now_ns);
-        self.assertions.lines += 1;
+        self.own_tests.assertions.lines += 1;
         match parse(line) {
             Some(line) if line["antithesis_assert"].is_object() => {
                 self.asserted(node, process, &line["antithesis_assert"])
             }
-            Some(line) if line.get("antithesis_assert").is_some() => self.assertions.unread += 1,
-            Some(line) if line["antithesis_sdk"].is_object() => drop(self.assertions.kinds.insert("sdk".to_owned())),
-            Some(line) => self.turns.is_set_up |= line["antithesis_setup"]["status"] == "complete",
-            None => self.assertions.unread += 1,
+            Some(line) if line.get("antithesis_assert").is_some() => self.own_tests.assertions.unread += 1,
+            Some(line) if line["antithesis_sdk"].is_object() => {
+                drop(self.own_tests.assertions.kinds.insert("sdk".to_owned()))
+            }
+            Some(line) => self.own_tests.turns.is_set_up |= line["antithesis_setup"]["status"] == "complete",
+            None => self.own_tests.assertions.unread += 1,
         }
     }
 
     fn asserted(&mut self, node: usize, process: &str, of: &Value) {
         let (must_hit, is_hit, condition) = (of["must_hit"] == true, of["hit"] == true, of["condition"].as_bool());
         let kind = match of["assert_type"].as_str() {
-            _ if !of["hit"].is_boolean() => return self.assertions.unread += 1,
+            _ if !of["hit"].is_boolean() => return self.own_tests.assertions.unread += 1,
             Some(kind @ ("always" | "sometimes")) if condition.is_some() => kind,
             Some("reachability") if must_hit => "reachable",
             Some("reachability") => "unreachable",
-            _ => return self.assertions.unread += 1,
+            _ => return self.own_tests.assertions.unread += 1,
         };
         let message = clipped(of["message"].as_str().or(of["id"].as_str()).unwrap_or_default(), MESSAGE_MAX);
         let holds = if kind.ends_with("reachable") { must_hit } else { condition == Some(true) };
-        self.assertions.kinds.insert(kind.to_owned());
-        self.assertions.evaluated += u64::from(is_hit && kind == "always");
-        let reached = &mut self.assertions.reached;
+        self.own_tests.assertions.kinds.insert(kind.to_owned());
+        self.own_tests.assertions.evaluated += u64::from(is_hit && kind == "always");
+        let reached = &mut self.own_tests.assertions.reached;
         if must_hit && (reached.len() < ASSERTIONS_MAX || reached.contains_key(&message)) {
             *reached.entry(message.clone()).or_default() += u64::from(is_hit && (holds || kind == "always"));
         }
-        if (is_hit || !must_hit) && self.assertions.checked.len() < ASSERTIONS_MAX {
-            self.assertions.checked.insert(message.clone());
+        if (is_hit || !must_hit) && self.own_tests.assertions.checked.len() < ASSERTIONS_MAX {
+            self.own_tests.assertions.checked.insert(message.clone());
         }
         if !is_hit {
-            self.assertions.declared += u64::from(!must_hit);
+            self.own_tests.assertions.declared += u64::from(!must_hit);
             return;
         }
         let is_goal = matches!(kind, "sometimes" | "reachable");
@@ -87,12 +89,13 @@ impl Conductor<'_> {
             self.wrote_line(self.now_ns, node, &format!("{kind}: {message}"));
         }
         let writers = self
+            .own_tests
             .executions
             .running
             .values_mut()
             .filter(|of| of.node == node && process.strip_prefix("test-") == Some(&of.test.name));
         writers.for_each(|execution| execution.has_failed_assertion |= !holds && !is_goal);
-        let recorded = &mut self.assertions.recorded[usize::from(!holds && !is_goal)];
+        let recorded = &mut self.own_tests.assertions.recorded[usize::from(!holds && !is_goal)];
         if recorded.len() < ASSERTIONS_MAX && recorded.insert((node, message.clone(), holds)) {
             let (place, details) = (place(&of["location"]), truncate::whole(&of["details"]));
             let value = json!({ "process": process, "kind": kind, "message": message, "condition": condition,
@@ -103,11 +106,11 @@ impl Conductor<'_> {
 
     /// Notes about output that is missing.
     pub(crate) fn notes_on_sdk(&self) -> Option<String> {
-        match self.assertions {
+        match self.own_tests.assertions {
             Assertions { lines: 0, .. } if self.report.main_phase_ns > 0 => Some(
                 "no process wrote to the Antithesis SDK's output file; is the SDK compiled in and enabled?".to_owned(),
             ),
-            _ => (self.assertions.evaluated() == Some(0))
+            _ => (self.own_tests.assertions.evaluated() == Some(0))
                 .then(|| "no `always` assertion was evaluated in this run".to_owned()),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
+use super::OwnTests;
 use super::executions::Execution;
 use crate::run::conductor::Conductor;
 use crate::run::recorder::Type;
@@ -25,22 +26,7 @@ pub(in crate::run) struct Contact {
     pub has_bypass: bool,
 }
 
-impl Conductor<'_> {
-    /// Whether the executor has to report packets. A crash state has its fault within a call of the program.
-    pub(crate) fn follows_contact(&self) -> bool {
-        self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
-    }
-
-    pub(in crate::run) fn exchanged(&mut self, exchanges: &[Exchange]) {
-        for &Exchange { from, to, first_ns, last_ns } in exchanges {
-            for (node, peer) in [(from, to), (to, from)] {
-                self.contact.peers.entry(node).or_default().insert(peer);
-                self.used(node, first_ns, last_ns);
-                self.had_packets(node, first_ns, last_ns);
-            }
-        }
-    }
-
+impl OwnTests {
     /// Takes packets of a machine, or calls on its disk.
     pub(in crate::run) fn used(&mut self, node: usize, first_ns: u64, last_ns: u64) {
         let is_user = |of: &&mut Execution| {
@@ -53,6 +39,23 @@ impl Conductor<'_> {
             self.contact.latest_ns = self.contact.latest_ns.max(Some(last_ns));
         }
     }
+}
+
+impl Conductor<'_> {
+    /// Whether the executor has to report packets. A crash state has its fault within a call of the program.
+    pub(crate) fn follows_contact(&self) -> bool {
+        self.layout.tests.iter().any(|test| test.when == When::During) && !self.task.plan.surroundings.closed_loop
+    }
+
+    pub(in crate::run) fn exchanged(&mut self, exchanges: &[Exchange]) {
+        for &Exchange { from, to, first_ns, last_ns } in exchanges {
+            for (node, peer) in [(from, to), (to, from)] {
+                self.own_tests.contact.peers.entry(node).or_default().insert(peer);
+                self.own_tests.used(node, first_ns, last_ns);
+                self.had_packets(node, first_ns, last_ns);
+            }
+        }
+    }
 
     /// Whether a test may use the system unseen, or shares its machine's packets with other programs.
     pub(in crate::run) fn is_unseen(&self, of: &Execution) -> bool {
@@ -62,13 +65,13 @@ impl Conductor<'_> {
             || role.serves
             || of.test.is_unseen
             || self.scripts.has_faults()
-            || of.contact_ns.is_none() && (self.contact.has_bypass || !has_servers)
+            || of.contact_ns.is_none() && (self.own_tests.contact.has_bypass || !has_servers)
     }
 
     /// Whether a scene that has waited since this time waits on, because load has yet to use the system.
     pub(in crate::run) fn awaits_contact(&self, since_ns: u64) -> bool {
-        let load = || self.executions.running.values().filter(|of| of.test.when == When::During);
-        let has_contact = self.contact.latest_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
+        let load = || self.own_tests.executions.running.values().filter(|of| of.test.when == When::During);
+        let has_contact = self.own_tests.contact.latest_ns.is_some_and(|ns| self.now_ns < ns + RECENT_NS)
             || load().any(|of| of.contact_ns.is_some() || self.is_unseen(of));
         let mut hopeful = self.layout.tests.iter().filter(|test| {
             let role = &self.layout.roles[test.role];
@@ -76,10 +79,10 @@ impl Conductor<'_> {
                 && role.nodes.iter().all(|node| self.nodes[*node].is_up())
                 && !role.has_daemons;
             test.when == When::During
-                && !self.contact.silent.contains(&test.name)
+                && !self.own_tests.contact.silent.contains(&test.name)
                 && (is_due || load().any(|of| of.test.name == test.name))
         });
-        let can_begin = !self.is_in_first_start() && !self.turns.is_closed && self.is_nemesis_idle();
+        let can_begin = !self.is_in_first_start() && !self.own_tests.turns.is_closed && self.is_nemesis_idle();
         self.follows_contact()
             && can_begin
             && !has_contact
@@ -87,7 +90,7 @@ impl Conductor<'_> {
     }
 
     /// Records what an execution has used: its own machine, its servers, and the nodes that those talk to.
-    pub(in crate::run) fn record_contact(&mut self, of: &Execution) {
+    pub(super) fn record_contact(&mut self, of: &Execution) {
         if of.test.when != When::During || !self.follows_contact() {
             return;
         }
@@ -99,14 +102,16 @@ impl Conductor<'_> {
         if !self.is_unseen(of) {
             let (mut used, mut next) = (BTreeSet::new(), Vec::from_iter(span.map(|_| of.node)));
             while let Some(node) = next.pop() {
-                next.extend(self.contact.peers.get(&node).filter(|_| !used.contains(&node)).into_iter().flatten());
+                next.extend(
+                    self.own_tests.contact.peers.get(&node).filter(|_| !used.contains(&node)).into_iter().flatten(),
+                );
                 used.insert(node);
             }
             value["nodes"] = used.into_iter().map(|node| self.name(node)).collect();
         }
         match of.contact_ns {
-            Some(_) => self.contact.silent.remove(&of.test.name),
-            None => self.contact.silent.insert(of.test.name.clone()),
+            Some(_) => self.own_tests.contact.silent.remove(&of.test.name),
+            None => self.own_tests.contact.silent.insert(of.test.name.clone()),
         };
         self.recorder.nemesis(Type::Info, "contact", &value);
     }

@@ -9,7 +9,9 @@ use temblor_workloads::chance::mix;
 
 use super::results::{RUNNING, Results};
 use super::turns::Slot;
+use super::{Context, OwnTests};
 use crate::host::text::seconds;
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::Stage;
 use crate::run::order::{Admin, Order, Outcome};
@@ -88,12 +90,57 @@ impl Execution {
     }
 }
 
+impl OwnTests {
+    /// Ends an execution for this reason. Without a reason it has failed.
+    pub(in crate::run) fn cancel(&mut self, cx: &mut Context<'_>, id: u32, why: Option<&str>) {
+        let Some(execution) = self.executions.running.get_mut(&id).filter(|of| !of.is_cancelled) else { return };
+        execution.stopped = why.map(str::to_owned);
+        (execution.is_cancelled, execution.until_ns) = (true, cx.now_ns + CANCEL_NS);
+        let node = execution.node;
+        cx.orders.push(Command::Job { job: JobId::Test(id), node, admin: Admin::Cancel });
+    }
+
+    /// Excuses the executions whose machines the next orders hit.
+    pub(in crate::run) fn excuse_executions(&mut self, cx: &Context<'_>) {
+        if cx.layout.tests.is_empty() {
+            return;
+        }
+        self.executions.degraded.retain(|fault, _| cx.faults.contains_key(fault));
+        for order in cx.orders.iter() {
+            if let Order::Degrade { fault, node, .. }
+            | Order::AwaitIo { fault, node, .. }
+            | Order::Damage { fault, node, .. } = order
+            {
+                self.executions.degraded.insert(*fault, *node);
+            }
+        }
+        for execution in self.executions.running.values_mut() {
+            execution.is_degraded |= self.executions.degraded.values().any(|node| *node == execution.node);
+            let hits = |order: &Order| match order {
+                Order::Stop { node, .. } | Order::Kill(node) | Order::CutPower(node) => *node == execution.node,
+                Order::Administer { node, admin: Admin::Terminate, .. } => *node == execution.node,
+                _ => false,
+            };
+            if cx.orders.iter().any(hits) {
+                execution.excuse.get_or_insert_with(|| "a fault hit its own machine".to_owned());
+            }
+        }
+    }
+
+    /// Adds what the execution whose outcome comes next has left in files.
+    pub(in crate::run) fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
+        if let Some(execution) = self.executions.running.get_mut(&id) {
+            (execution.junit, execution.has_torn_assertion) = (junit.map(|junit| *junit), has_torn_assertion);
+        }
+    }
+}
+
 impl Conductor<'_> {
     /// Begins a test, or this command of a script.
     pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, slot: Result<Slot, (u64, Vec<String>)>) {
-        self.executions.count += 1;
-        let (id, client) = (self.executions.count, self.clients.make());
-        let seed = (mix(self.task.plan.seed, &[self.executions.count.into()]) >> 33) as u32;
+        self.own_tests.executions.count += 1;
+        let (id, client) = (self.own_tests.executions.count, self.requests.new_client());
+        let seed = (mix(self.task.plan.seed, &[self.own_tests.executions.count.into()]) >> 33) as u32;
         let (name, when, judges) = (&test.name, test.when, test.judges);
         let mut value = json!({ "node": self.name(node), "name": name, "when": when, "judges": judges, "seed": seed });
         if !test.fail_on.is_empty() {
@@ -128,23 +175,24 @@ impl Conductor<'_> {
             has_failed_assertion: false,
             has_torn_assertion: false,
         };
-        self.executions.running.insert(id, execution);
+        self.own_tests.executions.running.insert(id, execution);
     }
 
     /// The node whose words a test gets: its own or, on a client machine, one of the main role for each copy.
     fn server_of(&self, Slot { node, copy, .. }: Slot) -> usize {
         let members = self.members_beside(self.layout.roles[0].nodes[0]);
-        let up = Vec::from_iter(members.iter().copied().filter(|node| !self.heals || self.nodes[*node].is_up()));
+        let up =
+            Vec::from_iter(members.iter().copied().filter(|node| !self.phases.heals() || self.nodes[*node].is_up()));
         let has_daemons = self.layout.roles[self.layout.role_of(node)].has_daemons;
         up.get(copy % up.len().max(1)).copied().filter(|_| !has_daemons).unwrap_or(node)
     }
 
     /// Ends those that have reached their limits.
-    pub(in crate::run) fn limit_executions(&mut self) {
+    pub(super) fn limit_executions(&mut self) {
         if !self.is_nemesis_idle() {
-            self.executions.disturbed_ns = Some(self.now_ns);
+            self.own_tests.executions.disturbed_ns = Some(self.now_ns);
         }
-        let overdue = self.executions.running.iter().filter(|(_, of)| of.until_ns <= self.now_ns);
+        let overdue = self.own_tests.executions.running.iter().filter(|(_, of)| of.until_ns <= self.now_ns);
         for (id, is_cancelled) in Vec::from_iter(overdue.map(|(id, of)| (*id, of.is_cancelled))) {
             match is_cancelled {
                 true => self.conclude_execution(id, "timeout", ""),
@@ -157,13 +205,13 @@ impl Conductor<'_> {
     fn reach_limit(&mut self, id: u32) {
         let is_whole =
             self.is_nemesis_idle() && (0..self.nodes.len()).all(|node| self.is_reached(node) || !self.is_member(node));
-        let Some(execution) = self.executions.running.get_mut(&id) else { return };
+        let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
         let (settle_ns, TestLayout { when, judges, limit_us, .. }) = (self.task.bound_ms * 1_000_000, &execution.test);
-        let is_disturbed =
-            *when == When::During && self.executions.disturbed_ns.map(|ns| ns + settle_ns) >= Some(execution.begun_ns);
+        let is_disturbed = *when == When::During
+            && self.own_tests.executions.disturbed_ns.map(|ns| ns + settle_ns) >= Some(execution.begun_ns);
         let is_patient = is_disturbed && *judges && !self.task.plan.surroundings.closed_loop;
         let (limit, limit_ns) = (format!("it reached its limit of {} s", seconds(*limit_us)), limit_us * 1_000);
-        match self.executions.healed_ns.map_or(self.now_ns + HEAL_LOOK_NS, |ns| ns + settle_ns + limit_ns) {
+        match self.own_tests.executions.healed_ns.map_or(self.now_ns + HEAL_LOOK_NS, |ns| ns + settle_ns + limit_ns) {
             until_ns if is_patient && self.now_ns < until_ns => execution.until_ns = until_ns,
             _ if is_patient && is_whole => {
                 self.sample_since_heal(limit_ns);
@@ -175,66 +223,31 @@ impl Conductor<'_> {
         }
     }
 
-    /// Ends one as a failure, or for this reason.
-    pub(in crate::run) fn cancel(&mut self, id: u32, why: Option<&str>) {
-        let Some(execution) = self.executions.running.get_mut(&id).filter(|of| !of.is_cancelled) else { return };
-        execution.stopped = why.map(str::to_owned);
-        (execution.is_cancelled, execution.until_ns) = (true, self.now_ns + CANCEL_NS);
-        let node = execution.node;
-        self.order_job(JobId::Test(id), node, Admin::Cancel);
-    }
-
-    /// Excuses those whose machines the next orders hit.
-    pub(in crate::run) fn excuse_executions(&mut self) {
-        if self.layout.tests.is_empty() {
-            return;
-        }
-        self.executions.degraded.retain(|fault, _| self.faults.contains_key(fault));
-        for order in self.orders.iter() {
-            if let Order::Degrade { fault, node, .. }
-            | Order::AwaitIo { fault, node, .. }
-            | Order::Damage { fault, node, .. } = order
-            {
-                self.executions.degraded.insert(*fault, *node);
-            }
-        }
-        for execution in self.executions.running.values_mut() {
-            execution.is_degraded |= self.executions.degraded.values().any(|node| *node == execution.node);
-            let hits = |order: &Order| match order {
-                Order::Stop { node, .. } | Order::Kill(node) | Order::CutPower(node) => *node == execution.node,
-                Order::Administer { node, admin: Admin::Terminate, .. } => *node == execution.node,
-                _ => false,
-            };
-            if self.orders.iter().any(hits) {
-                execution.excuse.get_or_insert_with(|| "a fault hit its own machine".to_owned());
-            }
-        }
+    pub(super) fn cancel(&mut self, id: u32, why: Option<&str>) {
+        self.with_own_tests(|tests, cx| tests.cancel(cx, id, why));
     }
 
     /// Ends those on a node that has exited, or all.
     pub(in crate::run) fn end_executions(&mut self, node: Option<usize>, why: &str) {
-        let there = self.executions.running.iter().filter(|(_, of)| node.is_none_or(|node| node == of.node));
+        let there = self.own_tests.executions.running.iter().filter(|(_, of)| node.is_none_or(|node| node == of.node));
         for id in Vec::from_iter(there.map(|(id, _)| *id)) {
-            self.executions.running.entry(id).and_modify(|of| _ = of.excuse.get_or_insert_with(|| why.to_owned()));
+            self.own_tests
+                .executions
+                .running
+                .entry(id)
+                .and_modify(|of| _ = of.excuse.get_or_insert_with(|| why.to_owned()));
             self.conclude_execution(id, "", "");
         }
     }
 
     /// The test whose execution has this id.
     pub(crate) fn test_of(&self, id: u32) -> Option<&TestLayout> {
-        self.executions.running.get(&id).map(|execution| &execution.test)
-    }
-
-    /// Adds what the execution whose outcome comes next has left in files.
-    pub(in crate::run) fn add_files(&mut self, id: u32, junit: Option<Box<Junit>>, has_torn_assertion: bool) {
-        if let Some(execution) = self.executions.running.get_mut(&id) {
-            (execution.junit, execution.has_torn_assertion) = (junit.map(|junit| *junit), has_torn_assertion);
-        }
+        self.own_tests.executions.running.get(&id).map(|execution| &execution.test)
     }
 
     /// Handles the outcome of an execution.
     pub(in crate::run) fn executed(&mut self, id: u32, outcome: &Outcome) {
-        let Some(execution) = self.executions.running.get_mut(&id) else { return };
+        let Some(execution) = self.own_tests.executions.running.get_mut(&id) else { return };
         let (status, output, excuse) = match outcome {
             Outcome::Ran { status, output } if status == FLOODED => {
                 (&**status, &**output, Some(format!("it wrote {status}")))
@@ -247,38 +260,41 @@ impl Conductor<'_> {
             Outcome::Done(_) | Outcome::Terminated { .. } => unreachable!("a command has no such outcome"),
         };
         // Before any fault, that is a mistake in the set-up like any other.
-        let is_first = self.executions.disturbed_ns.is_none() && !self.turns.passed.contains_key(&execution.test.name);
+        let is_first = self.own_tests.executions.disturbed_ns.is_none()
+            && !self.own_tests.turns.passed.contains_key(&execution.test.name);
         execution.excuse = execution.excuse.take().or(excuse.filter(|_| !is_first));
         self.conclude_execution(id, status, output);
     }
 
     fn conclude_execution(&mut self, id: u32, mut status: &str, output: &str) {
-        let Some(mut of) = self.executions.running.remove(&id) else { return };
+        let Some(mut of) = self.own_tests.executions.running.remove(&id) else { return };
         self.record_contact(&of);
         let is_lost = |node: &usize| self.nodes[*node].impaired_by.is_some() && self.nodes[*node].stage != Stage::Ready;
         let lost = (0..self.nodes.len()).filter(|_| matches!(of.test.when, When::After | When::Settled)).find(is_lost);
         of.excuse = of.excuse.or(lost.map(|node| format!("{} is down after a fault of its disk", self.name(node))));
-        of.is_disturbed = self.executions.disturbed_ns.is_some();
+        of.is_disturbed = self.own_tests.executions.disturbed_ns.is_some();
         if of.test.until_end && status == "timeout" && !self.is_in_a_hurry() {
             // One that hangs is still running too.
-            match self.is_unseen(&of) || of.contact_ns.map(|(_, last_ns)| last_ns) >= self.executions.disturbed_ns {
+            match self.is_unseen(&of)
+                || of.contact_ns.map(|(_, last_ns)| last_ns) >= self.own_tests.executions.disturbed_ns
+            {
                 true => status = RUNNING,
                 false => of.stopped = Some("it was still running, but used no server after the last fault".to_owned()),
             }
         }
         let mut value = of.value.take();
-        let kind = self.executions.results.decide(&of, (status, output), &mut value);
+        let kind = self.own_tests.executions.results.decide(&of, (status, output), &mut value);
         let Execution { test, slot, node, client, begun_ns, is_cancelled, excuse, .. } = of;
         let end = |length: usize| String::from_iter(output.chars().skip(output.chars().count().saturating_sub(length)));
         (value["status"], value["output"]) =
             (json!(status), json!(end(if kind == Type::Ok { OUTPUT_OF_SUCCESS } else { OUTPUT_OF_FAILURE })));
-        if test.when == When::Cleanup && kind != Type::Ok && self.turns.is_last_attempt {
+        if test.when == When::Cleanup && kind != Type::Ok && self.own_tests.turns.is_last_attempt {
             value["doubt"] = "did not succeed within its limit after the heal".into();
         }
         self.recorder.any_client(client, kind, "test", &value, None);
-        let has_passed = self.turns.passed.contains_key(&test.name);
+        let has_passed = self.own_tests.turns.passed.contains_key(&test.name);
         if kind == Type::Fail && status == "timeout" {
-            self.executions.missed_limit_us = Some(test.limit_us);
+            self.own_tests.executions.missed_limit_us = Some(test.limit_us);
             let hint = format!(
                 "{} never finished; if it is meant to run until it finds something, set `until-end = true`",
                 test.name
@@ -290,10 +306,10 @@ impl Conductor<'_> {
             self.report.notes.extend(is_endless.then_some(hint));
         }
         let is_test = test.when == When::During || test.judges && test.when != When::Script;
-        if kind == Type::Fail && self.executions.disturbed_ns.is_none() && !has_passed && is_test {
+        if kind == Type::Fail && self.own_tests.executions.disturbed_ns.is_none() && !has_passed && is_test {
             self.note_mistake(&test.name, node, output);
         }
-        self.turns.was_cut |= kind == Type::Info && (is_cancelled || excuse.is_some());
+        self.own_tests.turns.was_cut |= kind == Type::Info && (is_cancelled || excuse.is_some());
         match slot {
             Ok(slot) => self.end_turn(slot, kind, self.now_ns - begun_ns),
             Err(connection) => {
@@ -303,7 +319,7 @@ impl Conductor<'_> {
     }
 
     fn note_mistake(&mut self, test: &str, node: usize, output: &str) {
-        if std::mem::replace(&mut self.turns.has_mistake, true) {
+        if std::mem::replace(&mut self.own_tests.turns.has_mistake, true) {
             return;
         }
         let (name, lines) = (self.name(node), Vec::from_iter(output.lines().filter(|line| !line.trim().is_empty())));

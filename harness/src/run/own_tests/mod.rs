@@ -1,7 +1,137 @@
 //! A description's own tests: which run when, how each execution ends, and what it shows.
 
 pub(crate) mod assertions;
-pub(super) mod contact;
-pub(super) mod executions;
-pub(super) mod results;
-pub(super) mod turns;
+mod contact;
+mod executions;
+mod results;
+mod turns;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use self::assertions::Assertions;
+use self::contact::Contact;
+use self::executions::Executions;
+use self::turns::Turns;
+use super::commands::Outbox;
+use super::conductor::Conductor;
+use super::nemesis::Active;
+use crate::systems::daemons::Layout;
+use crate::systems::daemons::test_commands::When;
+
+/// The state of a run's tests. Only this folder reaches its fields.
+#[derive(Debug, Default)]
+pub(super) struct OwnTests {
+    executions: Executions,
+    turns: Turns,
+    contact: Contact,
+    assertions: Assertions,
+}
+
+/// What the methods of [`OwnTests`] get of the rest of the run.
+pub(super) struct Context<'a> {
+    now_ns: u64,
+    /// The time to settle, in ms.
+    bound_ms: u64,
+    layout: &'a Layout,
+    faults: &'a BTreeMap<u32, Active>,
+    orders: &'a mut Outbox,
+}
+
+impl Conductor<'_> {
+    pub(super) fn with_own_tests<T>(&mut self, call: impl FnOnce(&mut OwnTests, &mut Context<'_>) -> T) -> T {
+        let mut context = Context {
+            now_ns: self.now_ns,
+            bound_ms: self.task.bound_ms,
+            layout: &self.layout,
+            faults: &self.faults,
+            orders: &mut self.orders,
+        };
+        call(&mut self.own_tests, &mut context)
+    }
+}
+
+impl OwnTests {
+    /// Notes that tests can reach a server without packets, so a lack of packets shows nothing.
+    pub fn note_bypass(&mut self) {
+        self.contact.has_bypass = true;
+    }
+
+    pub fn note_heal_complete(&mut self, now_ns: u64) {
+        self.executions.healed_ns = Some(now_ns);
+    }
+
+    /// Says why a failure of the tests that run during the faults would prove nothing.
+    pub fn excuse_load(&mut self, why: &str) {
+        for execution in self.executions.running.values_mut().filter(|execution| execution.test.when == When::During) {
+            execution.excuse = Some(why.to_owned());
+        }
+    }
+
+    /// Starts no more tests during the faults.
+    pub fn stop_load(&mut self) {
+        self.turns.is_closed = true;
+    }
+
+    /// Whether a test failed before any fault, which points to a mistake in the setup.
+    pub fn has_failed_before_faults(&self) -> bool {
+        self.turns.has_mistake
+    }
+
+    pub fn has_any_passed(&self) -> bool {
+        !self.turns.passed.is_empty()
+    }
+
+    /// Whether a fault of this node's disk or clock is in force.
+    pub fn is_degraded(&self, node: usize) -> bool {
+        self.executions.is_degraded(node)
+    }
+
+    pub fn heal_begun_ns(&self) -> u64 {
+        self.turns.healed_ns
+    }
+
+    /// The limit of a test that failed by reaching it.
+    pub fn missed_limit_us(&self) -> Option<u64> {
+        self.executions.missed_limit_us
+    }
+
+    /// The number of commands that scripts have running.
+    pub fn script_commands(&self) -> usize {
+        self.executions.running.values().filter(|execution| execution.slot.is_err()).count()
+    }
+
+    /// The cases that have passed, by the name of their test.
+    pub fn passed_cases(&self) -> &BTreeMap<String, BTreeSet<String>> {
+        &self.executions.results.passed_cases
+    }
+
+    /// The messages of the assertions that were evaluated.
+    pub fn checked_assertions(&self) -> &BTreeSet<String> {
+        &self.assertions.checked
+    }
+
+    /// Adds assertions and failed load to `reached` in `run.json`.
+    pub fn add_reached(&self, reached: &mut Value) {
+        if !self.assertions.reached.is_empty() {
+            reached["assertions"] = json!(self.assertions.reached);
+        }
+        if let Some(evaluated) = self.assertions.evaluated() {
+            reached["always_evaluated"] = evaluated.into();
+        }
+        if !self.executions.results.load.is_empty() {
+            reached["load_failures"] = json!(self.executions.results.load);
+        }
+    }
+
+    /// Adds the counts of assertions to the last line of the history.
+    pub fn add_to_drained(&self, value: &mut Value) {
+        if self.assertions.unread > 0 {
+            value["unread_assertions"] = self.assertions.unread.into();
+        }
+        if self.assertions.declared > 0 {
+            value["declared_assertions"] = self.assertions.declared.into();
+        }
+    }
+}

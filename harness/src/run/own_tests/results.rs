@@ -13,7 +13,7 @@ use crate::store::test_output::{FailureKind, TEXT_MAX, cause, crash, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The status of a workload that was still running in the end, as it should be.
-pub(in crate::run) const RUNNING: &str = "running";
+pub(super) const RUNNING: &str = "running";
 /// The most failed cases of one op, and the most bytes for them.
 const CASES_MAX: usize = 200;
 const CASE_BYTES_MAX: usize = 512 << 10;

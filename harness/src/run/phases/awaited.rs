@@ -40,7 +40,7 @@ impl Conductor<'_> {
                 is_overdue: is_undisturbed && self.nodes[node].incarnation > 1 && waited_ns > usual_ns,
             };
         }
-        let what = match self.phase {
+        let what = match self.phases.current {
             Phase::Starting(_) | Phase::Excusing => "the setup",
             Phase::Preparing { .. } | Phase::Judging { .. } | Phase::Judged(..) => "a test",
             Phase::Main(_) => "the end of its plan",

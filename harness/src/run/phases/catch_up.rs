@@ -27,16 +27,16 @@ pub(in crate::run) struct Overdue {
 
 impl Conductor<'_> {
     /// Begins the extra time of a system that has a time to settle.
-    pub(in crate::run) fn begin_extra_time(&mut self) {
-        if self.awaits_recovery() && self.recovery.overdue.is_none() {
-            self.recovery.overdue =
+    pub(super) fn begin_extra_time(&mut self) {
+        if self.awaits_recovery() && self.phases.recovery.overdue.is_none() {
+            self.phases.recovery.overdue =
                 Some(Overdue { since_ns: self.now_ns, looks: 0, is_owed: self.owed(), confirmed_ns: [None; 2] });
         }
     }
 
     /// Checks what is still owed in it. `is_answered`: no request is open.
-    pub(in crate::run) fn follow_overdue(&mut self, is_answered: bool) {
-        let Some(mut overdue) = self.recovery.overdue.take() else { return };
+    pub(super) fn follow_overdue(&mut self, is_answered: bool) {
+        let Some(mut overdue) = self.phases.recovery.overdue.take() else { return };
         let round_ns = if is_answered { ROUND_NS } else { READ_TIMEOUT_NS };
         overdue.looks += 1;
         let is_shown = overdue.looks >= LOOKS_MIN
@@ -47,16 +47,16 @@ impl Conductor<'_> {
                 overdue.confirmed_ns[at] = Some(self.now_ns);
             }
         }
-        self.recovery.overdue = Some(overdue);
+        self.phases.recovery.overdue = Some(overdue);
     }
 
     /// Adds what came too late to the value of `drained`. The judge sees for itself what never came.
-    pub(in crate::run) fn record_overdue(&mut self, value: &mut Value) {
+    pub(super) fn record_overdue(&mut self, value: &mut Value) {
         self.follow_overdue(true);
-        let Some(overdue) = &self.recovery.overdue else { return };
+        let Some(overdue) = &self.phases.recovery.overdue else { return };
         for (at, key) in KEYS.into_iter().enumerate() {
             if let Some(ns) = overdue.confirmed_ns[at].filter(|_| !overdue.is_owed[at]) {
-                value[key] = ((ns - self.readiness.drain_ns) / 1_000).into();
+                value[key] = ((ns - self.phases.readiness.drain_ns) / 1_000).into();
             }
         }
     }

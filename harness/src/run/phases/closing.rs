@@ -24,7 +24,7 @@ pub(in crate::run) struct Conclusion {
 impl Conductor<'_> {
     /// Ends the final reads. `of_reads` is the lateness during them.
     pub(in crate::run) fn close(&mut self, met: bool, of_reads: Lateness) {
-        let of_restart = self.restart_lateness.filter(|_| self.awaits_restart());
+        let of_restart = self.phases.restart_lateness.filter(|_| self.awaits_restart());
         let lateness = of_restart.unwrap_or(self.report.lateness);
         // A node that still works through old requests is overloaded, not silent.
         let is_behind = |node: &usize| self.nodes[*node].served_late_ns.is_some_and(|ns| self.now_ns - ns < TIMEOUT_NS);
@@ -56,14 +56,14 @@ impl Conductor<'_> {
         let conclusion = Conclusion { met, kind, value };
         if kind == Type::Ok && self.begin_rewrite() {
             self.orders.push(Order::Watch);
-            self.phase = Phase::Rewriting(self.now_ns, conclusion);
+            self.phases.current = Phase::Rewriting(self.now_ns, conclusion);
         } else {
             self.conclude_run(conclusion);
         }
     }
 
     /// Ends the run after its last tests, if it has any.
-    pub(in crate::run) fn conclude_run(&mut self, conclusion: Conclusion) {
+    pub(super) fn conclude_run(&mut self, conclusion: Conclusion) {
         if self.layout.tests.is_empty() { self.drained(conclusion) } else { self.look_at_final_tests(conclusion, None) }
     }
 
@@ -76,7 +76,7 @@ impl Conductor<'_> {
         self.note_versions();
         self.report.notes.extend(self.reached.notes(&self.task.plan.requested));
         // The others may serve without it. If they don't, that is the worse finding, which this must not hide.
-        if let Some(reason) = self.unready_daemon.take().filter(|_| met) {
+        if let Some(reason) = self.phases.unready_daemon.take().filter(|_| met) {
             self.recorder.nemesis(Type::Info, "interrupted", &json!({ "reason": reason }));
         }
         let error = |node: usize| Some((self.name(node).to_owned(), self.nodes[node].error.clone()?.into()));
@@ -91,23 +91,18 @@ impl Conductor<'_> {
         if !unkept.is_empty() && !self.task.is_real && self.task.plan.settle_us.is_some() {
             value["offered"] = json!(unkept);
         }
-        if self.assertions.unread > 0 {
-            value["unread_assertions"] = self.assertions.unread.into();
-        }
-        if self.assertions.declared > 0 {
-            value["declared_assertions"] = self.assertions.declared.into();
-        }
-        if let Some(delay_us) = self.samples.delay_us() {
+        self.own_tests.add_to_drained(&mut value);
+        if let Some(delay_us) = self.phases.samples.delay_us() {
             value["delayed_us"] = delay_us.into();
         }
         self.recorder.nemesis(kind, "drained", &value);
-        self.phase = Phase::Over;
+        self.phases.current = Phase::Over;
     }
 
     /// The running nodes that have left requests unanswered beyond the bound.
     fn report_silence(&mut self) {
         for node in 0..self.nodes.len() {
-            let unanswered = self.clients.unanswered(Some(node));
+            let unanswered = self.requests.clients().unanswered(Some(node));
             let open = unanswered.iter().filter(|(_, pending)| self.is_missed(pending)).count()
                 + self.nodes[node].ignored.len();
             // A node that has not answered its first `init` was judged by that.
@@ -124,7 +119,7 @@ impl Conductor<'_> {
     /// answers later ones.
     pub(in crate::run) fn is_missed(&self, pending: &Pending) -> bool {
         let Plan { maelstrom, settle_us, faults, .. } = self.task.plan;
-        let is_early = self.task.is_real && (!self.heals || pending.msg_id <= self.recovery.since);
+        let is_early = self.task.is_real && (!self.phases.heals || pending.msg_id <= self.phases.recovery.since);
         let may_lose = *maelstrom || (settle_us.is_some() || is_early) && !faults.is_empty();
         !may_lose || pending.msg_id > self.nodes[pending.node].answered
     }

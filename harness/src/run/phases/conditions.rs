@@ -25,13 +25,14 @@ impl Conductor<'_> {
         match condition {
             Condition::Served(names) => names
                 .iter()
-                .any(|name| self.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)),
+                .any(|name| self.phases.recovery.writes.get(&self.addressee(name)).is_some_and(|last| *last > since)),
             Condition::Answered(names) => names.iter().all(|name| {
-                let is_queued = self.waiting.oldest().any(|(_, node)| self.name(node) == name);
-                !is_queued && !self.is_asked_since(self.addressee(name), self.scenes.first_request)
+                let is_queued = self.requests.waiting().oldest().any(|(_, node)| self.name(node) == name);
+                !is_queued && !self.is_asked_since(self.addressee(name), self.phases.scenes.first_request)
             }),
             Condition::Fault(id) => {
-                self.scenes.faults.lifted.contains(id) || self.scenes.faults.begun.contains(id) && self.has_struck(*id)
+                self.phases.scenes.faults.lifted.contains(id)
+                    || self.phases.scenes.faults.begun.contains(id) && self.has_struck(*id)
             }
             Condition::Tested => self.has_run_its_load(),
             _ => {
@@ -44,7 +45,7 @@ impl Conductor<'_> {
 
     /// Whether the next scene waits for a fault at a step, which has struck. More requests could repair what it has done.
     pub(in crate::run) fn is_scene_decided(&self) -> bool {
-        let until = self.task.plan.scenes.get(self.scenes.begun).and_then(|scene| scene.until.as_ref());
+        let until = self.task.plan.scenes.get(self.phases.scenes.begun).and_then(|scene| scene.until.as_ref());
         let is_at_step =
             |id: &u32| self.planned(*id).is_some_and(|fault| fault.fault.needs_disk() || fault.when.event().is_some());
         until
@@ -54,21 +55,21 @@ impl Conductor<'_> {
     }
 
     /// Sends a write to each node that one of these conditions waits for.
-    pub(in crate::run) fn probe_for(&mut self, until: &[Condition]) {
+    pub(super) fn probe_for(&mut self, until: &[Condition]) {
         let names = until.iter().flat_map(|of| if let Condition::Served(names) = of { &names[..] } else { &[] });
         for node in BTreeSet::from_iter(names.map(|name| self.addressee(name))) {
             if self.nodes[node].stage == Stage::Ready {
                 self.probe(node);
             }
         }
-        self.probe_rounds += 1;
+        self.phases.probe_rounds += 1;
     }
 
     /// Lifts the faults that end with the beginning of this scene.
-    pub(in crate::run) fn lift_with_scene(&mut self, scene: &Scene) {
+    pub(super) fn lift_with_scene(&mut self, scene: &Scene) {
         for id in &scene.lifts {
             self.cancel_wait(*id);
-            if self.scenes.faults.lifted.insert(*id) {
+            if self.phases.scenes.faults.lifted.insert(*id) {
                 self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id));
             }
         }
@@ -82,7 +83,7 @@ impl Conductor<'_> {
                 && at.call == call
                 && at.file.as_ref().is_none_or(|file| is_meant(file, path))
             {
-                *self.scenes.faults.calls.entry(*id).or_default() += times;
+                *self.phases.scenes.faults.calls.entry(*id).or_default() += times;
             }
         }
     }
@@ -90,7 +91,9 @@ impl Conductor<'_> {
     /// Whether a fault of a machine is for a single call, which has not come yet.
     pub(in crate::run) fn awaits_call(&self, id: u32) -> bool {
         self.planned(id).is_some_and(|fault| match &fault.fault {
-            Kind::StallAtIo { at, .. } => self.scenes.faults.calls.get(&id).is_none_or(|calls| *calls < at.nth.into()),
+            Kind::StallAtIo { at, .. } => {
+                self.phases.scenes.faults.calls.get(&id).is_none_or(|calls| *calls < at.nth.into())
+            }
             _ => fault.on.as_ref().is_some_and(|aim| aim.at.is_some()),
         })
     }

@@ -11,8 +11,8 @@ use crate::run::nemesis::fault_ids;
 
 impl Conductor<'_> {
     /// Ends the main phase: from now on, nothing reaches the plan's faulty nodes.
-    pub(in crate::run) fn leave_faulty(&mut self) {
-        self.heals = true;
+    pub(super) fn leave_faulty(&mut self) {
+        self.phases.heals = true;
         if (0..self.nodes.len()).any(|node| self.stays_faulty(node) && self.nodes[node].is_up()) {
             let (id, kind) = cut_off(self.task.plan);
             // It never ends, so it need not be stored.
@@ -23,7 +23,7 @@ impl Conductor<'_> {
     }
 
     /// Stops waiting for these nodes. Returns the value for the history.
-    pub(in crate::run) fn forget_faulty(&mut self) -> Value {
+    pub(super) fn forget_faulty(&mut self) -> Value {
         for node in (0..self.nodes.len()).filter(|node| self.stays_faulty(*node)).collect::<Vec<_>>() {
             self.obligations.crashed(node);
             self.abandon(Some(node), ("cut-off", "the node is down or cut off for good"));
@@ -34,7 +34,7 @@ impl Conductor<'_> {
 
     /// Whether the heal does not reach a node.
     pub(in crate::run) fn stays_faulty(&self, node: usize) -> bool {
-        self.heals && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
+        self.phases.heals && self.task.plan.faulty.contains(&self.task.plan.nodes[node])
     }
 
     /// Whether a node is a running member, and not cut off for good.

@@ -77,12 +77,12 @@ impl Conductor<'_> {
     }
 
     /// Sends the workload's final requests.
-    pub(in crate::run) fn read_in_the_end(&mut self) {
-        self.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
+    pub(super) fn read_in_the_end(&mut self) {
+        self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
             // It has just read them all.
-            Finals::Keys(_) if self.is_hasty && self.has_recovered() => {}
+            Finals::Keys(_) if self.phases.is_hasty && self.has_recovered() => {}
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
         }
@@ -93,10 +93,10 @@ impl Conductor<'_> {
         for (node, asked) in
             Vec::from_iter(all.into_iter().filter(|(node, asked)| self.of_its_role(*node, *asked) == *node))
         {
-            self.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
+            self.phases.finals.asked.extend(asked.part_read().map(|part| (part, asked)));
             sent[node] += 1;
             match asked.part_read().is_some() && sent[node] > FINALS_AT_ONCE {
-                true => self.finals.waiting.entry(node).or_default().push_back(asked),
+                true => self.phases.finals.waiting.entry(node).or_default().push_back(asked),
                 false => self.read_soon(node, asked),
             }
         }
@@ -110,11 +110,11 @@ impl Conductor<'_> {
     }
 
     /// Sends the next final requests to the nodes that have answered some of the last ones. Returns whether there were any.
-    pub(in crate::run) fn read_next_finals(&mut self) -> bool {
-        let answering = std::mem::take(&mut self.finals.answering);
-        self.finals.waiting.retain(|node, waiting| answering.contains(node) && !waiting.is_empty());
+    pub(super) fn read_next_finals(&mut self) -> bool {
+        let answering = std::mem::take(&mut self.phases.finals.answering);
+        self.phases.finals.waiting.retain(|node, waiting| answering.contains(node) && !waiting.is_empty());
         let mut next = Vec::new();
-        for (node, waiting) in &mut self.finals.waiting {
+        for (node, waiting) in &mut self.phases.finals.waiting {
             next.extend(waiting.drain(..FINALS_AT_ONCE.min(waiting.len())).map(|asked| (*node, asked)));
         }
         next.iter().for_each(|(node, asked)| self.read_soon(*node, *asked));
@@ -122,13 +122,14 @@ impl Conductor<'_> {
     }
 
     /// The first of them that no node has answered, in words.
-    pub(in crate::run) fn unanswered_final(&self) -> Option<String> {
-        let (_, asked) = self.finals.asked.iter().find(|(part, _)| !self.finals.answered.contains(part))?;
+    pub(super) fn unanswered_final(&self) -> Option<String> {
+        let (_, asked) =
+            self.phases.finals.asked.iter().find(|(part, _)| !self.phases.finals.answered.contains(part))?;
         Some(format!("`{}` {}", asked.f(), asked.value_in(self.task.plan)))
     }
 
     /// Reads everything that each node has, if that is judged.
-    pub(in crate::run) fn read_contents(&mut self) {
+    pub(super) fn read_contents(&mut self) {
         match self.workload.finals {
             Finals::Content(asked) if self.judges_contents() => {
                 (0..self.nodes.len()).for_each(|node| self.read_soon(node, asked));
@@ -164,7 +165,7 @@ impl Conductor<'_> {
     }
 
     /// The read of a key, if the system owes one of each after the heal.
-    pub(in crate::run) fn key_read(&self) -> Option<fn(u64) -> Asked> {
+    pub(super) fn key_read(&self) -> Option<fn(u64) -> Asked> {
         match self.workload.finals {
             Finals::Keys(read) => Some(read),
             _ => None,
@@ -174,11 +175,11 @@ impl Conductor<'_> {
     /// The keys that clients used before the heal.
     pub(in crate::run) fn keys(&self) -> BTreeSet<u64> {
         let of_scenes = (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
-        self.extent.keys.iter().copied().chain(of_scenes).collect()
+        self.phases.extent.keys.iter().copied().chain(of_scenes).collect()
     }
 
     /// Whether a promise is about all that a node has.
-    pub(in crate::run) fn judges_contents(&self) -> bool {
+    pub(super) fn judges_contents(&self) -> bool {
         let header = self.task.header;
         let is_of_contents =
             |name: &String| name.starts_with("reads-") || ["counter-sums", "acknowledged-survives"].contains(&&**name);
@@ -193,18 +194,18 @@ impl Conductor<'_> {
 
     /// Gives the final reads of a real system their time again, because a series of them has got further.
     pub(in crate::run) fn prolong_reading(&mut self) {
-        let most_ns = self.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
-        if let (Phase::Reading(until_ns, _), true) = (&mut self.phase, self.task.is_real) {
+        let most_ns = self.phases.finals.begun_ns + SERIES_MAX * (self.task.bound_ms * 1_000_000).max(READ_TIMEOUT_NS);
+        if let (Phase::Reading(until_ns, _), true) = (&mut self.phases.current, self.task.is_real) {
             *until_ns = (self.now_ns + READ_TIMEOUT_NS).min(most_ns).max(*until_ns);
         }
     }
 
     /// Whether nodes may be asked during the drain. Maelstrom reads counters once; further requests could help a node to catch up.
-    pub(in crate::run) fn may_look(&self) -> bool {
+    pub(super) fn may_look(&self) -> bool {
         match self.task.plan.settle_us {
             None => !matches!(self.workload.finals, Finals::Series(_)) || self.follows_polls(),
             // In extra time, only a read can tell a node that is behind from one that was not asked.
-            Some(_) if self.recovery.overdue.is_some() => true,
+            Some(_) if self.phases.recovery.overdue.is_some() => true,
             Some(_) => self.task.is_real || !matches!(self.workload.asks, Ask::Increment | Ask::Change),
         }
     }

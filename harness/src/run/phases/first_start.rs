@@ -23,9 +23,9 @@ pub(in crate::run) enum FirstStart {
 
 impl Conductor<'_> {
     /// Begins the main phase, and then the first nodes.
-    pub(in crate::run) fn begin_with_faults(&mut self) {
+    pub(super) fn begin_with_faults(&mut self) {
         self.recorder.nemesis(Type::Info, "first-start", &json!({ "complete": false }));
-        self.first_start = FirstStart::Open;
+        self.phases.first_start = FirstStart::Open;
         self.begin_main_phase();
         // Some entries wait for the start of their node.
         while self.handle_due(self.now_ns) {}
@@ -34,29 +34,29 @@ impl Conductor<'_> {
 
     /// Whether nodes or set-up steps are still awaited.
     pub(in crate::run) fn is_in_first_start(&self) -> bool {
-        self.first_start == FirstStart::Open
+        self.phases.first_start == FirstStart::Open
     }
 
     /// Records the progress of the start.
-    pub(in crate::run) fn follow_first_start(&mut self) {
+    pub(super) fn follow_first_start(&mut self) {
         if self.is_in_first_start() && self.has_started() {
-            self.first_start = FirstStart::Unproven(self.clients.latest());
+            self.phases.first_start = FirstStart::Unproven(self.requests.clients().latest());
             self.write_back();
         }
-        let is_proven = |since| self.recovery.last_write > since || self.task.plan.operations.is_empty();
-        if matches!(self.first_start, FirstStart::Unproven(since) if is_proven(since)) {
-            self.first_start = FirstStart::Over;
+        let is_proven = |since| self.phases.recovery.last_write > since || self.task.plan.operations.is_empty();
+        if matches!(self.phases.first_start, FirstStart::Unproven(since) if is_proven(since)) {
+            self.phases.first_start = FirstStart::Over;
             self.recorder.nemesis(Type::Info, "first-start", &json!({ "complete": true }));
         }
     }
 
     /// Otherwise the first power failure would take the set-up of the cluster, which is long past in production.
-    pub(in crate::run) fn write_back(&mut self) {
+    pub(super) fn write_back(&mut self) {
         self.orders.extend(self.task.header.disk.is_some().then_some(Order::WriteBack));
     }
 
     /// Records that the start is still open after the heal. Unless a restarted node is to blame, the run proves nothing.
-    pub(in crate::run) fn give_up_first_start(&mut self) {
+    pub(super) fn give_up_first_start(&mut self) {
         if self.is_in_first_start() {
             let step = self.failed_step(1).map(|(node, what)| format!(": {} {what}", self.name(node)));
             let reason = format!("the first start was not complete after its faults{}", step.unwrap_or_default());

@@ -35,35 +35,36 @@ impl Samples {
 
 impl Conductor<'_> {
     /// Begins to take them.
-    pub(in crate::run) fn begin_samples(&mut self) {
-        self.samples.reported_ns = self.now_ns;
-        self.samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
-        self.orders.extend(self.samples.next_ns.map(|_| Order::Watch));
+    pub(super) fn begin_samples(&mut self) {
+        self.phases.samples.reported_ns = self.now_ns;
+        self.phases.samples.next_ns = self.sample_ns().map(|span_ns| self.now_ns + span_ns);
+        self.orders.extend(self.phases.samples.next_ns.map(|_| Order::Watch));
     }
 
     /// Takes one if it is due, and the last one at the heal.
     pub(in crate::run) fn sample_lateness(&mut self) {
-        if self.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.heals) {
-            self.samples.next_ns = self.sample_ns().filter(|_| !self.heals).map(|span_ns| self.now_ns + span_ns);
-            self.samples.is_awaited = true;
+        if self.phases.samples.next_ns.is_some_and(|next_ns| next_ns <= self.now_ns || self.phases.heals) {
+            self.phases.samples.next_ns =
+                self.sample_ns().filter(|_| !self.phases.heals).map(|span_ns| self.now_ns + span_ns);
+            self.phases.samples.is_awaited = true;
             self.orders.extend([Order::Weigh, Order::Watch]);
         }
     }
 
     /// Takes one more, for a test that has had this limit after the heal.
     pub(in crate::run) fn sample_since_heal(&mut self, limit_ns: u64) {
-        if !std::mem::replace(&mut self.samples.is_awaited, true) {
-            self.samples.limit_ns = Some(limit_ns);
+        if !std::mem::replace(&mut self.phases.samples.is_awaited, true) {
+            self.phases.samples.limit_ns = Some(limit_ns);
             self.orders.push(Order::Weigh);
         }
     }
 
     /// Takes any report of the executor. Returns whether it was only a sample.
-    pub(in crate::run) fn take_sample(&mut self, lateness: Lateness) -> bool {
-        let Some(span_ns) = self.sample_ns().filter(|_| self.samples.is_awaited) else { return false };
-        let span_ns = self.samples.limit_ns.take().unwrap_or(span_ns);
-        self.record_lateness(lateness, self.samples.reported_ns, span_ns);
-        (self.samples.reported_ns, self.samples.is_awaited) = (self.now_ns, false);
+    pub(super) fn take_sample(&mut self, lateness: Lateness) -> bool {
+        let Some(span_ns) = self.sample_ns().filter(|_| self.phases.samples.is_awaited) else { return false };
+        let span_ns = self.phases.samples.limit_ns.take().unwrap_or(span_ns);
+        self.record_lateness(lateness, self.phases.samples.reported_ns, span_ns);
+        (self.phases.samples.reported_ns, self.phases.samples.is_awaited) = (self.now_ns, false);
         true
     }
 

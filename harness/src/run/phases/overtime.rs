@@ -11,7 +11,6 @@ use crate::host::text::counted;
 use crate::run::conductor::Conductor;
 use crate::run::nemesis::fault_ids;
 use crate::run::nodes::state::Stage;
-use crate::run::schedule::ScheduleEntry;
 
 /// The interval between two writes at each node, in ns.
 const WRITE_NS: u64 = 10_000_000;
@@ -47,7 +46,8 @@ impl<'a> Conductor<'a> {
     /// The fault of the plan or of a script that has this id, or that was repeated under it.
     pub(in crate::run) fn planned(&self, id: u32) -> Option<&Fault> {
         let faults = &self.task.plan.faults;
-        self.overtime
+        self.phases
+            .overtime
             .repeated
             .get(&id)
             .map(|at| &faults[*at])
@@ -57,12 +57,12 @@ impl<'a> Conductor<'a> {
 
     /// Goes on for a moment while the first execution of some load has not yet run for as long as it took before the faults. The run
     /// would wait for it anyway. Returns whether it does.
-    pub(in crate::run) fn cover_load(&mut self) -> bool {
-        let (plan, count) = (self.task.plan, self.overtime.covering);
+    pub(super) fn cover_load(&mut self) -> bool {
+        let (plan, count) = (self.task.plan, self.phases.overtime.covering);
         let is_allowed = self.follows_contact()
             && self.has_only_tests()
             && !plan.scenes.is_empty()
-            && self.overtime.until_ns.is_none();
+            && self.phases.overtime.until_ns.is_none();
         if !is_allowed || self.is_in_a_hurry() || self.has_change() || self.scripts.has_faults() {
             return false;
         }
@@ -78,48 +78,49 @@ impl<'a> Conductor<'a> {
             self.report.notes.extend((count > 0).then(note));
             return false;
         }
-        if self.overtime.cover_ns.is_none() {
-            self.faults.keys().for_each(|id| self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id)));
+        if self.phases.overtime.cover_ns.is_none() {
+            self.lift_all_faults();
         }
         let is_ready = self.is_nemesis_idle()
             && self.nodes.iter().all(|node| node.stage != Stage::Starting)
             && self.are_all_ready();
-        match self.overtime.cover_ns.filter(|_| is_ready) {
-            None => self.overtime.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % CALM_MAX_NS),
+        match self.phases.overtime.cover_ns.filter(|_| is_ready) {
+            None => self.phases.overtime.cover_ns = Some(self.now_ns + mix(plan.seed, &[count as u64]) % CALM_MAX_NS),
             Some(due_ns) if self.now_ns < due_ns => {}
             Some(_) => {
                 self.forget_readiness();
-                (self.overtime.covering, self.overtime.cover_ns) = (count + 1, Some(self.now_ns + CALM_MAX_NS));
+                (self.phases.overtime.covering, self.phases.overtime.cover_ns) =
+                    (count + 1, Some(self.now_ns + CALM_MAX_NS));
                 let at = repeatable[count % repeatable.len()];
                 self.repeat(at, plan.faults[at].for_us.unwrap_or(plan.length_us / 4).max(4));
             }
         }
-        self.phase = Phase::Main(self.now_ns + WRITE_NS);
+        self.phases.current = Phase::Main(self.now_ns + WRITE_NS);
         true
     }
 
     /// Injects the fault at this position of the plan once more.
     fn repeat(&mut self, at: usize, for_us: u64) {
         // The id after the plan's is that of the cut for good.
-        let id = fault_ids::unused(self.task.plan, 1 + self.overtime.repeated.len());
-        self.overtime.repeated.insert(id, at);
+        let id = fault_ids::unused(self.task.plan, 1 + self.phases.overtime.repeated.len());
+        self.phases.overtime.repeated.insert(id, at);
         let fault = self.task.plan.faults[at].repeated(id, for_us).expect("it was chosen for that");
         self.inject(&fault, self.task.plan.faults[at].on.as_ref());
     }
 
     /// Goes on for a moment, if that is needed and allowed. Returns whether it does.
-    pub(in crate::run) fn work_overtime(&mut self) -> bool {
+    pub(super) fn work_overtime(&mut self) -> bool {
         let Some(bound_us) = self.task.plan.surroundings.overtime_us.filter(|_| self.task.is_real) else {
             return false;
         };
-        let is_busy = self.overtime.until_ns.is_some() && !self.is_nemesis_idle();
+        let is_busy = self.phases.overtime.until_ns.is_some() && !self.is_nemesis_idle();
         let missing = self.missing_effect();
         if !is_busy && missing.is_none()
-            || self.scenes.is_cut_short
+            || self.phases.scenes.is_cut_short
             || self.has_change()
-            || self.overtime.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
+            || self.phases.overtime.until_ns.is_some_and(|until_ns| self.now_ns >= until_ns)
         {
-            let count = self.overtime.repeated.len() - self.overtime.covering;
+            let count = self.phases.overtime.repeated.len() - self.phases.overtime.covering;
             let note = || {
                 format!(
                     "the run was extended by {}, because requested faults had no effect",
@@ -129,13 +130,13 @@ impl<'a> Conductor<'a> {
             self.report.notes.extend((count > 0).then(note));
             return false;
         }
-        if self.overtime.until_ns.is_none() {
-            self.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
-            self.faults.keys().for_each(|id| self.schedule.push(self.now_ns, ScheduleEntry::Lift(*id)));
+        if self.phases.overtime.until_ns.is_none() {
+            self.phases.overtime.until_ns = Some(self.now_ns + bound_us * 1_000);
+            self.lift_all_faults();
         }
         let is_calm = self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage != Stage::Starting);
         if let Some((name, at)) = missing.filter(|_| is_calm) {
-            let tries = self.overtime.tries.entry(name.clone()).or_default();
+            let tries = self.phases.overtime.tries.entry(name.clone()).or_default();
             let for_us = ((bound_us / FIRST_PART) << *tries).max(4);
             *tries += 1;
             self.repeat(at, for_us);
@@ -145,8 +146,8 @@ impl<'a> Conductor<'a> {
                 self.probe(node);
             }
         }
-        self.probe_rounds += 1;
-        self.phase = Phase::Main(self.now_ns + WRITE_NS);
+        self.phases.probe_rounds += 1;
+        self.phases.current = Phase::Main(self.now_ns + WRITE_NS);
         true
     }
 
@@ -156,7 +157,7 @@ impl<'a> Conductor<'a> {
         let hopeful = self.recorder.effective.iter().flatten().chain(self.faults.keys());
         let hopeful = Vec::from_iter(hopeful.filter_map(|id| self.planned(*id)));
         let is_missing = |name: &&String| {
-            self.overtime.tries.get(*name).is_none_or(|tries| *tries < REPETITIONS)
+            self.phases.overtime.tries.get(*name).is_none_or(|tries| *tries < REPETITIONS)
                 && !hopeful.iter().any(|fault| fault.is_meant_by(name))
         };
         let repeatable =

@@ -30,20 +30,20 @@ impl Conductor<'_> {
         let is_asked = |node: &usize| self.layout.roles[self.layout.role_of(*node)].has_ready && self.is_reached(*node);
         let asked = Vec::from_iter((0..self.nodes.len()).filter(is_asked));
         for node in asked.iter().copied() {
-            let check = self.readiness.nodes.entry(node).or_insert(Check::Failed(0));
+            let check = self.phases.readiness.nodes.entry(node).or_insert(Check::Failed(0));
             if matches!(*check, Check::Failed(retry_ns) if retry_ns <= self.now_ns) {
-                self.readiness.count += 1;
-                let id = self.readiness.count;
+                self.phases.readiness.count += 1;
+                let id = self.phases.readiness.count;
                 *check = Check::Running(id);
                 self.order_job(JobId::Readiness(id), node, Admin::CheckReady);
             }
         }
-        asked.iter().all(|node| self.readiness.nodes[node] == Check::Passed)
+        asked.iter().all(|node| self.phases.readiness.nodes[node] == Check::Passed)
     }
 
     /// Forgets what they have shown, and ends those that are running.
     pub(in crate::run) fn forget_readiness(&mut self) {
-        for (node, check) in std::mem::take(&mut self.readiness.nodes) {
+        for (node, check) in std::mem::take(&mut self.phases.readiness.nodes) {
             if let Check::Running(id) = check {
                 self.order_job(JobId::Readiness(id), node, Admin::Cancel);
             }
@@ -52,7 +52,7 @@ impl Conductor<'_> {
 
     /// Handles the outcome of a command, unless it has been forgotten.
     pub(in crate::run) fn checked_readiness(&mut self, id: u32, outcome: &Outcome) {
-        if let Some(check) = self.readiness.nodes.values_mut().find(|check| **check == Check::Running(id)) {
+        if let Some(check) = self.phases.readiness.nodes.values_mut().find(|check| **check == Check::Running(id)) {
             *check = failure(outcome).map_or(Check::Passed, |_| Check::Failed(self.now_ns + RETRY_NS));
         }
     }

@@ -104,13 +104,13 @@ impl Recovery {
 
 impl Conductor<'_> {
     /// Whether clients keep asking after the heal.
-    pub(in crate::run) fn awaits_recovery(&self) -> bool {
+    pub(super) fn awaits_recovery(&self) -> bool {
         self.task.header.settle_us.is_some()
     }
 
     /// Begins to wait for service.
-    pub(in crate::run) fn begin_recovery(&mut self) {
-        self.readiness.drain_ns = self.now_ns;
+    pub(super) fn begin_recovery(&mut self) {
+        self.phases.readiness.drain_ns = self.now_ns;
         let plan = self.task.plan;
         if plan.operations.is_empty() {
             return;
@@ -122,78 +122,82 @@ impl Conductor<'_> {
         if self.judges_contents() || self.task.is_real && self.follows_polls() {
             self.obligations.reopen();
         }
-        let is_in_doubt = !plan.faults.is_empty() || self.recovery.last_write + UNWRITTEN_MAX < self.clients.latest();
-        let is_symmetric = self.serving().iter().all(|node| self.recovery.readers.contains(node));
-        self.recovery = Recovery {
-            since: self.clients.latest(),
+        let is_in_doubt = !plan.faults.is_empty()
+            || self.phases.recovery.last_write + UNWRITTEN_MAX < self.requests.clients().latest();
+        let is_symmetric = self.serving().iter().all(|node| self.phases.recovery.readers.contains(node));
+        self.phases.recovery = Recovery {
+            since: self.requests.clients().latest(),
             owes_write: self.is_probed_at_heal() || is_in_doubt && self.may_look(),
             owes_every_node: self.task.is_real && self.key_read().is_some() && is_symmetric,
             unread: if self.key_read().is_some() { self.keys() } else { BTreeSet::new() },
-            next_ns: self.now_ns + if self.is_hasty { 0 } else { PAUSE_NS },
+            next_ns: self.now_ns + if self.phases.is_hasty { 0 } else { PAUSE_NS },
             ..Recovery::default()
         };
     }
 
     /// Whether the system has served all that it owes, and every restarted node is ready.
-    pub(in crate::run) fn has_recovered(&self) -> bool {
-        !self.recovery.owes_write && !self.owes_read() && !self.awaits_restart() && self.are_tasks_served()
+    pub(super) fn has_recovered(&self) -> bool {
+        !self.phases.recovery.owes_write && !self.owes_read() && !self.awaits_restart() && self.are_tasks_served()
     }
 
     /// Whether a key or a node has yet to be read.
-    pub(in crate::run) fn owes_read(&self) -> bool {
-        !self.recovery.unread.is_empty() || self.recovery.owes_every_node && !self.is_every_node_read()
+    pub(super) fn owes_read(&self) -> bool {
+        !self.phases.recovery.unread.is_empty() || self.phases.recovery.owes_every_node && !self.is_every_node_read()
     }
 
     fn is_every_node_read(&self) -> bool {
-        (0..self.nodes.len()).all(|node| self.recovery.readers.contains(&node) || !self.takes_requests(node))
+        (0..self.nodes.len()).all(|node| self.phases.recovery.readers.contains(&node) || !self.takes_requests(node))
     }
 
     /// Whether a restarted node still has to get ready.
-    pub(in crate::run) fn awaits_restart(&self) -> bool {
+    pub(super) fn awaits_restart(&self) -> bool {
         (0..self.nodes.len()).any(|node| self.is_restarting(node) && self.is_reached(node))
     }
 
     /// Whether a node's silence is a matter of recovery.
-    pub(in crate::run) fn is_restarting(&self, node: usize) -> bool {
+    pub(super) fn is_restarting(&self, node: usize) -> bool {
         self.awaits_recovery() && self.nodes[node].stage == Stage::Starting && self.nodes[node].incarnation > 1
     }
 
     /// Whether nodes get one more request right after the heal.
-    pub(in crate::run) fn is_probed_at_heal(&self) -> bool {
+    pub(super) fn is_probed_at_heal(&self) -> bool {
         // With `test --rate 0`, that request alone must not earn an OK.
         let is_idle = self.task.plan.surroundings.strict && self.task.plan.operations.is_empty();
         self.task.header.ok == Acknowledges::Delivered && !is_idle
     }
 
     /// Asks again for what is owed, if it is time. The drain began `waited_ns` ago.
-    pub(in crate::run) fn ask_again(&mut self, waited_ns: u64) {
-        if self.now_ns < self.recovery.next_ns || self.has_recovered() {
+    pub(super) fn ask_again(&mut self, waited_ns: u64) {
+        if self.now_ns < self.phases.recovery.next_ns || self.has_recovered() {
             return;
         }
         let bound_ns = self.task.bound_ms * 1_000_000;
-        self.recovery.is_repeated = true;
-        self.probe_rounds += 1;
-        self.recovery.next_ns = self.now_ns + self.pause_ns();
+        self.phases.recovery.is_repeated = true;
+        self.phases.probe_rounds += 1;
+        self.phases.recovery.next_ns = self.now_ns + self.pause_ns();
         let hides_nothing = self.obligations.met() || !self.is_every_node_read() && waited_ns > bound_ns / 2;
-        let Recovery { unread, next_key, .. } = &self.recovery;
+        let Recovery { unread, next_key, .. } = &self.phases.recovery;
         let keys =
             Vec::from_iter(unread.range(next_key..).chain(unread.range(..next_key)).copied().take(READS_AT_ONCE));
         let has_more = unread.len() > READS_AT_ONCE;
         for node in 0..self.nodes.len() {
-            if self.is_asked_since(node, self.recovery.since) {
+            if self.is_asked_since(node, self.phases.recovery.since) {
                 continue;
             }
             if has_more && self.takes_requests(node) {
-                self.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
+                self.phases.recovery.next_key = keys[READS_AT_ONCE - 1].wrapping_add(1);
             }
             let mut unread = keys.clone();
-            if unread.is_empty() && self.recovery.owes_every_node && !self.recovery.readers.contains(&node) {
+            if unread.is_empty()
+                && self.phases.recovery.owes_every_node
+                && !self.phases.recovery.readers.contains(&node)
+            {
                 unread.extend(self.keys().last());
             }
             if let Some(read) = self.key_read() {
                 unread.into_iter().for_each(|key| self.read(node, read(key)));
             }
-            if self.recovery.owes_write && (hides_nothing || self.is_probed_at_heal() && self.may_probe(node)) {
+            if self.phases.recovery.owes_write && (hides_nothing || self.is_probed_at_heal() && self.may_probe(node)) {
                 self.probe(node);
             }
         }
@@ -201,16 +205,16 @@ impl Conductor<'_> {
 
     /// The pause between two rounds of attempts, in ns.
     pub(in crate::run) fn pause_ns(&self) -> u64 {
-        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.is_hasty { 0 } else { PAUSE_NS })
+        (self.task.bound_ms * 1_000_000 / ROUNDS).max(if self.phases.is_hasty { 0 } else { PAUSE_NS })
     }
 
     /// Whether a node has an open request that is newer than the one with this number.
     pub(in crate::run) fn is_asked_since(&self, node: usize, since: u64) -> bool {
-        self.clients.awaited().any(|pending| pending.node == node && pending.msg_id > since)
+        self.requests.clients().awaited().any(|pending| pending.node == node && pending.msg_id > since)
     }
 
     /// Whether the plan lets a node have a request right after the heal.
-    pub(in crate::run) fn may_probe(&self, node: usize) -> bool {
+    pub(super) fn may_probe(&self, node: usize) -> bool {
         !self.task.plan.unprobed.iter().any(|name| name == self.name(node))
     }
 
@@ -221,15 +225,16 @@ impl Conductor<'_> {
 
     /// The same for the first key of the plan, so that it can conflict with an open request.
     pub(in crate::run) fn write_beside(&mut self, node: usize) {
-        self.probe_key(node, self.extent.keys.first().copied().unwrap_or(0));
-        self.probe_rounds += 1;
+        self.probe_key(node, self.phases.extent.keys.first().copied().unwrap_or(0));
+        self.phases.probe_rounds += 1;
     }
 
     fn probe_key(&mut self, node: usize, key: u64) {
         if !self.takes_requests(node) {
             return;
         }
-        let number = self.extent.last_number + 1 + node as u64 + self.probe_rounds * self.nodes.len() as u64;
+        let number =
+            self.phases.extent.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
         let (plan, turn) = (self.task.plan, Turn::probe(client, node, self.workload.asks, number, key));
         let asked = self.workload_clients().request(plan, turn);
@@ -238,13 +243,13 @@ impl Conductor<'_> {
 
     /// The key of probes. A write would cover what the faults left under a key, so those before scenes share a key of their
     /// own, and those after the heal another.
-    pub(in crate::run) fn probed_key(&self) -> u64 {
-        let last = self.extent.keys.last().copied().unwrap_or(0);
+    pub(super) fn probed_key(&self) -> u64 {
+        let last = self.phases.extent.keys.last().copied().unwrap_or(0);
         // A lock of the plan, or of an earlier probe, may be taken for longer than the time to settle.
         if self.awaits_recovery() && self.lease_ns() > 0 {
-            return last.saturating_add(1 + self.probe_rounds);
+            return last.saturating_add(1 + self.phases.probe_rounds);
         }
-        let is_second = self.heals && !self.task.plan.scenes.is_empty();
+        let is_second = self.phases.heals && !self.task.plan.scenes.is_empty();
         last.saturating_add(if self.key_read().is_some() { 1 + u64::from(is_second) } else { 0 })
     }
 }

@@ -52,40 +52,41 @@ struct Attempts {
 
 impl Conductor<'_> {
     /// Begins that phase, if the run has one. Returns whether it did.
-    pub(in crate::run) fn begin_rewrite(&mut self) -> bool {
+    pub(super) fn begin_rewrite(&mut self) -> bool {
         let has_keys = self.workload.asks.is_keyed() || self.key_read().is_some();
-        if !self.awaits_recovery() || !has_keys || !self.recovery.is_served || self.is_hasty {
+        if !self.awaits_recovery() || !has_keys || !self.phases.recovery.is_served || self.phases.is_hasty {
             return false;
         }
         let is_series = matches!(self.workload.finals, Finals::Series(_));
-        let unpolled = self.keys().into_iter().filter(|key| is_series && !self.finals.answered.contains(key));
-        let used = self.extent.last_number + 1 + (self.probe_rounds + 1) * self.nodes.len() as u64;
+        let unpolled = self.keys().into_iter().filter(|key| is_series && !self.phases.finals.answered.contains(key));
+        let used = self.phases.extent.last_number + 1 + (self.phases.probe_rounds + 1) * self.nodes.len() as u64;
         // Transactions count their own values.
         let number = self.task.plan.bodies.values().map(largest).fold(used, u64::max);
-        self.rewrite = Rewrite { begun_ns: self.now_ns, waiting: unpolled.collect(), number, ..Rewrite::default() };
+        self.phases.rewrite =
+            Rewrite { begun_ns: self.now_ns, waiting: unpolled.collect(), number, ..Rewrite::default() };
         true
     }
 
     /// Sends the requests that are due. Returns whether the phase is over.
-    pub(in crate::run) fn look_at_rewrite(&mut self) -> bool {
-        let is_idle = |this: &Self| this.clients.awaited().next().is_none();
-        if self.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.takes_requests(node)) {
+    pub(super) fn look_at_rewrite(&mut self) -> bool {
+        let is_idle = |this: &Self| this.requests.clients().awaited().next().is_none();
+        if self.phases.rewrite.has_given_up || !(0..self.nodes.len()).any(|node| self.takes_requests(node)) {
             return is_idle(self);
         }
-        if self.rewrite.waiting.is_empty() && self.rewrite.tried.is_empty() && is_idle(self) {
-            if self.rewrite.is_writing {
+        if self.phases.rewrite.waiting.is_empty() && self.phases.rewrite.tried.is_empty() && is_idle(self) {
+            if self.phases.rewrite.is_writing {
                 return true;
             }
             self.begin_writes();
         }
-        while self.rewrite.tried.len() < AT_ONCE
-            && let Some(key) = self.rewrite.waiting.pop_front()
+        while self.phases.rewrite.tried.len() < AT_ONCE
+            && let Some(key) = self.phases.rewrite.waiting.pop_front()
         {
-            let owed_ns = self.now_ns.max(self.rewrite.begun_ns + self.lease_ns());
-            self.rewrite.tried.push(Attempts { key, owed_ns, round_ns: self.now_ns, ..Attempts::default() });
+            let owed_ns = self.now_ns.max(self.phases.rewrite.begun_ns + self.lease_ns());
+            self.phases.rewrite.tried.push(Attempts { key, owed_ns, round_ns: self.now_ns, ..Attempts::default() });
         }
         let is_due = |of: &&Attempts| of.client.is_none() && of.due_ns <= self.now_ns;
-        let due: Vec<u64> = self.rewrite.tried.iter().filter(is_due).map(|of| of.key).collect();
+        let due: Vec<u64> = self.phases.rewrite.tried.iter().filter(is_due).map(|of| of.key).collect();
         due.into_iter().for_each(|key| self.try_key(key));
         false
     }
@@ -93,13 +94,13 @@ impl Conductor<'_> {
     /// Takes the end of any request.
     pub(in crate::run) fn rewritten(&mut self, client: u32, node: usize, outcome: Outcome<'_>) {
         let lease_ns = self.lease_ns();
-        let Some(at) = self.rewrite.tried.iter().position(|of| of.client == Some(client)) else { return };
+        let Some(at) = self.phases.rewrite.tried.iter().position(|of| of.client == Some(client)) else { return };
         if matches!(outcome, Outcome::Done(_)) {
-            self.rewrite.server = node;
-            self.rewrite.tried.remove(at);
+            self.phases.rewrite.server = node;
+            self.phases.rewrite.tried.remove(at);
             return;
         }
-        let attempts = &mut self.rewrite.tried[at];
+        let attempts = &mut self.phases.rewrite.tried[at];
         attempts.client = None;
         attempts.refusers.insert(node);
         // It may have been granted.
@@ -110,41 +111,41 @@ impl Conductor<'_> {
 
     fn begin_writes(&mut self) {
         // A key that can't be read is a finding already.
-        let keys = Vec::from_iter(self.keys().into_iter().filter(|key| !self.recovery.unread.contains(key)));
+        let keys = Vec::from_iter(self.keys().into_iter().filter(|key| !self.phases.recovery.unread.contains(key)));
         let count = keys.len().min(KEYS_MAX);
         if count < keys.len() {
             self.report.notes.push(format!("{count} of {} keys were written again after the heal", keys.len()));
         }
         self.recorder.nemesis(Type::Info, "rewrite", &json!({ "keys": count }));
-        self.rewrite.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
-        self.rewrite.is_writing = true;
+        self.phases.rewrite.waiting = (0..count).map(|nth| keys[nth * keys.len() / count]).collect();
+        self.phases.rewrite.is_writing = true;
     }
 
     /// Asks the next node for a key, or ends a round in which all have failed.
     fn try_key(&mut self, key: u64) {
-        let (now_ns, count, server) = (self.now_ns, self.nodes.len(), self.rewrite.server);
+        let (now_ns, count, server) = (self.now_ns, self.nodes.len(), self.phases.rewrite.server);
         let (settle_ns, pause_ns) = (self.task.bound_ms * 1_000_000, self.pause_ns());
         let nodes = (server..server + count).map(|node| node % count).filter(|node| self.takes_requests(*node));
         let nodes = Vec::from_iter(nodes);
-        let attempts = self.rewrite.tried.iter_mut().find(|of| of.key == key).expect("it is being tried");
+        let attempts = self.phases.rewrite.tried.iter_mut().find(|of| of.key == key).expect("it is being tried");
         let Some(node) = nodes.into_iter().find(|node| !attempts.refusers.contains(node)) else {
-            self.rewrite.has_given_up |=
+            self.phases.rewrite.has_given_up |=
                 attempts.round_ns >= attempts.owed_ns && now_ns >= attempts.owed_ns + settle_ns;
             attempts.refusers.clear();
             (attempts.round_ns, attempts.due_ns) = (now_ns + pause_ns, now_ns + pause_ns);
             return;
         };
         let client = self.take_client(node);
-        self.rewrite.tried.iter_mut().filter(|of| of.key == key).for_each(|of| of.client = Some(client));
+        self.phases.rewrite.tried.iter_mut().filter(|of| of.key == key).for_each(|of| of.client = Some(client));
         let asked = match self.workload.finals {
-            Finals::Series(first) if !self.rewrite.is_writing => {
+            Finals::Series(first) if !self.phases.rewrite.is_writing => {
                 self.workload_clients().begin_series(client);
                 first(key)
             }
             _ => {
-                self.rewrite.number += 1;
+                self.phases.rewrite.number += 1;
                 let (plan, turn) =
-                    (self.task.plan, Turn::probe(client, node, self.workload.asks, self.rewrite.number, key));
+                    (self.task.plan, Turn::probe(client, node, self.workload.asks, self.phases.rewrite.number, key));
                 self.workload_clients().request(plan, turn)
             }
         };
@@ -152,7 +153,7 @@ impl Conductor<'_> {
     }
 
     /// How long a lock may stay with a client that does not know of it, in ns; 0 in other workloads.
-    pub(in crate::run) fn lease_ns(&self) -> u64 {
+    pub(super) fn lease_ns(&self) -> u64 {
         if self.workload.asks == Ask::Acquire { self.task.plan.surroundings.lease_ms() * 1_000_000 } else { 0 }
     }
 }

@@ -55,38 +55,39 @@ impl Conductor<'_> {
     /// The node that a name in an operation or a fault means now.
     pub(in crate::run) fn meant(&self, name: &str) -> usize {
         let node = position(self.task.plan, name);
-        let pairs = self.scenes.swapped.values().filter(|_| !self.heals);
+        let pairs = self.phases.scenes.swapped.values().filter(|_| !self.phases.heals);
         let mut partners = pairs.flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
         partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
     pub(in crate::run) fn due_ns(&self, at_us: u64) -> u64 {
-        self.report.main_phase_ns + self.scenes.waited_ns + at_us * 1_000
+        self.report.main_phase_ns + self.phases.scenes.waited_ns + at_us * 1_000
     }
 
     /// Lets the plan's clock run from this time of the plan until the next scene, or until its end.
-    pub(in crate::run) fn play_from(&mut self, from_us: u64) {
+    pub(super) fn play_from(&mut self, from_us: u64) {
         let plan = self.task.plan;
-        let until_us = plan.scenes.get(self.scenes.begun).map_or(plan.length_us, |next| next.at_us.min(plan.length_us));
-        self.phase = Phase::Main(self.now_ns + (until_us - from_us) * 1_000);
+        let until_us =
+            plan.scenes.get(self.phases.scenes.begun).map_or(plan.length_us, |next| next.at_us.min(plan.length_us));
+        self.phases.current = Phase::Main(self.now_ns + (until_us - from_us) * 1_000);
     }
 
     /// The wait for the next scene, if there is one.
-    pub(in crate::run) fn next_scene(&self) -> Option<Wait> {
+    pub(super) fn next_scene(&self) -> Option<Wait> {
         let scene = self
             .task
             .plan
             .scenes
-            .get(self.scenes.begun)
-            .filter(|scene| scene.at_us < self.task.plan.length_us && !self.scenes.is_cut_short)?;
+            .get(self.phases.scenes.begun)
+            .filter(|scene| scene.at_us < self.task.plan.length_us && !self.phases.scenes.is_cut_short)?;
         let start_ns =
             if self.is_in_first_start() && scene.until.as_ref().is_none_or(|until| until.contains(&Condition::Ready)) {
                 self.ready_ns()
             } else {
                 0
             };
-        let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.clients.latest());
+        let (until_ns, since) = (self.now_ns + start_ns + scene.wait_us * 1_000, self.requests.clients().latest());
         Some(Wait {
             until_ns,
             look_ns: self.now_ns,
@@ -99,15 +100,16 @@ impl Conductor<'_> {
 
     /// When the present scene begins in the plan, and for how long it has lasted, in us.
     pub(in crate::run) fn present_scene(&self) -> Option<(u64, u64)> {
-        let at_us = self.task.plan.scenes.get(self.scenes.begun.checked_sub(1)?).filter(|_| !self.heals)?.at_us;
+        let at_us =
+            self.task.plan.scenes.get(self.phases.scenes.begun.checked_sub(1)?).filter(|_| !self.phases.heals)?.at_us;
         Some((at_us, self.now_ns.saturating_sub(self.due_ns(at_us)) / 1_000))
     }
 
     /// Leaves out the rest of a real system's scenes, because they could show nothing more.
     pub(in crate::run) fn cut_short(&mut self, why: &str) {
-        self.scenes.is_cut_short = true;
+        self.phases.scenes.is_cut_short = true;
         self.report.notes.push(format!("the rest of the plan was skipped because {why}"));
-        self.phase = Phase::Main(self.now_ns);
+        self.phases.current = Phase::Main(self.now_ns);
     }
 
     /// Does so for a node that has exited without an excuse, if that decides the verdict.
@@ -115,58 +117,59 @@ impl Conductor<'_> {
         let header = self.task.header;
         let is_promised = header.beyond.is_empty()
             && header.require.as_ref().is_none_or(|names| names.iter().any(|name| name == "survives"));
-        let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.scenes.is_cut_short;
+        let has_scenes = self.task.is_real && !self.task.plan.scenes.is_empty() && !self.phases.scenes.is_cut_short;
         if is_promised
             && has_scenes
             && self.stopped_by(node).is_none()
-            && matches!(self.phase, Phase::Main(_) | Phase::Waiting(_))
+            && matches!(self.phases.current, Phase::Main(_) | Phase::Waiting(_))
         {
             self.cut_short(&format!("{} exited by itself", self.name(node)));
         }
     }
 
     /// Begins the next scene if the system works, or has had its time.
-    pub(in crate::run) fn look_at_scene(&mut self, mut wait: Wait) {
+    pub(super) fn look_at_scene(&mut self, mut wait: Wait) {
         let plan = self.task.plan;
-        if let Some(until) = &plan.scenes[self.scenes.begun].until {
+        if let Some(until) = &plan.scenes[self.phases.scenes.begun].until {
             return self.look_at_conditions(wait, until);
         }
         let awaits_contact = !plan.faults.is_empty() && self.awaits_contact(wait.begun_ns);
         if self.is_quiet() || awaits_contact {
-            wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.scenes.begun].wait_us * 1_000);
+            wait.until_ns = wait.until_ns.max(self.now_ns + plan.scenes[self.phases.scenes.begun].wait_us * 1_000);
         }
         let is_calm = !self.is_quiet()
             && !self.is_rebooting()
             && !self.is_acting()
             && !self.is_changing()
 // The next change begins a moment after the one before it.
-&& self.queued.iter().all(|at| !plan.faults[*at].fault.changes_members())
+&& self.nemesis.queued_changes().iter().all(|at| !plan.faults[*at].fault.changes_members())
             && self.triggers.are_over(self.now_ns);
         let is_ready =
             is_calm && self.nodes.iter().all(|node| node.stage != Stage::Starting) && !self.is_in_first_start();
         if !is_ready {
-            (wait.since, wait.was_ready) = (self.clients.latest(), false);
+            (wait.since, wait.was_ready) = (self.requests.clients().latest(), false);
         }
         let works = is_ready
             && !awaits_contact
             && match self.has_only_tests() {
                 true => self.are_all_ready(),
-                false => self.recovery.last_write > wait.since || plan.operations.is_empty(),
+                false => self.phases.recovery.last_write > wait.since || plan.operations.is_empty(),
             };
         if works || !is_ready || self.now_ns >= wait.until_ns {
             self.forget_readiness();
         }
         let is_gone = is_calm && self.is_nemesis_idle() && self.nodes.iter().all(|node| node.stage == Stage::Down);
         if works || is_gone || self.now_ns >= wait.until_ns {
-            let scene = &plan.scenes[self.scenes.begun];
+            let scene = &plan.scenes[self.phases.scenes.begun];
             // A plan by hand may wait for less than the system may take, or be about one that never serves.
-            let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.scenes.begun > 0;
-            let has_had_its_time = is_fair && (wait.was_ready || self.scenes.was_forced) || self.is_in_first_start();
+            let is_fair = scene.wait_us / 1_000 >= self.task.bound_ms && self.phases.scenes.begun > 0;
+            let has_had_its_time =
+                is_fair && (wait.was_ready || self.phases.scenes.was_forced) || self.is_in_first_start();
             if self.task.is_real && !works && (is_gone || has_had_its_time && self.is_undisturbed()) {
                 return self.cut_short("the system was unavailable although no fault was active");
             }
-            self.scenes.was_forced = !works;
-            self.scenes.forced += usize::from(!works);
+            self.phases.scenes.was_forced = !works;
+            self.phases.scenes.forced += usize::from(!works);
             return self.begin_scene();
         }
         if is_ready && self.now_ns >= wait.probe_ns {
@@ -176,15 +179,15 @@ impl Conductor<'_> {
                     self.probe(node);
                 }
             }
-            self.probe_rounds += 1;
+            self.phases.probe_rounds += 1;
         }
         wait.look_ns = self.now_ns + LOOK_NS;
-        self.phase = Phase::Waiting(wait);
+        self.phases.current = Phase::Waiting(wait);
     }
 
     /// Begins the next scene if one of its conditions holds, or its wait is over.
     fn look_at_conditions(&mut self, mut wait: Wait, until: &[Condition]) {
-        let (scene, is_due) = (&self.task.plan.scenes[self.scenes.begun], self.now_ns >= wait.until_ns);
+        let (scene, is_due) = (&self.task.plan.scenes[self.phases.scenes.begun], self.now_ns >= wait.until_ns);
         // Any fault can be removed from a plan.
         let is_void = |condition: &Condition| matches!(condition, Condition::Fault(id) if self.planned(*id).is_none());
         if until.iter().any(|condition| self.holds(condition, wait.since))
@@ -218,25 +221,26 @@ impl Conductor<'_> {
             self.probe_for(until);
         }
         wait.look_ns = (self.now_ns + LOOK_NS).min(wait.until_ns);
-        self.phase = Phase::Waiting(wait);
+        self.phases.current = Phase::Waiting(wait);
     }
 
     fn begin_scene(&mut self) {
-        let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.scenes.begun]);
+        let (plan, scene) = (self.task.plan, &self.task.plan.scenes[self.phases.scenes.begun]);
         if let Some(node) = scene.leader.as_ref().map(|name| position(plan, name)) {
             let role = self.layout.role_of(node);
-            self.scenes.swapped.extend(self.leader_of(role).map(|leader| (role, (node, leader))));
+            self.phases.scenes.swapped.extend(self.leader_of(role).map(|leader| (role, (node, leader))));
         }
-        (self.scenes.begun, self.scenes.first_request) = (self.scenes.begun + 1, self.clients.latest());
-        self.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
+        (self.phases.scenes.begun, self.phases.scenes.first_request) =
+            (self.phases.scenes.begun + 1, self.requests.clients().latest());
+        self.phases.scenes.waited_ns += self.now_ns.saturating_sub(self.due_ns(scene.at_us));
         self.schedule.begin_scene(self.now_ns);
         self.lift_with_scene(scene);
         self.play_from(scene.at_us);
     }
 
     /// Notes the scenes that did not begin with a working system.
-    pub(in crate::run) fn note_forced_scenes(&mut self) {
-        let Scenes { begun, forced, .. } = self.scenes;
+    pub(super) fn note_forced_scenes(&mut self) {
+        let Scenes { begun, forced, .. } = self.phases.scenes;
         if forced > 0 {
             self.report.notes.push(format!(
                 "the plan continued before the system had recovered, in {forced} of {}",

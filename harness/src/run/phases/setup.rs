@@ -14,7 +14,7 @@ use crate::testbed::machines::control::JobId;
 pub(in crate::run) const RETRY_NS: u64 = 200_000_000;
 
 /// After failing for so long, a step or a check shows why, in ns.
-pub(in crate::run) const TOLD_NS: u64 = 3_000_000_000;
+pub(super) const TOLD_NS: u64 = 3_000_000_000;
 
 /// The most that a role in `after-start` is ahead, in ns. An engine takes a moment for each container, and some programs rely on that.
 const HEAD_START_NS: u64 = 1_000_000_000;
@@ -48,59 +48,64 @@ impl Conductor<'_> {
     /// Starts the roles and the steps whose time has come, and sets the deadline for what is awaited then.
     pub(in crate::run) fn advance_start(&mut self) {
         self.follow_first_start();
-        let is_starting = matches!(self.phase, Phase::Starting(_));
+        let is_starting = matches!(self.phases.current, Phase::Starting(_));
         if !is_starting && (!self.is_in_first_start() || self.is_over()) {
             return;
         }
         for role in 0..self.layout.roles.len() {
             let is_due = self.layout.roles[role].after.iter().all(|before| self.is_set_up(*before))
                 && self.layout.roles[role].after_start.iter().all(|before| self.is_ahead(*before));
-            if is_due && self.startup.started.insert(role) {
+            if is_due && self.phases.startup.started.insert(role) {
                 let members =
                     Vec::from_iter(self.layout.roles[role].nodes.iter().filter(|node| self.is_member(**node)));
-                self.startup.waiting.extend(members);
+                self.phases.startup.waiting.extend(members);
             }
         }
-        for node in Vec::from_iter(self.startup.waiting.iter().copied().filter(|node| self.has_turn(*node))) {
-            self.startup.waiting.remove(&node);
-            self.startup.progress_ns = self.now_ns;
+        for node in Vec::from_iter(self.phases.startup.waiting.iter().copied().filter(|node| self.has_turn(*node))) {
+            self.phases.startup.waiting.remove(&node);
+            self.phases.startup.progress_ns = self.now_ns;
             self.begin_life(node);
             let role = self.layout.role_of(node);
             if self.layout.roles.iter().any(|later| later.after_start.contains(&role)) {
                 self.job_timers.set(JobId::Readiness(role as u32), self.now_ns + HEAD_START_NS);
             }
         }
-        self.startup.started.clone().into_iter().for_each(|role| self.try_next_step(role));
+        self.phases.startup.started.clone().into_iter().for_each(|role| self.try_next_step(role));
         if !is_starting {
             return;
         }
         let ready_ns = self.task.init_timeout_us.saturating_mul(1_000);
-        let steps =
-            self.startup.tried.iter().map(|(step, trial)| trial.begun_ns.saturating_add(self.limit_us(*step) * 1_000));
-        self.phase = Phase::Starting(steps.min().unwrap_or(self.startup.progress_ns.saturating_add(ready_ns)));
+        let steps = self
+            .phases
+            .startup
+            .tried
+            .iter()
+            .map(|(step, trial)| trial.begun_ns.saturating_add(self.limit_us(*step) * 1_000));
+        self.phases.current =
+            Phase::Starting(steps.min().unwrap_or(self.phases.startup.progress_ns.saturating_add(ready_ns)));
     }
 
     /// Gives everything that is awaited its time again.
-    pub(in crate::run) fn prolong_start(&mut self) {
-        self.startup.progress_ns = self.now_ns;
-        self.startup.tried.values_mut().for_each(|trial| trial.begun_ns = self.now_ns);
-        self.phase = Phase::Starting(self.now_ns);
+    pub(super) fn prolong_start(&mut self) {
+        self.phases.startup.progress_ns = self.now_ns;
+        self.phases.startup.tried.values_mut().for_each(|trial| trial.begun_ns = self.now_ns);
+        self.phases.current = Phase::Starting(self.now_ns);
         self.advance_start();
     }
 
     /// Whether every member is ready, and every step has succeeded.
-    pub(in crate::run) fn has_started(&self) -> bool {
+    pub(super) fn has_started(&self) -> bool {
         (0..self.layout.roles.len()).all(|role| self.is_set_up(role))
     }
 
     /// Whether a step is being tried.
-    pub(in crate::run) fn is_setting_up(&self) -> bool {
-        !self.startup.tried.is_empty()
+    pub(super) fn is_setting_up(&self) -> bool {
+        !self.phases.startup.tried.is_empty()
     }
 
     /// Handles the outcome of an attempt.
     pub(in crate::run) fn attempted(&mut self, step: usize, outcome: &Outcome) {
-        let Some(trial) = self.startup.tried.get_mut(&step) else { return };
+        let Some(trial) = self.phases.startup.tried.get_mut(&step) else { return };
         trial.failure = failure(outcome);
         if let Some(why) = &trial.failure {
             if self.now_ns - trial.begun_ns > TOLD_NS && !std::mem::replace(&mut trial.is_told, true) {
@@ -113,25 +118,26 @@ impl Conductor<'_> {
             trial.retry_ns = Some(self.now_ns + RETRY_NS);
             self.job_timers.set(JobId::SetUp(step), self.now_ns + RETRY_NS);
         } else {
-            self.startup.tried.remove(&step);
-            self.startup.done.insert(step);
-            self.startup.progress_ns = self.now_ns;
+            self.phases.startup.tried.remove(&step);
+            self.phases.startup.done.insert(step);
+            self.phases.startup.progress_ns = self.now_ns;
         }
     }
 
     /// Tries the steps again whose machine has ended while they ran.
     pub(in crate::run) fn retry_steps_of(&mut self, node: usize) {
-        let steps =
-            Vec::from_iter(self.startup.tried.keys().copied().filter(|step| self.layout.setup[*step].node == node));
+        let steps = Vec::from_iter(
+            self.phases.startup.tried.keys().copied().filter(|step| self.layout.setup[*step].node == node),
+        );
         for step in steps {
             self.attempted(step, &Outcome::Refused("its machine has ended".to_owned()));
         }
     }
 
     /// The node of the step whose time ended first, and what became of that step.
-    pub(in crate::run) fn failed_step(&mut self, spans: u64) -> Option<(usize, String)> {
+    pub(super) fn failed_step(&mut self, spans: u64) -> Option<(usize, String)> {
         let end_ns = |(step, trial): &(&usize, &Trial)| trial.begun_ns.saturating_add(self.limit_us(**step) * 1_000);
-        let (step, trial) = self.startup.tried.iter().min_by_key(end_ns)?;
+        let (step, trial) = self.phases.startup.tried.iter().min_by_key(end_ns)?;
         let (within, step) = (seconds(spans * self.limit_us(*step)), &self.layout.setup[*step]);
         let (node, number) = (step.node, step.step + 1);
         let last =
@@ -164,20 +170,21 @@ impl Conductor<'_> {
     }
 
     fn next_step(&self, role: usize) -> Option<usize> {
-        (0..self.layout.setup.len()).find(|at| self.layout.setup[*at].role == role && !self.startup.done.contains(at))
+        (0..self.layout.setup.len())
+            .find(|at| self.layout.setup[*at].role == role && !self.phases.startup.done.contains(at))
     }
 
     /// A machine takes the command once its daemons have started.
     fn try_next_step(&mut self, role: usize) {
-        let is_waiting = self.layout.roles[role].nodes.iter().any(|node| self.startup.waiting.contains(node));
+        let is_waiting = self.layout.roles[role].nodes.iter().any(|node| self.phases.startup.waiting.contains(node));
         let Some(at) = self.next_step(role).filter(|_| !is_waiting) else { return };
         let (now_ns, step) = (self.now_ns, &self.layout.setup[at]);
-        if !self.startup.tried.contains_key(&at)
+        if !self.phases.startup.tried.contains_key(&at)
             && step.awaits.iter().any(|node| self.nodes[*node].stage != Stage::Ready)
         {
             return;
         }
-        let trial = self.startup.tried.entry(at).or_insert(Trial {
+        let trial = self.phases.startup.tried.entry(at).or_insert(Trial {
             begun_ns: now_ns,
             retry_ns: Some(0),
             failure: None,

@@ -34,8 +34,8 @@ impl Conductor<'_> {
     pub(in crate::run) fn became_unhealthy(&mut self, now_ns: u64, node: usize, how: String) {
         let what = format!("is unhealthy: {how}");
         self.check_failed(now_ns, node, how);
-        let has_hope = self.last_exit_ns(node) > 0 || now_ns < self.startup.progress_ns + GRACE_NS;
-        if matches!(self.phase, Phase::Starting(_)) && !has_hope {
+        let has_hope = self.last_exit_ns(node) > 0 || now_ns < self.phases.startup.progress_ns + GRACE_NS;
+        if matches!(self.phases.current, Phase::Starting(_)) && !has_hope {
             self.explain(node, "is unhealthy".to_owned());
             self.never_started(node, &what);
         }
@@ -47,13 +47,13 @@ impl Conductor<'_> {
     }
 
     /// Ends the start, because all nodes are ready or have ended, or because the deadline has passed.
-    pub(in crate::run) fn end_start(&mut self) {
+    pub(super) fn end_start(&mut self) {
         if self.has_started() {
             return self.begin_tests();
         }
         if self.is_setting_up() || self.missing().any(|node| self.nodes[node].refusal.is_none()) {
             self.orders.push(Order::Weigh);
-            self.phase = Phase::Excusing;
+            self.phases.current = Phase::Excusing;
             return;
         }
         let refused: Vec<usize> = self.missing().collect();
@@ -62,7 +62,7 @@ impl Conductor<'_> {
 
     /// Ends the run, because these nodes were not ready in time.
     fn not_ready(&mut self, nodes: &[usize]) {
-        let spans = if self.task.is_real && self.patience < PATIENCE { 2 } else { 1 };
+        let spans = if self.task.is_real && self.phases.patience < PATIENCE { 2 } else { 1 };
         // Nodes often wait for the set-up, so that is the likelier cause.
         if let Some((node, what)) = self.failed_step(spans) {
             return self.never_started(node, &what);
@@ -101,13 +101,13 @@ impl Conductor<'_> {
     }
 
     /// Decides whether the nodes that are not ready yet get more time.
-    pub(in crate::run) fn excuse_start(&mut self, lateness: Lateness) {
+    pub(super) fn excuse_start(&mut self, lateness: Lateness) {
         let missing: Vec<usize> = self.missing().collect();
         let span_ns = self.task.init_timeout_us.saturating_mul(1_000);
         // After all that time the processes that it takes to start a node are over.
-        let lateness = if self.patience == 0 { lateness.of_settled_nodes() } else { lateness };
+        let lateness = if self.phases.patience == 0 { lateness.of_settled_nodes() } else { lateness };
         // Nobody blames a real system that never starts, so one excuse is enough.
-        if lateness.excuses(span_ns) && (!self.task.is_real || self.patience == PATIENCE) {
+        if lateness.excuses(span_ns) && (!self.task.is_real || self.phases.patience == PATIENCE) {
             if self.grant_more_time() {
                 return self.prolong_start();
             }
@@ -126,8 +126,8 @@ impl Conductor<'_> {
             && !self.recorder.has_effect
             && self.has_only_crashes()
             && self.nodes[node].killed_by.is_none();
-        let is_untested = matches!(self.phase, Phase::Preparing { .. }) && self.turns.passed.is_empty();
-        (matches!(self.phase, Phase::Starting(_) | Phase::Excusing) || is_untouched || is_untested)
+        let is_untested = matches!(self.phases.current, Phase::Preparing { .. }) && !self.own_tests.has_any_passed();
+        (matches!(self.phases.current, Phase::Starting(_) | Phase::Excusing) || is_untouched || is_untested)
             && is_early
             && !self.nodes[node].is_expelled
     }
@@ -143,6 +143,6 @@ impl Conductor<'_> {
         }
         self.end_executions(None, "the system never started");
         self.recorder.nemesis(Type::Ok, "drained", &json!({}));
-        self.phase = Phase::Over;
+        self.phases.current = Phase::Over;
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Nothing in such a run waits for the clock. So a store gets the same requests between the same calls on its disk each time.
 
-use temblor_workloads::plan::OPERATIONS_DONE;
+use temblor_workloads::plan::{Kind, OPERATIONS_DONE};
 
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state::{ClusterNode, Stage};
@@ -17,9 +17,9 @@ const IDLE_NS: u64 = 2_000_000_000;
 pub(in crate::run) struct ClosedLoop {
     /// How many operations and faults of the plan have begun.
     sent: usize,
-    pub faults: usize,
+    faults: usize,
     /// When the last operation ended, or a fault that waits for no call began, in ns.
-    pub done_ns: Option<u64>,
+    done_ns: Option<u64>,
 }
 
 impl Conductor<'_> {
@@ -32,35 +32,45 @@ impl Conductor<'_> {
         let is_ready = |node: &ClusterNode| node.stage == Stage::Ready && node.is_up();
         let serves = self.nodes.iter().all(is_ready) && !self.is_in_first_start() && !self.is_handling_a_fault();
         while serves
-            && self.closed_loop.sent < plan.operations.len()
-            && self.clients.has_room(plan.clients_max.or(Some(1)))
+            && self.requests.closed_loop.sent < plan.operations.len()
+            && self.requests.clients.has_room(plan.clients_max.or(Some(1)))
         {
-            self.closed_loop.sent += 1;
-            self.operate(self.closed_loop.sent - 1);
+            self.requests.closed_loop.sent += 1;
+            self.operate(self.requests.closed_loop.sent - 1);
         }
-        let is_idle = self.closed_loop.sent == plan.operations.len() && self.clients.awaited().next().is_none();
-        if is_idle && serves && !plan.operations.is_empty() && self.closed_loop.done_ns.is_none() {
-            self.closed_loop.done_ns = Some(self.now_ns);
+        let is_idle =
+            self.requests.closed_loop.sent == plan.operations.len() && self.requests.clients.awaited().next().is_none();
+        if is_idle && serves && !plan.operations.is_empty() && self.requests.closed_loop.done_ns.is_none() {
+            self.requests.closed_loop.done_ns = Some(self.now_ns);
             self.happened(OPERATIONS_DONE, 0);
         }
         let is_gone = self.nodes.iter().any(|node| node.stage == Stage::Down && node.incarnation > 0);
-        let is_over = is_idle && self.closed_loop.faults >= plan.faults.len() && self.is_undisturbed();
+        let is_over = is_idle && self.requests.closed_loop.faults >= plan.faults.len() && self.is_undisturbed();
         if is_over && !(plan.operations.is_empty() && plan.faults.is_empty()) || is_gone && !self.is_handling_a_fault()
         {
-            self.turns.is_closed = true;
-            return self.phase = Phase::Main(self.now_ns);
+            self.own_tests.stop_load();
+            return self.phases.enter(Phase::Main(self.now_ns));
         }
         let starting = self.nodes.iter().filter(|node| node.stage == Stage::Starting);
         let bounds = starting.map(|node| node.started_ns.saturating_add(self.ready_ns()));
         // A shutdown has its own limit.
         let is_closing = (0..self.nodes.len()).any(|node| self.stopped_by(node).is_some());
-        let bounds = bounds.chain(self.closed_loop.done_ns.filter(|_| !is_closing).map(|done_ns| done_ns + IDLE_NS));
-        self.phase = Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min));
+        let bounds =
+            bounds.chain(self.requests.closed_loop.done_ns.filter(|_| !is_closing).map(|done_ns| done_ns + IDLE_NS));
+        self.phases.enter(Phase::Main(bounds.fold(self.due_ns(plan.length_us), u64::min)));
+    }
+
+    /// Counts a fault that begins.
+    pub(in crate::run) fn count_fault_in_loop(&mut self, kind: &Kind) {
+        self.requests.closed_loop.faults += 1;
+        if kind.ends_lives() && !kind.needs_disk() && self.task.plan.operations.is_empty() {
+            self.requests.closed_loop.done_ns = Some(self.now_ns);
+        }
     }
 
     /// How far it has got for the disk of this node.
     pub(crate) fn progress(&self, node: usize) -> Progress {
-        let (state, sent) = (&self.nodes[node], self.closed_loop.sent);
+        let (state, sent) = (&self.nodes[node], self.requests.closed_loop.sent);
         let period = match (state.incarnation, state.stage) {
             _ if self.stopped_by(node).is_some() => Period::Closing,
             _ if state.impaired_by.is_some() => Period::AfterError,
@@ -71,14 +81,14 @@ impl Conductor<'_> {
         };
         let is_open = self.is_in_main_phase()
             && state.is_up()
-            && (self.closed_loop.done_ns.is_none() || period == Period::Closing);
+            && (self.requests.closed_loop.done_ns.is_none() || period == Period::Closing);
         let period = (is_open && !self.is_handling_a_fault()).then_some(period);
         let at_us = self.now_ns.saturating_sub(self.due_ns(0)) / 1_000;
         Progress {
             inputs: self.input_count(),
             at_us,
             sent,
-            ended: sent.saturating_sub(self.clients.awaited().count()),
+            ended: sent.saturating_sub(self.requests.clients.awaited().count()),
             period,
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn wire_body(asked: Asked, plan: &Plan, msg_id: u64) -> String {
 }
 
 /// Turns the large values in the result of a request back into numbers.
-pub(in crate::run) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
+pub(super) fn restore(asked: Asked, result: &mut Value, plan: &Plan) {
     let of = asked.request_type();
     if !plan.sizes.is_empty() || matches!(asked, Asked::Body(_)) {
         (of.returned)(result).into_iter().for_each(|value| restore_one(value, |number| (of.size)(plan, number)));

@@ -1,18 +1,23 @@
 //! Clients' requests: their beginning, and all ways in which they end.
 
 pub(super) mod clients;
-pub(super) mod closed_loop;
+mod closed_loop;
 pub(crate) mod large_values;
-pub(super) mod replies;
-pub(super) mod tasks;
-pub(super) mod waiting;
+mod replies;
+mod tasks;
+mod waiting;
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use temblor_workloads::workloads;
 use temblor_workloads::workloads::clients::{Outcome, Turn};
 use temblor_workloads::workloads::request::{Effect, Record};
 
-use self::clients::Pending;
+use self::clients::{Clients, Pending};
+use self::closed_loop::ClosedLoop;
 use self::replies::{result_in, server};
+use self::waiting::Waiting;
 use super::conductor::Conductor;
 use super::envelope::is_definite;
 use super::node_output::{Answer, Reply};
@@ -42,6 +47,70 @@ const OF_DATA: [&str; 3] = [NO_SUCH_KEY, "code 21", "code 22"];
 const ERRORS_MAX: usize = 1_000;
 const ERROR_MAX: usize = 200;
 
+/// The clients of a run and their requests. Only this folder changes the fields.
+pub(super) struct Requests {
+    clients: Clients,
+    /// What the clients know and do next. Absent only while they are being called.
+    workload_clients: Option<Box<dyn workloads::clients::Clients>>,
+    /// Operations that are due and wait for a free client.
+    waiting: Waiting,
+    closed_loop: ClosedLoop,
+    /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
+    errors: BTreeMap<String, (u64, String)>,
+    /// By request: how many ended, how many of them as not supported, and the last such error.
+    unsupported: BTreeMap<&'static str, (u64, u64, String)>,
+}
+
+impl Requests {
+    pub fn new(workload_clients: Box<dyn workloads::clients::Clients>) -> Self {
+        Self {
+            clients: Clients::default(),
+            workload_clients: Some(workload_clients),
+            waiting: Waiting::default(),
+            closed_loop: ClosedLoop::default(),
+            errors: BTreeMap::new(),
+            unsupported: BTreeMap::new(),
+        }
+    }
+
+    pub fn clients(&self) -> &Clients {
+        &self.clients
+    }
+
+    pub fn waiting(&self) -> &Waiting {
+        &self.waiting
+    }
+
+    /// A client for the ops of a test or a script.
+    pub fn new_client(&mut self) -> u32 {
+        self.clients.make()
+    }
+
+    /// Lets the operation at this position of the plan wait for a free client.
+    pub fn enqueue(&mut self, now_ns: u64, node: usize, operation: usize) {
+        self.waiting.push(now_ns, node, operation);
+    }
+
+    pub fn clear_queue(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Ends the pause of a client whose node was down.
+    pub fn end_rest(&mut self) {
+        self.clients.wake();
+    }
+
+    /// Lets another client step in if this request is still open.
+    pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
+        self.clients.mark_overdue(client, msg_id);
+    }
+
+    /// The types of request that a node has refused as not supported.
+    pub fn unsupported_types(&self) -> Vec<&'static str> {
+        self.unsupported.iter().filter(|(_, (_, refused, _))| *refused > 0).map(|(name, _)| *name).collect()
+    }
+}
+
 impl Conductor<'_> {
     /// Sends a request to `node` from any client.
     pub(super) fn ask(&mut self, node: usize, asked: Asked) {
@@ -59,8 +128,8 @@ impl Conductor<'_> {
     fn take_client_for(&mut self, node: usize, best: Option<u32>) -> u32 {
         let plan = self.task.plan;
         match plan.clients_max.filter(|_| plan.surroundings.strict) {
-            Some(most) => self.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len())),
-            None => self.clients.take(plan.maelstrom.then_some(node), best),
+            Some(most) => self.requests.clients.take_in_turn(node, (most as usize).div_ceil(plan.nodes.len())),
+            None => self.requests.clients.take(plan.maelstrom.then_some(node), best),
         }
     }
 
@@ -80,7 +149,7 @@ impl Conductor<'_> {
     /// Sends a request of a taken client to `node`.
     pub(super) fn ask_as(&mut self, client: u32, node: usize, asked: Asked) {
         let (node, timeout_ns) = (self.of_its_role(node, asked), self.timeout_ns(asked));
-        let pending = self.clients.ask(client, node, asked);
+        let pending = self.requests.clients.ask(client, node, asked);
         let request = recorder::ClientOp { client, node: self.name(node), asked };
         self.recorder.client_in(self.task.plan, Type::Invoke, request, None);
         if !self.nodes[node].is_up() {
@@ -91,7 +160,8 @@ impl Conductor<'_> {
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
             self.schedule.push(self.now_ns + overdue_us * 1_000, ScheduleEntry::Overdue(client, msg_id));
         }
-        let msg_id = if self.task.plan.surroundings.strict { self.clients.count(client, msg_id) } else { msg_id };
+        let msg_id =
+            if self.task.plan.surroundings.strict { self.requests.clients.count(client, msg_id) } else { msg_id };
         self.orders.push(Order::Ask { node, request: OutgoingRequest { client, msg_id, asked } });
     }
 
@@ -100,7 +170,7 @@ impl Conductor<'_> {
         let role = self.layout.requests.get(asked.f()).and_then(|request| request.role);
         let Some(role) = role.filter(|role| *role != self.layout.role_of(node)) else { return node };
         let members = self.members_beside(self.layout.roles[role].nodes[0]);
-        members.get(self.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
+        members.get(self.requests.clients.latest() as usize % members.len().max(1)).copied().unwrap_or(node)
     }
 
     fn timeout_ns(&self, asked: Asked) -> u64 {
@@ -119,8 +189,8 @@ impl Conductor<'_> {
             Reply::Told(kind, body) => (server(&body, &self.task.plan.nodes), Reply::of(kind, body)),
             reply => (None, reply),
         };
-        let Some(in_reply_to) = self.clients.replied_to(client, in_reply_to) else { return };
-        let Some(pending) = self.clients.open(client, in_reply_to) else {
+        let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
+        let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
             self.nodes[node].ignored.remove(&in_reply_to);
             if self.nodes[node].timed_out.remove(&in_reply_to) && !matches!(reply, Reply::Refused(..)) {
                 self.nodes[node].served_late_ns = Some(self.now_ns);
@@ -129,7 +199,7 @@ impl Conductor<'_> {
         };
         let node = &mut self.nodes[pending.node];
         node.ignored.clear();
-        node.answered = self.clients.latest();
+        node.answered = self.requests.clients.latest();
         self.recorder.set_server(server);
         let of = pending.asked.request_type();
         match reply {
@@ -151,7 +221,7 @@ impl Conductor<'_> {
 
     /// Ends every open request to `node` (or to all nodes) as `info`, because its outcome is unknown.
     pub(super) fn abandon(&mut self, node: Option<usize>, error: (&str, &str)) {
-        for (client, pending) in self.clients.unanswered(node) {
+        for (client, pending) in self.requests.clients.unanswered(node) {
             self.complete(client, pending, Type::Info, Some(error));
             self.after_request(client, pending, Outcome::Unknown);
         }
@@ -159,11 +229,11 @@ impl Conductor<'_> {
 
     /// Ends a request that never left, and so had no effect.
     pub(super) fn unsent(&mut self, client: u32, why: &str) {
-        if let Some(pending) = self.clients.open_of(client) {
+        if let Some(pending) = self.requests.clients.open_of(client) {
             self.complete(client, pending, Type::Fail, Some(("unsent", why)));
             self.after_request(client, pending, Outcome::Unsent);
             if self.task.plan.clients_max.is_some() {
-                self.clients.rest();
+                self.requests.clients.rest();
                 self.schedule.push(self.now_ns + REST_NS, ScheduleEntry::Rested);
             }
         }
@@ -171,7 +241,7 @@ impl Conductor<'_> {
 
     /// Handles the time-out of a request.
     pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
-        if let Some(pending) = self.clients.open(client, msg_id) {
+        if let Some(pending) = self.requests.clients.open(client, msg_id) {
             if self.task.is_real {
                 self.nodes[pending.node].timed_out.insert(msg_id);
             }
@@ -200,7 +270,7 @@ impl Conductor<'_> {
         };
         large_values::restore(pending.asked, value, self.task.plan);
         // Also if it is too large: that limit is ours, and the system has answered.
-        self.recovery.served(self.now_ns, pending);
+        self.phases.note_success(self.now_ns, pending);
         if let Some(why) = truncate::excess(value).filter(|_| matches!(of.record, Record::Exact | Record::Reply)) {
             // A checker would misjudge a shortened reply.
             self.recorder.nemesis(
@@ -235,29 +305,29 @@ impl Conductor<'_> {
         }
         // The judge does not miss what an adapter lacks, so the user has to learn of it.
         let is_lacking = |ended: u64, refused: u64| ended == refused || self.task.is_real && refused > 0;
-        for (f, (ended, refused, error)) in self.unsupported.iter().filter(|(_, of)| is_lacking(of.0, of.1)) {
+        for (f, (ended, refused, error)) in self.requests.unsupported.iter().filter(|(_, of)| is_lacking(of.0, of.1)) {
             self.report.notes.push(match ended == refused {
                 true => format!("the nodes refused every {f} ({refused} in all): {error}"),
                 false => format!("the nodes refused {refused} of {ended} {f} requests: {error}"),
             });
         }
-        let failed: u64 = self.errors.values().map(|(count, _)| count).sum();
-        let most = self.errors.values().max_by_key(|(count, _)| *count);
-        let ended: u64 = self.unsupported.values().map(|(ended, ..)| ended).sum();
+        let failed: u64 = self.requests.errors.values().map(|(count, _)| count).sum();
+        let most = self.requests.errors.values().max_by_key(|(count, _)| *count);
+        let ended: u64 = self.requests.unsupported.values().map(|(ended, ..)| ended).sum();
         if let Some((_, error)) = most.filter(|_| 2 * failed > ended) {
             self.report.notes.push(format!("{MOSTLY_FAILED}; the most frequent error was: {error}"));
         }
     }
 
     fn complete(&mut self, client: u32, pending: Pending, kind: Type, error: Option<(&str, &str)>) {
-        if let Some((code, text)) = error.filter(|_| self.task.is_real && self.errors.len() < ERRORS_MAX) {
+        if let Some((code, text)) = error.filter(|_| self.task.is_real && self.requests.errors.len() < ERRORS_MAX) {
             let text: String = if text.is_empty() { code } else { text }.chars().take(ERROR_MAX).collect();
             let kind = text.chars().filter(|c| !c.is_ascii_digit()).collect();
-            self.errors.entry(kind).or_insert((0, text)).0 += 1;
+            self.requests.errors.entry(kind).or_insert((0, text)).0 += 1;
         }
         self.count(pending, error);
         if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
-            self.recovery.served(self.now_ns, pending);
+            self.phases.note_success(self.now_ns, pending);
         }
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
         self.recorder.client_in(self.task.plan, kind, request, error);
@@ -267,14 +337,14 @@ impl Conductor<'_> {
     fn count(&mut self, Pending { node, asked, msg_id }: Pending, error: Option<(&str, &str)>) {
         let is_answer = error.is_none_or(|(code, _)| OF_DATA.contains(&code));
         if is_answer {
-            self.finals.answer(node, asked);
+            self.phases.note_answer(node, asked);
         }
         if asked.request_type().effect == Effect::Write {
             let state = &mut self.nodes[node];
             state.written = state.written.max(if error.is_none() { msg_id } else { 0 });
             state.unwritten = state.unwritten.max(if is_answer { 0 } else { msg_id });
         }
-        let (ended, refused, latest) = self.unsupported.entry(asked.f()).or_default();
+        let (ended, refused, latest) = self.requests.unsupported.entry(asked.f()).or_default();
         *ended += 1;
         if let Some((_, text)) = error.filter(|(code, _)| *code == NOT_SUPPORTED) {
             *refused += 1;

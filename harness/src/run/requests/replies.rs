@@ -11,7 +11,7 @@ use crate::testbed::machines::address;
 const ENVELOPE: [&str; 5] = ["type", "in_reply_to", "msg_id", "served_by", "node"];
 
 /// The result in a reply of this type, if the reply fits its request.
-pub(in crate::run) fn result_in<'a>(of: &RequestType, kind: &str, body: &'a mut Value) -> Option<&'a mut Value> {
+pub(super) fn result_in<'a>(of: &RequestType, kind: &str, body: &'a mut Value) -> Option<&'a mut Value> {
     if kind != of.reply {
         return None;
     }

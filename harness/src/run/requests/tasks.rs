@@ -14,45 +14,46 @@ const CLOSING_NS: u64 = 100_000_000;
 impl Conductor<'_> {
     /// Calls the workload's clients with the state of the run.
     fn consult<T>(&mut self, call: impl FnOnce(&mut dyn Clients, &RunState<'_>) -> T) -> T {
-        let mut clients = self.workload_clients.take().expect("they don't call the conductor");
-        let result = call(&mut *clients, &RunState::new(self.task.plan, self.heals, &|node| self.takes_requests(node)));
-        self.workload_clients = Some(clients);
+        let mut clients = self.requests.workload_clients.take().expect("they don't call the conductor");
+        let result =
+            call(&mut *clients, &RunState::new(self.task.plan, self.phases.heals(), &|node| self.takes_requests(node)));
+        self.requests.workload_clients = Some(clients);
         result
     }
 
     /// The workload's clients.
     pub(in crate::run) fn workload_clients(&mut self) -> &mut dyn Clients {
-        self.workload_clients.as_deref_mut().expect("they don't call the conductor")
+        self.requests.workload_clients.as_deref_mut().expect("they don't call the conductor")
     }
 
     /// Decides what becomes of a client whose request has ended.
-    pub(in crate::run) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
+    pub(super) fn after_request(&mut self, client: u32, pending: Pending, outcome: Outcome<'_>) {
         let completion = Completion::new(client, pending.node, pending.asked, outcome);
         let reaction = self.consult(|clients, run| clients.completed(&completion, run));
         self.rewritten(client, pending.node, outcome);
         // Nobody reads what is written after the final reads.
-        let are_followed = !self.rewrite.is_writing && (self.workload.asks != Ask::Send || self.follows_polls());
+        let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.follows_polls());
         for fact in reaction.facts.into_iter().filter(|_| are_followed) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
                 Fact::Holds(element) => self.obligations.delivered(pending.node, element),
                 Fact::Added(delta) => self.obligations.counted(delta),
                 Fact::Sum(sum) => self.obligations.summed(pending.node, sum),
-                _ => self.recovery.written_ns = self.now_ns,
+                _ => self.phases.restart_settling(self.now_ns),
             }
         }
         match reaction.next {
             Next::Send(asked) => {
                 self.prolong_reading();
-                self.clients.keep(client);
+                self.requests.clients.keep(client);
                 self.ask_as(client, pending.node, asked);
             }
             Next::Pause(pause_ns) => {
-                self.clients.keep(client);
+                self.requests.clients.keep(client);
                 self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Release(client));
             }
-            _ if outcome.is_known() => self.clients.settle(client),
-            _ => self.clients.abandon(client),
+            _ if outcome.is_known() => self.requests.clients.settle(client),
+            _ => self.requests.clients.abandon(client),
         }
         if let Some((task, pause_ns)) = reaction.wake {
             self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task));
@@ -61,7 +62,7 @@ impl Conductor<'_> {
 
     /// Sends the next request of a client whose pause is over.
     pub(in crate::run) fn resume_client(&mut self, client: u32) {
-        if matches!(self.phase, Phase::Rewritten(_)) {
+        if matches!(self.phases.current(), Phase::Rewritten(_)) {
             return;
         }
         if let Some((node, asked)) = self.consult(|clients, run| clients.resume(client, run)) {
@@ -78,7 +79,7 @@ impl Conductor<'_> {
 
     /// Takes the next step of a task.
     pub(in crate::run) fn wake_task(&mut self, task: u64) {
-        let step = match self.phase {
+        let step = match self.phases.current() {
             Phase::Reading(..) | Phase::Closing(_) | Phase::Rewriting(..) | Phase::Rewritten(_) => {
                 Step::Pause(CLOSING_NS)
             }
@@ -89,7 +90,7 @@ impl Conductor<'_> {
                 let client = self.take_client(node);
                 self.workload_clients().assign(task, client);
                 self.ask_as(client, node, asked);
-                self.clients.exempt(client);
+                self.requests.clients.exempt(client);
             }
             Step::Pause(pause_ns) => self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task)),
             _ => {}
@@ -99,7 +100,7 @@ impl Conductor<'_> {
     /// Whether the tasks have got all that they wait for after the heal.
     pub(in crate::run) fn are_tasks_served(&self) -> bool {
         let is_reached = |node| self.takes_requests(node);
-        let run = RunState::new(self.task.plan, self.heals, &is_reached);
-        self.workload_clients.as_ref().is_none_or(|clients| clients.are_served(&run))
+        let run = RunState::new(self.task.plan, self.phases.heals(), &is_reached);
+        self.requests.workload_clients.as_ref().is_none_or(|clients| clients.are_served(&run))
     }
 }

@@ -4,6 +4,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::host::text::counted;
+use crate::run::conductor::Conductor;
+
 /// The operations that wait, by their positions in the plan.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Waiting {
@@ -45,6 +48,60 @@ impl Waiting {
 
     pub(in crate::run) fn clear(&mut self) {
         self.queues.clear();
+    }
+}
+
+impl Conductor<'_> {
+    /// Gives waiting operations to free clients.
+    pub(in crate::run) fn serve(&mut self) {
+        let plan = self.task.plan;
+        while let Some((since_ns, at)) = self.next_served() {
+            let is_late =
+                plan.surroundings.queued_max_us.is_some_and(|most_us| (self.now_ns - since_ns) / 1_000 > most_us);
+            // What is not part of the steady rate begins something, such as a watcher.
+            match is_late && plan.operations[at].ask.parts() > 0 {
+                true => self.requests.waiting.shed += 1,
+                false => self.operate(at),
+            }
+        }
+        self.advance_loop();
+    }
+
+    /// Takes the operation that has waited longest, and for which a client is free. No node has more than its share of the clients:
+    /// a paused one would soon hold all of them, and nobody would notice what the others do meanwhile.
+    fn next_served(&mut self) -> Option<(u64, usize)> {
+        let plan = self.task.plan;
+        if self.requests.waiting.is_empty() || !self.requests.clients.has_room(plan.clients_max) {
+            return None;
+        }
+        let serving = || (0..self.nodes.len()).filter(|node| self.serves(*node)).count().max(1);
+        let each = plan.clients_max.map(|most| (most as usize).div_ceil(serving()));
+        let has_room = |node: usize| {
+            each.is_none_or(|each| self.requests.clients.busy_at(self.addressee(&plan.nodes[node])) < each)
+        };
+        let (_, node) = self.requests.waiting.oldest().filter(|(_, node)| has_room(*node)).min()?;
+        self.requests.waiting.pop(node)
+    }
+
+    /// Drops the operations that still wait for a client. Returns a note about them, with the nodes that kept the clients busy.
+    pub(in crate::run) fn drop_waiting(&mut self) -> Option<String> {
+        let waited = self.requests.waiting.shed + self.requests.waiting.len();
+        self.requests.waiting.clear();
+        self.requests.waiting.shed = waited;
+        let open = (0..self.nodes.len()).map(|node| (self.requests.clients.asked(node), self.name(node)));
+        let open: Vec<String> =
+            open.filter(|(open, _)| *open > 0).map(|(open, name)| format!("{open} from {name}")).collect();
+        let missing = match open.is_empty() {
+            true => String::new(),
+            false => format!("; replies still missing at the end: {}", open.join(", ")),
+        };
+        let requests = counted(waited, "request", "requests");
+        let why = "because each client waits for a reply (--concurrency adds clients)";
+        // A few requests are often still waiting when the time is up, and scenes keep the system from serving for much of the time.
+        (waited
+            > self.task.plan.operations.len()
+                / if self.task.plan.surroundings.queued_max_us.is_some() { 2 } else { 10 })
+        .then(|| format!("temblor did not send {requests} of the plan, {why}{missing}"))
     }
 }
 

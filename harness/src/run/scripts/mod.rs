@@ -111,7 +111,7 @@ impl Conductor<'_> {
 
     /// The same with the length of the main phase, for `run.json`.
     pub(crate) fn scripted_facts(&self) -> Value {
-        json!({ "faults": self.scripted_faults(), "length_us": self.turns.healed_ns.saturating_sub(self.due_ns(0)) / 1_000 })
+        json!({ "faults": self.scripted_faults(), "length_us": self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000 })
     }
 
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {
@@ -124,7 +124,7 @@ impl Conductor<'_> {
     /// Handles a line of a connection, which sends no other until it has the reply.
     pub(super) fn requested(&mut self, now_ns: u64, connection: u64, line: &[u8]) {
         self.set_time(now_ns);
-        self.contact.has_bypass = true;
+        self.own_tests.note_bypass();
         let request = serde_json::from_slice(line).map_err(|error| format!("invalid request: {error}"));
         let reply = request.and_then(|request| match request {
             Request::Inject(injection) => {
@@ -172,8 +172,7 @@ impl Conductor<'_> {
     fn ask_for_fault(&mut self, injection: Injection) -> Result<u32, String> {
         if !self.is_in_main_phase() {
             let why = "faults are possible only between the tests before them and the heal";
-            let running = self.executions.running.values_mut().filter(|of| of.test.when == test_commands::When::During);
-            running.for_each(|execution| execution.excuse = Some(why.to_owned()));
+            self.own_tests.excuse_load(why);
             return Err(why.to_owned());
         }
         if self.scripts.faults.len() >= FAULTS_MAX {
@@ -253,12 +252,12 @@ impl Conductor<'_> {
                     Err(Ok(json!({ "id": id, "effect": has_effect })))
                 }
                 Wait::InForce(id) if self.is_in_force(id) => Err(Ok(json!({ "id": id }))),
-                Wait::Lifted(ids, _) if self.are_lifted(&ids) => {
-                    Err(Ok(match ids.first().and_then(|id| self.calls.hits.get(id)).filter(|_| ids.len() == 1) {
+                Wait::Lifted(ids, _) if self.are_lifted(&ids) => Err(Ok(
+                    match ids.first().and_then(|id| self.nemesis.calls().hits.get(id)).filter(|_| ids.len() == 1) {
                         Some(hit) => json!({ "lifted": ids, "hit": hit }),
                         None => json!({ "lifted": ids }),
-                    }))
-                }
+                    },
+                )),
                 Wait::Lifted(_, until_ns) if until_ns <= self.now_ns => {
                     Err(Err("the faults were healed, but a restarted node did not become ready".to_owned()))
                 }
@@ -323,11 +322,13 @@ impl Conductor<'_> {
 
     fn exec(&mut self, connection: u64, node: &str, command: Vec<String>, limit_us: Option<u64>) -> Result<(), String> {
         let node = self.node_named(node, 0)?;
-        let running = self.executions.running.values().filter(|execution| execution.slot.is_err()).count();
+        let running = self.own_tests.script_commands();
         match &self.nodes[node] {
             _ if command.is_empty() => return Err("the command is empty".to_owned()),
             _ if running >= COMMANDS_MAX => return Err(format!("at most {COMMANDS_MAX} commands can run at a time")),
-            _ if matches!(self.phase, Phase::Judged(..) | Phase::Over) => return Err("the run is over".to_owned()),
+            _ if matches!(self.phases.current(), Phase::Judged(..) | Phase::Over) => {
+                return Err("the run is over".to_owned());
+            }
             state if !state.is_up() => return Err(format!("{} is down", self.name(node))),
             state if state.stopped_by.is_some() => return Err(format!("{} is paused", self.name(node))),
             _ => {}

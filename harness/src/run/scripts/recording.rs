@@ -84,8 +84,10 @@ impl Conductor<'_> {
             }
             _ => {}
         }
-        let process =
-            recording.processes.entry(process).or_insert_with(|| Process { client: self.clients.make(), open: None });
+        let process = recording
+            .processes
+            .entry(process)
+            .or_insert_with(|| Process { client: self.requests.new_client(), open: None });
         recording.bytes += 2 * (LINE + json!(value).to_string().len());
         self.recorder.any_client(process.client, Type::Invoke, &f, &json!(value), None);
         process.open = Some((f, value));
@@ -132,7 +134,7 @@ impl Conductor<'_> {
                 "this run checks the adapter's requests; to record your own operations, use -w tests".to_owned()
             );
         }
-        if matches!(self.phase, Phase::Judged(..) | Phase::Over) {
+        if matches!(self.phases.current(), Phase::Judged(..) | Phase::Over) {
             return Err("the run is over".to_owned());
         }
         if self.scripts.recording.bytes > BYTES_MAX {

@@ -1,0 +1,105 @@
+//! How a node starts, misbehaves and exits.
+
+use serde_json::json;
+use temblor_checkers::header::Crashes;
+use temblor_workloads::chance::mix;
+use temblor_workloads::plan::STARTS;
+
+use crate::run::commands::Command;
+use crate::run::conductor::Conductor;
+use crate::run::nodes::state::Stage;
+use crate::run::order::{Life, Misdeed, Order};
+
+impl Conductor<'_> {
+    /// Starts a node, with its existing files.
+    pub(in crate::run) fn begin_life(&mut self, node: usize) {
+        self.nodes[node].begin(self.now_ns);
+        self.happened(STARTS, node);
+        let incarnation = self.nodes[node].incarnation;
+        let seed = mix(self.task.plan.seed, &[node as u64, u64::from(incarnation)]);
+        self.orders.push(Order::Start { node, life: Life { incarnation, seed } });
+    }
+
+    pub(in crate::run) fn not_started(&mut self, node: usize, why: &str) {
+        self.nodes[node].stage = Stage::Down;
+        if !self.not_restarted(node, why) {
+            let failure = format!("failed to start node {}: {why}", self.name(node));
+            self.report.failure.get_or_insert(failure);
+            self.end_at_once();
+        }
+    }
+
+    /// Records a node's misbehaviour. The user sees only the first one.
+    pub(in crate::run) fn explain(&mut self, node: usize, what: String) {
+        if !std::mem::replace(&mut self.nodes[node].is_troubled, true) {
+            if self.is_scripted() {
+                self.orders.push(Command::News(format!("{} {what}", self.name(node))));
+            }
+            self.orders.push(Order::Explain { node, what });
+        }
+    }
+
+    /// Ends a misbehaving node.
+    pub(in crate::run) fn misbehaved(&mut self, node: usize, misdeed: Misdeed) {
+        let (f, value, what) = match misdeed {
+            Misdeed::Silent(reason) => {
+                ("silent", json!({ "reason": reason, "requests": 1 }), format!("did not reply: {reason}"))
+            }
+            Misdeed::Flood(bytes) => {
+                let what = format!("wrote {bytes} bytes, more than temblor accepts, so temblor ended it");
+                ("flood", json!({ "bytes": bytes }), what)
+            }
+            Misdeed::Breach(reason) => ("breach", json!({ "reason": reason }), reason),
+        };
+        self.recorder.node(self.name(node), f, &value);
+        self.explain(node, what);
+        self.nodes[node].is_expelled = true;
+        self.orders.push(Order::Kill(node));
+    }
+
+    /// Handles the end of a node, by a kill or by itself.
+    pub(in crate::run) fn exited(&mut self, node: usize, status: &str, why: Option<String>) {
+        let is_unstarted = self.is_unstarted(node);
+        self.nodes[node].unready_ns = self.unready_ns(node);
+        self.nodes[node].stage = Stage::Down;
+        let killed_by = self.nodes[node].killed_by.take();
+        let of_daemon = self.blame_daemon_fault(node, killed_by.is_none());
+        let (mut value, daemon) = (json!({ "status": status }), self.nodes[node].ended_daemon.take());
+        let how = daemon.as_ref().map_or(status.to_owned(), |daemon| format!("{daemon}: {status}"));
+        if killed_by.is_none() && self.nodes[node].impaired_by.is_none() && self.is_member(node) && of_daemon.is_none()
+        {
+            let why = why.map_or(String::new(), |why| format!(": {why}"));
+            self.explain(node, format!("exited by itself ({how}){why}"));
+            self.cut_short_for_exit(node);
+        }
+        self.note_crash_in_join(node, status, &how);
+        if let Some(daemon) = daemon {
+            value["process"] = daemon.into();
+        }
+        self.recorder.node(self.name(node), "exit", &value);
+        self.obligations.exited(node);
+        if self.task.header.crashes == Crashes::Stop {
+            self.obligations.crashed(node);
+        }
+        self.abandon(Some(node), ("crashed", "the node exited before it answered"));
+        self.ended_early(node, killed_by.is_some());
+        if let Some(id) = killed_by {
+            self.dead(id, node, status);
+        }
+        self.end_pauses_of(node);
+        self.end_actions_of(node);
+        self.end_executions(Some(node), "its own machine ended");
+        self.retry_upgrade_command_of(node);
+        self.end_shutdown_of(node);
+        self.end_daemon_faults_of(node, of_daemon);
+        self.change_meets_exit(node, killed_by, status);
+        self.end_probation_of(node);
+        self.retry_steps_of(node);
+        if killed_by.is_none() && of_daemon.is_none() && self.is_member(node) {
+            self.stopped_itself(node, &how);
+        }
+        if is_unstarted {
+            self.never_started(node, &format!("exited during the start ({how})"));
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The state of a run's phases. The other parts of the conductor reach it only through these methods.
+
+use temblor_workloads::plan::Plan;
+use temblor_workloads::workloads::Workload;
+
+use super::final_reads::FinalReads;
+use super::first_start::FirstStart;
+use super::lateness::Samples;
+use super::overtime::Overtime;
+use super::readiness::Readiness;
+use super::recovery::{Extent, Recovery};
+use super::rewrite::Rewrite;
+use super::scenes::Scenes;
+use super::setup::Startup;
+use super::{PATIENCE, Phase};
+use crate::run::client_op::Asked;
+use crate::run::order::Lateness;
+use crate::run::requests::clients::Pending;
+
+pub(in crate::run) struct Phases {
+    pub(super) current: Phase,
+    /// Whether the main phase is over, so that faulty nodes get nothing any more.
+    pub(super) heals: bool,
+    /// Whether a signal has ended the plan.
+    pub(super) is_interrupted: bool,
+    /// Whether it ends as soon as nothing is owed, and gives up early.
+    pub(super) is_hasty: bool,
+    /// How many more times nodes get their time again, since the machine was busy.
+    pub(super) patience: u32,
+    pub(super) startup: Startup,
+    pub(super) first_start: FirstStart,
+    pub(super) scenes: Scenes,
+    pub(super) readiness: Readiness,
+    pub(super) overtime: Overtime,
+    pub(super) samples: Samples,
+    pub(super) extent: Extent,
+    /// How often the nodes have been probed before; each time has numbers of its own.
+    pub(super) probe_rounds: u64,
+    pub(super) recovery: Recovery,
+    pub(super) finals: FinalReads,
+    pub(super) rewrite: Rewrite,
+    /// The lateness that excuses a restarted node that is not ready, if any does.
+    pub(super) restart_lateness: Option<Lateness>,
+    /// When the daemons that were started alone have had their time to get ready, in ns.
+    pub(super) daemons_ready_ns: u64,
+    /// What became of such a daemon whose node never got ready.
+    pub(super) unready_daemon: Option<String>,
+}
+
+impl Phases {
+    pub fn new(plan: &Plan, workload: &Workload) -> Self {
+        Self {
+            current: Phase::Over,
+            heals: false,
+            is_interrupted: false,
+            is_hasty: false,
+            patience: PATIENCE,
+            startup: Startup::default(),
+            first_start: FirstStart::default(),
+            scenes: Scenes::default(),
+            readiness: Readiness::default(),
+            overtime: Overtime::default(),
+            samples: Samples::default(),
+            extent: Extent::of(plan, workload),
+            probe_rounds: 0,
+            recovery: Recovery::default(),
+            finals: FinalReads::default(),
+            rewrite: Rewrite::default(),
+            restart_lateness: None,
+            daemons_ready_ns: 0,
+            unready_daemon: None,
+        }
+    }
+
+    pub fn current(&self) -> &Phase {
+        &self.current
+    }
+
+    pub fn enter(&mut self, phase: Phase) {
+        self.current = phase;
+    }
+
+    /// Whether the run still waits for its nodes to start.
+    pub fn is_starting(&self) -> bool {
+        matches!(self.current, Phase::Starting(_) | Phase::Excusing)
+    }
+
+    /// Whether the main phase is over.
+    pub fn heals(&self) -> bool {
+        self.heals
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        self.is_interrupted
+    }
+
+    /// Whether the final reads are over, and keys are being written again.
+    pub fn is_rewriting(&self) -> bool {
+        self.rewrite.is_writing
+    }
+
+    pub fn is_hasty(&self) -> bool {
+        self.is_hasty
+    }
+
+    pub fn set_hasty(&mut self, is_hasty: bool) {
+        self.is_hasty = is_hasty;
+    }
+
+    pub fn scenes_begun(&self) -> usize {
+        self.scenes.begun
+    }
+
+    /// Whether a scene has lifted this fault, so that it must not begin any more.
+    pub fn is_lifted_by_scene(&self, fault: u32) -> bool {
+        self.scenes.faults.lifted.contains(&fault)
+    }
+
+    pub fn note_fault_begun(&mut self, fault: u32) {
+        self.scenes.faults.begun.insert(fault);
+    }
+
+    pub fn drain_begun_ns(&self) -> u64 {
+        self.readiness.drain_ns
+    }
+
+    /// The number of the latest write that succeeded.
+    pub fn last_write(&self) -> u64 {
+        self.recovery.last_write
+    }
+
+    pub fn note_success(&mut self, now_ns: u64, request: Pending) {
+        self.recovery.served(now_ns, request);
+    }
+
+    /// Notes that a node has answered from its data, also with an error such as "no such key".
+    pub fn note_answer(&mut self, node: usize, asked: Asked) {
+        self.finals.answer(node, asked);
+    }
+
+    /// Lets the time to settle begin again, because the system has made progress.
+    pub fn restart_settling(&mut self, now_ns: u64) {
+        self.recovery.written_ns = now_ns;
+    }
+
+    /// Gives the requests that are not in the plan numbers above this one.
+    pub fn number_probes_from(&mut self, number: u64) {
+        self.extent.last_number = self.extent.last_number.max(number);
+    }
+
+    pub fn await_daemons_until(&mut self, ready_ns: u64) {
+        self.daemons_ready_ns = ready_ns;
+    }
+
+    pub fn note_unready_daemon(&mut self, reason: String) {
+        self.unready_daemon.get_or_insert(reason);
+    }
+
+    /// When the executor is next asked how late it is.
+    pub fn next_sample_ns(&self) -> Option<u64> {
+        self.samples.next_ns
+    }
+
+    /// Notes that the harness or a node waited this long for a core.
+    pub fn note_delay(&mut self, delay_ns: u64) {
+        self.samples.add_delay(delay_ns);
+    }
+}
