@@ -25,6 +25,8 @@ const SHARE: u32 = 3;
 /// Of so many turns, one is for the sweep and one for a result of an earlier build, while there are any. Once the basic and the
 /// claimed faults are done, the sweep takes only half of its turns.
 const TURNS: u64 = 6;
+const OLD_RESULT_TURN: u64 = 2;
+const SWEEP_TURN: u64 = 4;
 /// Items up to this rank don't wait for random plans, which get their share later.
 const FIRST: u32 = 7;
 /// The most faults in one plan of the sweep.
@@ -33,6 +35,35 @@ const BATCH: usize = 6;
 const LOOKAHEAD: u32 = 14;
 /// What a recording adds to its rank under a workload that is not the first. The steps are much the same.
 const OTHER_WORKLOAD: u32 = 16;
+/// Until a run has been timed, its waits are taken to last so many times the patience. Those of a cluster include elections.
+const WAITS_OF_CLUSTER: u32 = 12;
+const WAITS_OF_ONE_NODE: u32 = 3;
+/// With less time left than so many short runs take, a random plan may not fit any more.
+const RUNS_FOR_RANDOM_PLAN: u32 = 3;
+
+/// The groups of the queue, in the order in which they are taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    /// Its last run was cut short, which happens most to runs that fail.
+    Unfinished,
+    /// This turn is reserved for the sweep, or for a result of an earlier build. A long list would starve them otherwise.
+    Reserved,
+    Untried,
+    /// Outside its turns, the sweep runs only if no aimed fault is left.
+    Sweep,
+    /// It has a result, or belongs to another shard.
+    Rest,
+}
+
+/// An item that may run now. The fields are compared from top to bottom, and the least comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Queued {
+    group: Group,
+    urgency: Urgency,
+    rank: u32,
+    /// Its position in the list.
+    at: usize,
+}
 
 /// The worklist of one combination.
 pub(super) struct Worklist {
@@ -46,14 +77,15 @@ pub(super) struct Worklist {
     /// The items that need a plan of their own, because one with several has failed.
     alone: BTreeSet<String>,
     turns: u64,
-    /// The time of its runs and of the others.
-    spent: (Duration, Duration),
+    spent_on_items: Duration,
+    spent_on_others: Duration,
     overhead: Option<Duration>,
 }
 
 /// The planner for a combination with a real system.
 pub(super) fn planner(cell: &Cell) -> Result<ItemPlanner> {
-    let (mut setting, mut wishes) = (cell.system.setting(cell.nodes_of(0)), cell.wishes_of(0)?);
+    let mut setting = cell.system.setting(cell.nodes_of(0));
+    let mut wishes = cell.wishes_of(0)?;
     if cell.faults.iter().any(|name| name.starts_with("all")) {
         leave_out_impossible(&mut setting);
     }
@@ -73,12 +105,16 @@ pub(super) fn now() -> u64 {
 }
 
 impl Worklist {
-    /// That of the combination at this position, in the search with this name; `None` if its settings leave no room for one.
+    /// The worklist of the combination at this position, in the search with this name; `None` if its settings leave no room for one.
     pub fn of(definition: &Definition, at: usize, shard: Shard, search: &str) -> Result<Option<Self>> {
-        let (cells, cell) = (&definition.cells, &definition.cells[at]);
+        let cells = &definition.cells;
+        let cell = &cells[at];
         let is_free = cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
         let learns = cell.system.search.as_ref().is_some_and(|search| search.table.feedback);
-        let Some(real) = cell.launch.real.as_ref().filter(|_| is_free && learns) else { return Ok(None) };
+        if !is_free || !learns {
+            return Ok(None);
+        }
+        let Some(real) = &cell.launch.real else { return Ok(None) };
         let mut identity = real.identity();
         identity["programs"].as_array_mut().into_iter().flatten().for_each(|program| program["path"] = ().into());
         let build = info::hash(identity.to_string().as_bytes());
@@ -99,7 +135,8 @@ impl Worklist {
             listed: None,
             alone: BTreeSet::new(),
             turns: 0,
-            spent: Default::default(),
+            spent_on_items: Duration::ZERO,
+            spent_on_others: Duration::ZERO,
             overhead: None,
         }))
     }
@@ -115,52 +152,106 @@ impl Worklist {
         if self.listed.replace(state) == Some(state) {
             return;
         }
-        let recordings =
-            self.progress(known).recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
-        let entry = |item: &Item| {
-            // Tests and clients change more often than their build shows.
-            let expiry = if item.is_recording() && !item.is_of_calls() {
-                Expiry::NewBuild
-            } else if item.is_sweep() || item.is_recording() {
-                Expiry::NewSearch
-            } else {
-                Expiry::Never
-            };
-            let rank = item.rank
-                + if item.is_recording() && !item.is_of_calls() && !self.context.is_first_workload {
-                    OTHER_WORKLOAD
-                } else {
-                    0
-                };
-            // Every shard needs the recordings.
-            Entry { key: key(item), rank, expiry, is_own: item.is_recording() || self.part.has(&key(item)) }
-        };
-        self.items = self.planner.list(&recordings).into_iter().map(|item| (entry(&item), item)).collect();
+        let recordings = self.progress(known).recordings.iter();
+        let recordings = recordings.map(|(name, recording)| (name.clone(), recording.steps.clone())).collect();
+        self.items = self.planner.list(&recordings).into_iter().map(|item| (self.entry(&item), item)).collect();
     }
 
-    /// The positions of the items that may run now, the next one first.
-    fn queue(&self, known: &Knowledge) -> Vec<(Urgency, usize)> {
-        let (results, taken) = (&known.learned.worklists[&self.name].results, &known.taken[&self.name]);
-        let horizon = taken.values().flatten().min().map(|rank| (Urgency::Untried, rank + LOOKAHEAD));
-        let mut queue = Vec::new();
-        for (at, (entry, item)) in
-            self.items.iter().enumerate().filter(|(_, (entry, _))| !taken.contains_key(&entry.key))
-        {
-            let Some(place @ (urgency, _)) = results.place(entry, &self.context) else { continue };
-            let group = match (urgency, item.is_sweep(), self.turns % TURNS) {
-                (Urgency::Unfinished, ..) => 0,
-                (Urgency::Untried, true, 4) if entry.rank == 0 || self.turns % (2 * TURNS) < TURNS => 1,
-                (Urgency::Old, false, 2) => 1,
-                (Urgency::Untried, true, _) => 3,
-                (_, true, _) => continue,
-                _ if horizon.is_some_and(|horizon| place > horizon) => continue,
-                (Urgency::Untried, ..) => 2,
-                _ => 4,
-            };
-            queue.push((group, place, at));
+    fn entry(&self, item: &Item) -> Entry {
+        let records_steps = item.is_recording() && !item.is_of_calls();
+        let expiry = if records_steps {
+            Expiry::NewBuild
+        } else if item.is_sweep() || item.is_recording() {
+            // Tests and clients change more often than their build shows.
+            Expiry::NewSearch
+        } else {
+            Expiry::Never
+        };
+        let mut rank = item.rank;
+        if records_steps && !self.context.is_first_workload {
+            rank += OTHER_WORKLOAD;
         }
-        queue.sort_cold_by_key(|place| *place);
-        queue.into_iter().map(|(_, (urgency, _), at)| (urgency, at)).collect()
+        let key = key(item);
+        // Every shard needs the recordings.
+        let is_own = item.is_recording() || self.part.has(&key);
+        Entry { key, rank, expiry, is_own }
+    }
+
+    /// The items that may run now, the next one first.
+    fn queue(&self, known: &Knowledge) -> Vec<Queued> {
+        let results = &known.learned.worklists[&self.name].results;
+        let running = &known.taken[&self.name];
+        let best_running_recording = running.values().flatten().min();
+        let mut queue = Vec::new();
+        for (at, (entry, item)) in self.items.iter().enumerate() {
+            if running.contains_key(&entry.key) {
+                continue;
+            }
+            let Some((urgency, rank)) = results.place(entry, &self.context) else { continue };
+            let Some(group) = self.group(item, urgency) else { continue };
+            let waits_for_recording = match group {
+                Group::Untried => best_running_recording.is_some_and(|best| rank > best + LOOKAHEAD),
+                Group::Rest => best_running_recording.is_some(),
+                _ => false,
+            };
+            if !waits_for_recording {
+                queue.push(Queued { group, urgency, rank, at });
+            }
+        }
+        queue.sort_cold_by_key(|queued| *queued);
+        queue
+    }
+
+    /// The group of an item in this turn; `None` for a plain fault that has been tried, since random plans repeat those.
+    fn group(&self, item: &Item, urgency: Urgency) -> Option<Group> {
+        let turn = self.turns % TURNS;
+        let is_even_round = (self.turns / TURNS).is_multiple_of(2);
+        let is_sweep_due = turn == SWEEP_TURN && (item.rank == 0 || is_even_round);
+        match urgency {
+            Urgency::Unfinished => Some(Group::Unfinished),
+            Urgency::Untried if item.is_sweep() && is_sweep_due => Some(Group::Reserved),
+            Urgency::Untried if item.is_sweep() => Some(Group::Sweep),
+            Urgency::Untried => Some(Group::Untried),
+            _ if item.is_sweep() => None,
+            Urgency::Old if turn == OLD_RESULT_TURN => Some(Group::Reserved),
+            _ => Some(Group::Rest),
+        }
+    }
+
+    /// Whether an item leaves this turn to a random plan, because items have had their share of the time.
+    fn yields(&self, queued: &Queued, turn: &Turn<'_>) -> bool {
+        let (entry, _) = &self.items[queued.at];
+        let is_near_end = turn.left <= RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell);
+        if entry.rank <= FIRST || is_near_end {
+            return false;
+        }
+        match queued.urgency {
+            Urgency::Unfinished => false,
+            Urgency::Untried | Urgency::Old if self.planner.has_only_calls() => false,
+            Urgency::Untried | Urgency::Old => self.spent_on_items > SHARE * self.spent_on_others,
+            Urgency::Repeated | Urgency::OfOtherShard => self.spent_on_items > self.spent_on_others,
+        }
+    }
+
+    /// The item at this position, and the queued ones that can share its plan.
+    fn batch(&self, at: usize, queue: &[Queued]) -> Vec<Item> {
+        let (first_entry, first) = &self.items[at];
+        let mut batch = vec![first.clone()];
+        if self.alone.contains(&first_entry.key) {
+            return batch;
+        }
+        for queued in queue {
+            let (entry, item) = &self.items[queued.at];
+            let fits = entry.key != first_entry.key && first.combines_with(item) && !self.alone.contains(&entry.key);
+            if fits && batch.len() < BATCH {
+                batch.push(item.clone());
+            }
+        }
+        batch
+    }
+
+    fn spent_on(&mut self, chosen: &Chosen) -> &mut Duration {
+        if chosen.items.is_some() { &mut self.spent_on_items } else { &mut self.spent_on_others }
     }
 
     /// What became of the item with these faults.
@@ -195,7 +286,8 @@ impl Worklist {
 impl Source for Worklist {
     fn shortest(&self, cell: &Cell) -> Duration {
         let patience = Duration::from_micros(cell.system.real().map_or(0, |real| real.description.model.patience));
-        self.overhead.unwrap_or(Duration::from_secs(1) + patience * if *cell.nodes.start() > 1 { 12 } else { 3 })
+        let waits = if *cell.nodes.start() > 1 { WAITS_OF_CLUSTER } else { WAITS_OF_ONE_NODE };
+        self.overhead.unwrap_or(Duration::from_secs(1) + patience * waits)
     }
 
     fn next(&mut self, known: &mut Knowledge, turn: &Turn<'_>) -> Result<Option<Chosen>> {
@@ -206,26 +298,13 @@ impl Source for Worklist {
         self.refresh(known, turn.cell);
         known.taken.entry(self.name.clone()).or_default();
         let queue = self.queue(known);
-        for &(urgency, at) in queue.iter().take(BATCH) {
-            let has_had_its_share = (urgency >= Urgency::Repeated || !self.planner.has_only_calls())
-                && self.spent.0 > self.spent.1 * if urgency < Urgency::Repeated { SHARE } else { 1 };
-            let (entry, first) = &self.items[at];
-            // Near the end a random plan may be too long.
-            if has_had_its_share
-                && urgency > Urgency::Unfinished
-                && entry.rank > FIRST
-                && turn.left > 3 * self.shortest(turn.cell)
-            {
+        for queued in queue.iter().take(BATCH) {
+            if self.yields(queued, turn) {
                 break;
             }
-            let combines = |(other, item): &&(Entry, Item)| {
-                other.key != entry.key
-                    && first.combines_with(item)
-                    && !self.alone.contains(&entry.key)
-                    && !self.alone.contains(&other.key)
-            };
-            let others = queue.iter().map(|(_, at)| &self.items[*at]).filter(combines).map(|(_, item)| item);
-            let items = Vec::from_iter([first].into_iter().chain(others).take(BATCH).cloned());
+            let Queued { urgency, at, .. } = *queued;
+            let (entry, _) = &self.items[at];
+            let items = self.batch(at, &queue);
             let results = &mut self.progress(known).results;
             let round = if urgency == Urgency::Untried { 0 } else { results.tries(&entry.key, &self.context) };
             let Some(mut drawn) = self.planner.draw(&items, round, turn.seed) else {
@@ -255,36 +334,42 @@ impl Source for Worklist {
     }
 
     fn begin(&mut self, chosen: &Chosen) {
-        *if chosen.items.is_some() { &mut self.spent.0 } else { &mut self.spent.1 } += chosen.expected;
+        *self.spent_on(chosen) += chosen.expected;
     }
 
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        let spent = if chosen.items.is_some() { &mut self.spent.0 } else { &mut self.spent.1 };
-        *spent = *spent - chosen.expected + Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
+        *self.spent_on(chosen) -= chosen.expected;
+        *self.spent_on(chosen) += Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
         let Some((items, drawn)) = &chosen.items else { return };
-        let finished = result.filter(|(line, _)| line.mark != RunMark::Violation);
-        self.overhead = finished.map(|(line, _)| chosen.overhead(self.overhead, line)).or(self.overhead);
-        for (item, faults) in items.iter().zip(&drawn.faults) {
+        for item in items {
             known.taken.entry(self.name.clone()).or_default().remove(&key(item));
-            let mut outcome =
-                result.map_or(Outcome::NotTried, |(line, observed)| Self::outcome(faults, line, observed));
-            match result {
-                // Nobody knows which of its faults is to blame.
-                Some((line, _)) if items.len() > 1 && line.mark == RunMark::Violation => {
-                    self.alone.insert(key(item));
-                    continue;
-                }
-                Some((line, observed))
-                    if item.is_recording()
-                        && (outcome != Outcome::NotMet || line.mark == RunMark::Idle && faults.is_empty()) =>
-                {
-                    let is_met = self.keep_steps(known, item, drawn, observed);
-                    outcome = if item.is_of_calls() { outcome.max(Outcome::Held) } else { outcome };
-                    outcome = if outcome == Outcome::Held && !is_met { Outcome::NotMet } else { outcome };
-                }
-                _ => {}
+        }
+        let Some((line, observed)) = result else {
+            for item in items {
+                self.progress(known).results.record(&key(item), &self.context, Outcome::NotTried, now());
             }
-            if let Some(step) = item.step().filter(|_| result.is_some()) {
+            return;
+        };
+        if line.mark != RunMark::Violation {
+            self.overhead = Some(chosen.overhead(self.overhead, line));
+        } else if items.len() > 1 {
+            // Nobody knows which of its faults is to blame.
+            self.alone.extend(items.iter().map(key));
+            return;
+        }
+        for (item, faults) in items.iter().zip(&drawn.faults) {
+            let mut outcome = Self::outcome(faults, line, observed);
+            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && faults.is_empty();
+            if item.is_recording() && shows_steps {
+                let is_met = self.keep_steps(known, item, drawn, observed);
+                if item.is_of_calls() {
+                    outcome = outcome.max(Outcome::Held);
+                }
+                if outcome == Outcome::Held && !is_met {
+                    outcome = Outcome::NotMet;
+                }
+            }
+            if let Some(step) = item.step() {
                 known.memory(cell).count_aim(&step.event, outcome >= Outcome::Held);
             }
             self.progress(known).results.record(&key(item), &self.context, outcome, now());

@@ -59,7 +59,7 @@ struct State {
 }
 
 impl Searcher {
-    /// That of a campaign, with all that earlier ones have learned; `None` if it is no search.
+    /// The search of a campaign, with all that earlier ones have learned; `None` if it is no search.
     ///
     /// # Errors
     /// The file is there, but can't be read.
@@ -69,9 +69,12 @@ impl Searcher {
             return Ok(None);
         }
         let path = learned::path_for(folder.path(), &definition.name)?;
-        let (mut known, mut sources) = (Knowledge { learned: read(&path)?, ..Knowledge::default() }, BTreeMap::new());
-        let name = folder::name(&folder.path().canonicalize()?)
-            + &if shard.of > 1 { format!(" {shard}") } else { String::new() };
+        let mut known = Knowledge { learned: read(&path)?, ..Knowledge::default() };
+        let mut name = folder::name(&folder.path().canonicalize()?);
+        if shard.of > 1 {
+            name = format!("{name} {shard}");
+        }
+        let mut sources = BTreeMap::new();
         for (at, cell) in searched() {
             let memory = known.memory(cell);
             if memory.search.0 != name {
@@ -115,11 +118,13 @@ impl Searcher {
         let State { known, sources, .. } = &mut *self.state();
         let sources = sources.get_mut(&turn.at).expect("the combination is searched");
         let asked = sources.iter().position(|source| source.holds_back(known)).map_or(sources.len(), |at| at + 1);
-        let chosen = sources[..asked].iter_mut().find_map(|source| source.next(known, turn).transpose()).transpose()?;
-        if let Some(chosen) = &chosen {
-            sources.iter_mut().for_each(|source| source.begin(chosen));
+        for at in 0..asked {
+            if let Some(chosen) = sources[at].next(known, turn)? {
+                sources.iter_mut().for_each(|source| source.begin(&chosen));
+                return Ok(Some(chosen));
+            }
         }
-        Ok(chosen)
+        Ok(None)
     }
 
     /// Takes the end of a run, and adds to its line what was new in it and which named faults had an effect.
@@ -136,7 +141,8 @@ impl Searcher {
             line.reached.get_or_insert_default().item = Some(item);
         }
         let Some(observed) = observed else { return Ok(()) };
-        let (cell, plan) = (turn.cell, &chosen.choice.plan);
+        let cell = turn.cell;
+        let plan = &chosen.choice.plan;
         let effective = plan.faults.iter().filter(|fault| observed.effective.contains(&fault.id));
         state.effective.extend(effective.flat_map(names).map(|name| (cell.system.name(), name)));
         state.has_started = true;

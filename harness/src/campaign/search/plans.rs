@@ -23,7 +23,10 @@ const PURPOSE: u64 = 0x53_45_41_52_43_48;
 const LENGTHS: [u64; 8] = [60, 60, 60, 60, 100, 100, 100, 200];
 /// The shortest run has room for a long fault, in times the patience.
 const SHORTEST: u64 = 7;
-/// Of 12 runs, so many have a low rate, and so many a saturating one.
+/// A shorter run would spend most of its time on starting.
+const LENGTH_MIN_US: u64 = 2_000_000;
+/// Of `RATES` runs, `LOW` have a low rate, which lets more of them run in parallel, and `SATURATING` overload the system.
+const RATES: u32 = 12;
 const LOW: u32 = 9;
 const SATURATING: u32 = 1;
 /// A low rate is this part of the usual one, but at least so many requests a second. A saturating one is so many times as high.
@@ -57,7 +60,9 @@ impl Source for Scenes {
     }
 
     fn end(&mut self, _: &mut Knowledge, _: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
-        if let Some((line, _)) = result.filter(|_| chosen.items.is_none()) {
+        if chosen.items.is_none()
+            && let Some((line, _)) = result
+        {
             self.overhead = Some(chosen.overhead(self.overhead, line));
         }
     }
@@ -70,12 +75,14 @@ impl Source for Scenes {
         if !is_first && left < self.shortest(cell) {
             return Ok(None);
         }
-        let (search, overhead) =
-            (cell.system.search.as_ref().expect("the combination is searched"), self.overhead.unwrap_or(OVERHEAD));
-        let (mut chance, mut wishes) = (Generator::new(mix(seed, &[PURPOSE])), cell.wishes_of(round)?);
+        let search = cell.system.search.as_ref().expect("the combination is searched");
+        let overhead = self.overhead.unwrap_or(OVERHEAD);
+        let mut chance = Generator::new(mix(seed, &[PURPOSE]));
+        let mut wishes = cell.wishes_of(round)?;
         // Each scene waits for the system, so a longer plan has more overhead.
         let left_us = u64::try_from(left.saturating_sub(overhead).as_micros() * 2 / 3).unwrap_or(u64::MAX);
-        let (memory, can_serve) = (known.memory(cell), can_serve_disks() && cell.faults != ["none"]);
+        let memory = known.memory(cell);
+        let can_serve = can_serve_disks() && cell.faults != ["none"];
         let mut guide = if search.table.feedback {
             memory.guide(&mut chance, can_serve)
         } else {
@@ -91,7 +98,7 @@ impl Source for Scenes {
             let length_us = (wishes.length_us / 100 * percent).min(left_us);
             wishes.length_us = length_us.max(shortest_us(cell));
         }
-        (guide.rate, wishes.rate) = match chance.random_range(0..12) {
+        (guide.rate, wishes.rate) = match chance.random_range(0..RATES) {
             _ if !search.varies_rate => (Rate::Usual, wishes.rate),
             drawn if drawn < LOW => (Rate::Low, (wishes.rate / LOW_PART).max(LOW_MIN).min(wishes.rate)),
             drawn if drawn < LOW + SATURATING => (Rate::Saturating, wishes.rate.saturating_mul(SATURATING_TIMES)),
@@ -141,7 +148,12 @@ impl Source for Variants {
 }
 
 fn shortest_us(cell: &Cell) -> u64 {
-    let real = cell.system.real().filter(|_| cell.system.search.as_ref().is_some_and(|search| search.varies_length));
-    real.map_or(u64::MAX, |real| real.description.model.patience.saturating_mul(SHORTEST).max(2_000_000))
-        .min(cell.wishes.length_us)
+    let varies_length = cell.system.search.as_ref().is_some_and(|search| search.varies_length);
+    match cell.system.real() {
+        Some(real) if varies_length => {
+            let needed_us = real.description.model.patience.saturating_mul(SHORTEST).max(LENGTH_MIN_US);
+            needed_us.min(cell.wishes.length_us)
+        }
+        _ => cell.wishes.length_us,
+    }
 }

@@ -53,7 +53,7 @@ impl Conductor<'_> {
             }
             Some(line) if line.get("antithesis_assert").is_some() => self.own_tests.assertions.unread += 1,
             Some(line) if line["antithesis_sdk"].is_object() => {
-                drop(self.own_tests.assertions.kinds.insert("sdk".to_owned()))
+                self.own_tests.assertions.kinds.insert("sdk".to_owned());
             }
             Some(line) => self.own_tests.turns.is_set_up |= line["antithesis_setup"]["status"] == "complete",
             None => self.own_tests.assertions.unread += 1,

@@ -19,10 +19,20 @@ const PREFIX: &str = "call:";
 /// The fewest requests, and the longest wait for the tests, in us.
 const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
-/// What adds to a rank: a call that only reads, one of an unknown kind, and each later occurrence.
+/// A repeated read does no harm.
 const READING: u32 = 24;
+/// A call of an unknown protocol may be a mere handshake.
 const UNKNOWN: u32 = 4;
-const DEEPER: u32 = 20;
+/// HTTP libraries retry by themselves more often than the drivers of databases do.
+const NOT_HTTP: u32 = 1;
+/// A conditional write is how stores commit, so other writes come after it.
+const UNCONDITIONAL: u32 = 1;
+/// For each more promising fault of the same call, so that all calls get their best fault early.
+const PER_BETTER_FAULT: u32 = 2;
+/// For each earlier occurrence of the call, which probably ran the same code.
+const PER_OCCURRENCE: u32 = 20;
+/// Later occurrences meet other data, which matters most for this many of the best faults.
+const BEST_FAULTS: usize = 3;
 /// The rank of the recording of the first request, which the likeliest faults of the others precede.
 const FIRST_RANK: u32 = 4;
 
@@ -62,6 +72,28 @@ impl RemoteCall {
         serde_json::from_str(step.event.strip_prefix(PREFIX)?).ok()
     }
 
+    fn is_http(&self) -> bool {
+        self.name.contains(" /")
+    }
+
+    /// The rank of its best fault.
+    fn rank(&self) -> u32 {
+        if Call::only_reads(&self.name) {
+            return READING;
+        }
+        let mut rank = 0;
+        if self.name.contains("turn ") {
+            rank += UNKNOWN;
+        }
+        if !self.is_http() {
+            rank += NOT_HTTP;
+        }
+        if !self.name.contains(" if-") {
+            rank += UNCONDITIONAL;
+        }
+        rank
+    }
+
     fn in_words(&self) -> String {
         let during = self.during.as_ref().map_or(String::new(), |request| format!(", during {request}"));
         format!("{}{}{}:{} {}{during}", self.roles.0, Self::ARROW, self.roles.1, self.port, self.name)
@@ -78,57 +110,51 @@ impl ItemPlanner {
         if !self.faults().contains(&Call::NAME) {
             return Vec::new();
         }
-        let item = |situation: String, fault, text, rank, task| Item {
-            situation,
-            fault,
-            text,
-            rank,
-            place: Situation::plain(0, State::Follows),
-            task,
-        };
         let recording = |situation: &str, rank, requests| {
             item(situation.to_owned(), "no fault", "record its calls".to_owned(), rank, Task::Call(None, requests))
         };
-        let (mut items, calls) = (vec![recording(SITUATION, 0, Requests::Later)], recorded(recordings));
+        let mut items = vec![recording(SITUATION, 0, Requests::Later)];
+        let calls = recorded(recordings);
         if calls.iter().any(|(_, call, _)| call.during.is_some()) {
             items.push(recording(FIRST_SITUATION, FIRST_RANK, Requests::First));
         }
         for (step, call, requests) in calls {
-            let Some(links) = self.links_of(&call) else { continue };
-            let (is_http, reads) = (call.name.contains(" /"), Call::only_reads(&call.name));
-            // A conditional write is how stores commit.
-            let base = if reads {
-                READING
-            } else {
-                UNKNOWN * u32::from(call.name.contains("turn "))
-                    + u32::from(!is_http)
-                    + u32::from(!call.name.contains(" if-"))
+            items.extend(self.items_of(&call, step.times, requests));
+        }
+        items
+    }
+
+    /// The items of a call that was recorded so many times.
+    fn items_of(&self, call: &RemoteCall, times: u32, requests: Requests) -> Vec<Item> {
+        let Some(links) = self.links_of(call) else { return Vec::new() };
+        let reads = Call::only_reads(&call.name);
+        let mut faults = self.faults_for(call, reads);
+        if !call.is_http() {
+            faults.retain(|(_, fault)| !matches!(fault.caller, Response::Status(_)));
+        }
+        let mut items = Vec::new();
+        for (better_faults, (name, fault)) in faults.into_iter().enumerate() {
+            let text = match &fault.hold {
+                Some(Hold::Action(action)) => name.replace("an action", action),
+                _ => name.to_owned(),
             };
-            let mut occurrences = vec![1, step.times.div_ceil(2).max(1), step.times.max(1)];
-            occurrences.dedup();
-            let faults = self
-                .faults_for(&call, reads)
-                .into_iter()
-                .filter(|(_, of)| is_http || !matches!(of.caller, Response::Status(_)));
-            for ((name, fault), place) in faults.zip(0..) {
-                let text = if let Some(Hold::Action(action)) = &fault.hold {
-                    &name.replace("an action", action)
-                } else {
-                    name
+            let mut occurrences = vec![1];
+            if better_faults < BEST_FAULTS && !reads {
+                occurrences.extend([times.div_ceil(2).max(1), times.max(1)]);
+                occurrences.dedup();
+            }
+            for (depth, nth) in (0..).zip(occurrences) {
+                let fault = Call {
+                    name: Some(call.name.clone()),
+                    port: Some(call.port),
+                    during: call.during.clone(),
+                    nth,
+                    ..fault.clone()
                 };
-                // Later calls meet other data, which matters most for the faults that come first.
-                for (&nth, depth) in occurrences.iter().zip(0..).take(if place < 3 && !reads { 3 } else { 1 }) {
-                    let fault = Call {
-                        name: Some(call.name.clone()),
-                        port: Some(call.port),
-                        during: call.during.clone(),
-                        nth,
-                        ..fault.clone()
-                    };
-                    let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())), requests);
-                    let text = if nth > 1 { format!("{text} at #{nth}") } else { text.to_owned() };
-                    items.push(item(call.in_words(), name, text, base + 2 * place + depth * DEEPER, task));
-                }
+                let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())), requests);
+                let text = if nth > 1 { format!("{text} at #{nth}") } else { text.clone() };
+                let rank = call.rank() + better_faults as u32 * PER_BETTER_FAULT + depth * PER_OCCURRENCE;
+                items.push(item(call.in_words(), name, text, rank, task));
             }
         }
         items
@@ -173,9 +199,13 @@ impl ItemPlanner {
             && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
         more.extend(may_crash.then(|| ("done, but killed", Call { caller: Response::Kill, ..Call::default() })));
         more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
-        all.splice(3..3, more);
+        all.splice(BEST_FAULTS..BEST_FAULTS, more);
         all
     }
+}
+
+fn item(situation: String, fault: &'static str, text: String, rank: u32, task: Task) -> Item {
+    Item { situation, fault, text, rank, place: Situation::plain(0, State::Follows), task }
 }
 
 /// Each recorded call, with the requests that make it. One that every write makes occurs at least twice among the later ones.

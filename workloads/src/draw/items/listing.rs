@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::injection::{Injection, Mode};
+use super::preludes::{self, PLAIN};
 use super::script::Script;
-use super::situations::{Prelude, Situation, State};
+use super::situations::{Situation, State};
 use super::{Item, ItemPlanner, Recordings, Step, Task, priority};
 use crate::faults::ACTION;
 use crate::faults::traits::ON_ALL;
@@ -18,245 +19,308 @@ use crate::setting::Role;
 const CALL: &str = crate::faults::Call::NAME;
 /// The longest time for the writes of a prelude, in seconds.
 const WRITING_MAX: u64 = 60;
-/// What a second of such writes adds to the rank of an item.
-const PER_SECOND: u64 = 1;
-const PLAIN: Prelude = Prelude { writes: 0, restarts: false, actions: false, is_long: false, is_busy: false };
-const SOME: Prelude = Prelude { writes: 250, ..PLAIN };
-const BUSY: Prelude = Prelude { is_busy: true, ..SOME };
-const MANY: Prelude = Prelude { writes: 1_200, is_long: true, ..PLAIN };
-const MOST: Prelude = Prelude { writes: 12_000, ..PLAIN };
+/// What a second of such writes adds to the rank of an item, since each of its runs repeats them.
+const PER_SECOND: u32 = 1;
+/// The user tests the main role. The others are mostly what it depends on.
+const OTHER_ROLE: u32 = 8;
+/// In the sweep, variants of a fault wait for the basic faults and for those that the description claims to survive.
+const VARIANT: u32 = 2;
+/// Few clusters claim to survive a crash while they form.
+const FORMING_CLUSTER: u32 = 24;
+/// Breaks ties in favour of situations with calls of their own.
+const NO_OWN_WORK: u32 = 1;
+/// During a start or an action, even an ordinary step belongs to rare work.
+const ORDINARY_IN_RARE_WORK: u32 = priority::ORDINARY / 4;
+/// A common step counts so many times for a held action, because the hold may catch other work instead.
+const HELD_STEP_WEIGHT: u32 = 3;
 
-/// The preludes of a state, each with the rank of its recording.
-fn preludes(state: &State) -> Vec<(Prelude, u32)> {
-    match state {
-        State::IsFarBehind => vec![
-            (SOME, 0),
-            (Prelude { restarts: true, ..SOME }, 0),
-            (Prelude { actions: true, ..SOME }, 18),
-            (BUSY, 14),
-            (MANY, 20),
-            (Prelude { actions: true, restarts: true, ..MANY }, 28),
-            (MOST, 40),
-        ],
-        State::Follows => vec![(PLAIN, 0), (SOME, 14), (MANY, 24), (MOST, 40)],
-        State::Leads => vec![(PLAIN, 9), (SOME, 21), (MANY, 32)],
-        State::Recovers => vec![(PLAIN, 7), (SOME, 18), (Prelude { actions: true, ..SOME }, 24)],
-        State::Acts(_) => vec![(PLAIN, 8), (BUSY, 24), (Prelude { actions: true, ..SOME }, 21), (MANY, 32)],
-        State::Joins => vec![(PLAIN, 0), (SOME, 16), (BUSY, 20)],
-        State::IsDeposed => vec![(PLAIN, 7), (Prelude { restarts: true, ..SOME }, 20)],
-        State::IsNeeded => vec![(PLAIN, 0), (SOME, 20)],
-        State::BacksUp | State::IsElected | State::Leaves => vec![(PLAIN, 10)],
-        State::Votes | State::FirstStart => vec![(PLAIN, 12)],
-    }
-}
+/// The states that every role is checked for. Each of its actions adds one.
+const STATES: [State; 12] = [
+    State::Follows,
+    State::IsFarBehind,
+    State::IsNeeded,
+    State::Joins,
+    State::Recovers,
+    State::IsDeposed,
+    State::Leads,
+    State::BacksUp,
+    State::IsElected,
+    State::Leaves,
+    State::Votes,
+    State::FirstStart,
+];
 
-/// The items of one role in the making.
+/// Lists the items of one role.
 struct Listing<'a> {
     planner: &'a ItemPlanner,
     role: usize,
-    /// Its possible situations, each with the rank of its recording and the steps of that.
-    situations: Vec<(Situation, u32, Option<&'a [Step]>)>,
-    items: Vec<Item>,
+    candidates: Vec<Candidate<'a>>,
+}
+
+/// A situation that the role can have.
+struct Candidate<'a> {
+    situation: Situation,
+    /// The rank of its recording.
+    rank: u32,
+    /// `None` until it is recorded.
+    steps: Option<&'a [Step]>,
+}
+
+struct RankedInjection {
+    rank: u32,
+    injection: Injection,
 }
 
 impl ItemPlanner {
     /// All items that these recordings allow, by their ranks.
     pub fn list(&self, recordings: &Recordings) -> Vec<Item> {
         let mut items = self.call_items(recordings);
-        for role in (0..self.roles.len())
-            .filter(|role| self.targets.iter().any(|target| target.role == *role && target.fault.name != CALL))
-        {
-            let mut listing = Listing { planner: self, role, situations: Vec::new(), items: Vec::new() };
-            listing.add_sweep();
-            let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
-            if !are_clients {
-                listing.add_situations(recordings);
+        for role in 0..self.roles.len() {
+            let is_target = self.targets.iter().any(|target| target.role == role && target.fault.name != CALL);
+            if !is_target {
+                continue;
             }
-            items.extend(listing.items);
+            let listing = Listing { planner: self, role, candidates: self.candidates(role, recordings) };
+            items.extend(listing.sweep(State::Leads));
+            items.extend(listing.sweep(State::Follows));
+            items.extend(listing.recordings_and_injections());
         }
         priority::spread(&mut items);
         items
     }
+
+    fn candidates<'a>(&self, role: usize, recordings: &'a Recordings) -> Vec<Candidate<'a>> {
+        let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
+        if are_clients {
+            return Vec::new();
+        }
+        let actions = self.roles[role].features.actions.iter().cloned().map(State::Acts);
+        let writes_max = WRITING_MAX * u64::from(self.wishes.rate);
+        let mut candidates = Vec::new();
+        for state in STATES.into_iter().chain(actions) {
+            for &(prelude, rank) in preludes::of(&state) {
+                let situation = Situation { role, state: state.clone(), prelude };
+                if prelude.writes <= writes_max && Script::new(self, &situation, 0, 0).is_possible() {
+                    let steps = recordings.get(&situation.name(self)).map(Vec::as_slice);
+                    candidates.push(Candidate { situation, rank, steps });
+                }
+            }
+        }
+        candidates
+    }
 }
 
-impl<'a> Listing<'a> {
-    fn add(&mut self, place: &Situation, (fault, text): (&'static str, String), rank: u32, task: Task) {
-        let writing = place.prelude.writes / u64::from(self.planner.wishes.rate) * PER_SECOND;
-        // The main role comes first.
-        let rank = rank + writing as u32 + 8 * u32::from(self.role > 0);
-        self.items.push(Item { situation: place.name(self.planner), fault, text, rank, place: place.clone(), task });
+impl Listing<'_> {
+    /// Each allowed fault once on a node in this state, at no particular step.
+    fn sweep(&self, state: State) -> Vec<Item> {
+        let situation = Situation::plain(self.role, state);
+        let script = Script::new(self.planner, &situation, 0, 0);
+        if !script.is_possible() {
+            return Vec::new();
+        }
+        let mut items: Vec<Item> = Vec::new();
+        for (at, target) in self.planner.targets.iter().enumerate() {
+            let fault = target.fault;
+            let has_own_items = [ACTION, CALL].contains(&fault.name);
+            let is_same_for_follower = situation.is_of_leader() && (fault.has(ON_ALL) || fault.name == "join");
+            if target.role != self.role || has_own_items || is_same_for_follower {
+                continue;
+            }
+            let text = match &target.aim {
+                Some(aim) => format!("{}:{aim}", fault.name),
+                None => fault.name.to_owned(),
+            };
+            if items.iter().any(|item| item.text == text) {
+                continue;
+            }
+            let rank = if fault.name == fault.class || fault.is_of_machines() { 0 } else { VARIANT };
+            let task = Task::Sweep { target: at, is_alone: script.needs_own_plan(target) };
+            items.push(self.item(&situation, "plain fault", text, rank, task));
+        }
+        items
     }
 
-    fn add_sweep(&mut self) {
-        let (planner, role) = (self.planner, self.role);
-        for place in [State::Leads, State::Follows].map(|state| Situation::plain(role, state)) {
-            let (script, mut seen) = (Script::new(planner, &place, 0, 0), BTreeSet::new());
-            for (at, target) in planner.targets.iter().enumerate().filter(|(_, target)| target.role == role) {
-                let fault = target.fault;
-                let text = target.aim.as_ref().map_or(fault.name.to_owned(), |aim| format!("{}:{aim}", fault.name));
-                let is_repeated = place.is_of_leader() && (fault.has(ON_ALL) || fault.name == "join");
-                if script.is_possible()
-                    && ![ACTION, CALL].contains(&fault.name)
-                    && !is_repeated
-                    && seen.insert(text.clone())
-                {
-                    let rank = if fault.name == fault.class || fault.is_of_machines() { 0 } else { 2 };
-                    self.add(
-                        &place,
-                        ("plain fault", text),
-                        rank,
-                        Task::Sweep { target: at, is_alone: script.needs_own_plan(target) },
-                    );
-                }
+    fn recordings_and_injections(&self) -> Vec<Item> {
+        let declared = &self.planner.roles[self.role].features.events;
+        let lacks_event = declared.iter().any(|event| !self.is_recorded(event));
+        let mut items = Vec::new();
+        for (at, candidate) in self.candidates.iter().enumerate() {
+            let situation = &candidate.situation;
+            let shorter: Vec<&Candidate<'_>> =
+                self.candidates[..at].iter().filter(|other| other.situation.state == situation.state).collect();
+            let is_next_longer = !shorter.is_empty() && shorter.iter().all(|other| other.steps.is_some());
+            let rank = if lacks_event && is_next_longer { candidate.rank * 2 / 3 } else { candidate.rank };
+            items.push(self.item(situation, "no fault", "record its steps".to_owned(), rank, Task::Record));
+
+            let Some(steps) = candidate.steps else { continue };
+            let is_new = |step: &Step| {
+                !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has(&step.event))
+            };
+            if shorter.is_empty() || steps.iter().any(is_new) {
+                items.extend(self.injections(situation, steps));
             }
         }
+        items
     }
 
-    fn add_situations(&mut self, recordings: &'a Recordings) {
-        use State::*;
-        let (planner, features) = (self.planner, &self.planner.roles[self.role].features);
-        let states = [
-            Follows,
-            IsFarBehind,
-            IsNeeded,
-            Joins,
-            Recovers,
-            IsDeposed,
-            Leads,
-            BacksUp,
-            IsElected,
-            Leaves,
-            Votes,
-            FirstStart,
-        ];
-        for state in states.into_iter().chain(features.actions.iter().cloned().map(Acts)) {
-            for (prelude, rank) in preludes(&state) {
-                let place = Situation { role: self.role, state: state.clone(), prelude };
-                if prelude.writes <= WRITING_MAX * u64::from(planner.wishes.rate)
-                    && Script::new(planner, &place, 0, 0).is_possible()
-                {
-                    let steps = recordings.get(&place.name(planner)).map(Vec::as_slice);
-                    self.situations.push((place, rank, steps));
-                }
-            }
+    /// The items for the faults at the steps of a situation, and at its end.
+    fn injections(&self, situation: &Situation, steps: &[Step]) -> Vec<Item> {
+        let has_own_work = steps.iter().any(|step| self.is_own_work(situation, step));
+        let mut held = self.held_actions(situation);
+        let mut aimed = Vec::new();
+        for step in steps {
+            aimed.extend(self.faults_at(situation, steps, step));
         }
-        let lacks_event = features.events.iter().any(|event| self.having(event).next().is_none());
-        for (at, (place, rank, steps)) in self.situations.clone().into_iter().enumerate() {
-            let shorter = Vec::from_iter(
-                self.situations[..at].iter().filter(|(of, ..)| of.state == place.state).map(|(.., steps)| *steps),
-            );
-            let is_goal = lacks_event && !shorter.is_empty() && shorter.iter().all(Option::is_some);
-            self.add(
-                &place,
-                ("no fault", "record its steps".to_owned()),
-                if is_goal { rank * 2 / 3 } else { rank },
-                Task::Record,
-            );
-            let known =
-                BTreeSet::from_iter(shorter.iter().flatten().flat_map(|steps| steps.iter().map(|step| &*step.event)));
-            let is_news = |step: &Step| !step.is_line() && step.event != LEADER && !known.contains(&*step.event);
-            if let Some(steps) = steps.filter(|steps| shorter.is_empty() || steps.iter().any(is_news)) {
-                self.add_injections(&place, steps);
-            }
+        for mode in Mode::ALL {
+            let injection = Injection { mode, step: None, nth: 1 };
+            aimed.push(RankedInjection { rank: priority::of(&injection, 0), injection });
         }
-    }
-
-    /// The situations that have this step.
-    fn having(&self, event: &str) -> impl Iterator<Item = &Situation> {
-        let has = move |steps: &[Step]| steps.iter().any(|step| step.event == event);
-        self.situations.iter().filter(move |(.., steps)| steps.is_some_and(has)).map(|(place, ..)| place)
-    }
-
-    /// Whether it is a call on a file that never gets any data, such as a lock.
-    fn is_on_empty_file(&self, step: &Step) -> bool {
-        let Some((Call::Create | Call::Unlink | Call::Allocate, file)) = step.call() else { return false };
-        [Call::Write, Call::Rename]
-            .iter()
-            .all(|call| self.having(&Behaviour::Calls(*call, file).to_string()).next().is_none())
-    }
-
-    fn is_written(&self, file: &str) -> bool {
-        self.having(&Behaviour::Calls(Call::Write, file).to_string()).next().is_some()
-    }
-
-    /// What a step adds to a rank, the less peculiar it is to its situation.
-    fn commonness(&self, place: &Situation, step: &Step) -> u32 {
-        let is_service =
-            |place: &Situation| matches!(place.state, State::Follows | State::Leads) && place.prelude == PLAIN;
-        match Vec::from_iter(self.having(&step.event).filter(|other| other.state != State::FirstStart)) {
-            _ if is_service(place) || place.state == State::BacksUp => 0,
-            others if others.iter().any(|other| is_service(other)) => {
-                priority::ORDINARY / if place.is_start() || matches!(place.state, State::Acts(_)) { 4 } else { 1 }
-            }
-            others if others.iter().any(|other| other.state != place.state) => priority::SHARED,
-            _ => 0,
+        if !has_own_work {
+            held.iter_mut().for_each(|action| action.rank += priority::ORDINARY);
+            aimed.iter_mut().for_each(|fault| fault.rank += NO_OWN_WORK);
         }
-    }
 
-    /// Adds the faults at these steps.
-    fn add_injections(&mut self, place: &Situation, steps: &[Step]) {
-        let is_exclusive = |step: &Step| {
-            step.call().is_some()
-                && self.having(&step.event).all(|other| other.state == place.state || other.state == State::FirstStart)
-        };
-        let has_own_work = steps.iter().any(|step| is_exclusive(step) && !self.is_on_empty_file(step));
-        let mut all = self.held_actions(place, if has_own_work { 0 } else { priority::ORDINARY });
-        for step in steps.iter().map(Some).chain([None]) {
-            // The first sync of a new file differs from all later ones.
-            let is_new = |file| steps.iter().any(|step| step.call() == Some((Call::Create, file)));
-            let is_first_sync = matches!(step.and_then(Step::call), Some((Call::Sync, file)) if is_new(file));
-            let is_on_directory =
-                matches!(step.and_then(Step::call), Some((Call::Sync, file)) if !self.is_written(file));
-            let commonness = step.map_or(0, |step| {
-                self.commonness(place, step) + priority::ORDINARY * u32::from(self.is_on_empty_file(step))
-            });
-            for (depth, nth) in (0..).zip(step.map_or(vec![1], Step::occurrences)) {
-                let injections = Mode::ALL.map(|mode| Injection { mode, step: step.cloned(), nth });
-                all.extend(injections.map(|injection| {
-                    let extra = match injection.mode {
-                        Mode::TornWrite if is_on_directory => priority::ORDINARY,
-                        Mode::TornWrite if is_first_sync && nth == 1 => 0,
-                        _ => commonness,
-                    };
-                    (priority::of(&injection, depth) + extra + u32::from(!has_own_work), injection)
-                }));
+        let script = Script::new(self.planner, situation, 0, 0);
+        let mut items = Vec::new();
+        for RankedInjection { mut rank, injection } in held.into_iter().chain(aimed) {
+            if script.permit(&injection).is_none() {
+                continue;
             }
-        }
-        let script = Script::new(self.planner, place, 0, 0);
-        // Few clusters claim to survive a crash while they form.
-        let extra = if place.state == State::FirstStart && script.nodes().len() > 1 { 24 } else { 0 };
-        for (rank, injection) in all.into_iter().filter(|(_, injection)| script.permit(injection).is_some()) {
-            self.add(
-                place,
-                (injection.mode.name(), injection.in_words()),
-                (rank + extra).saturating_sub(priority::bonus(&place.state, &injection)),
+            if situation.state == State::FirstStart && script.nodes().len() > 1 {
+                rank += FORMING_CLUSTER;
+            }
+            rank = rank.saturating_sub(priority::bonus(&situation.state, &injection));
+            items.push(self.item(
+                situation,
+                injection.mode.name(),
+                injection.in_words(),
+                rank,
                 Task::Inject(injection),
-            );
+            ));
         }
+        items
     }
 
-    /// The actions that can be held open during a situation, with their ranks plus this.
-    fn held_actions(&self, place: &Situation, extra: u32) -> Vec<(u32, Injection)> {
-        let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
-        for (acting, _, steps) in
-            self.situations.iter().filter(|(acting, ..)| acting.state != place.state && !place.is_start())
-        {
-            let (State::Acts(action), Some(steps)) = (&acting.state, steps) else { continue };
-            if action.on != Role::Any && acting.is_of_leader() != place.is_of_leader() {
+    /// Each kind of fault at the chosen occurrences of `step`, which is one of `steps`.
+    fn faults_at(&self, situation: &Situation, steps: &[Step], step: &Step) -> Vec<RankedInjection> {
+        let synced = match step.call() {
+            Some((Call::Sync, file)) => Some(file),
+            _ => None,
+        };
+        let syncs_new_file =
+            synced.is_some_and(|file| steps.iter().any(|other| other.call() == Some((Call::Create, file))));
+        let syncs_directory = synced.is_some_and(|file| !self.is_called(Call::Write, file));
+        let mut commonness = self.commonness(situation, step);
+        if self.is_on_empty_file(step) {
+            commonness += priority::ORDINARY;
+        }
+        let mut faults = Vec::new();
+        for (depth, nth) in (0..).zip(step.occurrences()) {
+            for mode in Mode::ALL {
+                let penalty = match mode {
+                    Mode::TornWrite if syncs_directory => priority::ORDINARY,
+                    // The first sync of a new file differs from all later ones.
+                    Mode::TornWrite if syncs_new_file && nth == 1 => 0,
+                    _ => commonness,
+                };
+                let injection = Injection { mode, step: Some(step.clone()), nth };
+                faults.push(RankedInjection { rank: priority::of(&injection, depth) + penalty, injection });
+            }
+        }
+        faults
+    }
+
+    /// The actions that can be held open during a situation.
+    fn held_actions(&self, situation: &Situation) -> Vec<RankedInjection> {
+        if situation.is_start() {
+            return Vec::new();
+        }
+        let mut actions = Vec::new();
+        let mut seen = BTreeSet::new();
+        for Candidate { situation: acting, steps, .. } in &self.candidates {
+            let State::Acts(action) = &acting.state else { continue };
+            let Some(steps) = steps else { continue };
+            let runs_on_victim = action.on == Role::Any || acting.is_of_leader() == situation.is_of_leader();
+            if acting.state == situation.state || !runs_on_victim {
                 continue;
             }
             // A call that changes names would hold the lock of its directory, and stop the rest of the node too.
-            let held = steps.iter().filter(|step| matches!(step.call(), Some((Call::Sync | Call::Write, _))));
-            for step in
-                held.map(Some).chain([None]).filter(|step| seen.insert((&action.name, step.map(|step| &step.event))))
-            {
+            let holdable = steps.iter().filter(|step| matches!(step.call(), Some((Call::Sync | Call::Write, _))));
+            for step in holdable.map(Some).chain([None]) {
+                if !seen.insert((&action.name, step.map(|step| &step.event))) {
+                    continue;
+                }
                 let injection = Injection { mode: Mode::Action(action.name.clone()), step: step.cloned(), nth: 1 };
-                all.push((
-                    priority::of(&injection, 0) + extra + step.map_or(0, |step| 3 * self.commonness(acting, step)),
+                let commonness = step.map_or(0, |step| self.commonness(acting, step));
+                actions.push(RankedInjection {
+                    rank: priority::of(&injection, 0) + HELD_STEP_WEIGHT * commonness,
                     injection,
-                ));
+                });
             }
         }
-        all
+        actions
     }
+
+    /// An item, with the penalties for its prelude and its role.
+    fn item(&self, situation: &Situation, fault: &'static str, text: String, mut rank: u32, task: Task) -> Item {
+        let writing_seconds = situation.prelude.writes / u64::from(self.planner.wishes.rate);
+        rank += writing_seconds as u32 * PER_SECOND;
+        if self.role > 0 {
+            rank += OTHER_ROLE;
+        }
+        Item { situation: situation.name(self.planner), fault, text, rank, place: situation.clone(), task }
+    }
+
+    /// The penalty for a step that is not peculiar to its situation.
+    fn commonness(&self, situation: &Situation, step: &Step) -> u32 {
+        if is_service(situation) || situation.state == State::BacksUp {
+            0
+        } else if self.situations_with(&step.event).any(is_service) {
+            let is_rare_work = situation.is_start() || matches!(situation.state, State::Acts(_));
+            if is_rare_work { ORDINARY_IN_RARE_WORK } else { priority::ORDINARY }
+        } else if self.is_shared(situation, step) {
+            priority::SHARED
+        } else {
+            0
+        }
+    }
+
+    /// Whether a step is a call on data that only this state makes.
+    fn is_own_work(&self, situation: &Situation, step: &Step) -> bool {
+        step.call().is_some() && !self.is_shared(situation, step) && !self.is_on_empty_file(step)
+    }
+
+    /// Whether another state has this step too. The first start does not count, since it creates everything.
+    fn is_shared(&self, situation: &Situation, step: &Step) -> bool {
+        self.situations_with(&step.event)
+            .any(|other| other.state != situation.state && other.state != State::FirstStart)
+    }
+
+    /// Whether a step is a call on a file that never gets any data, such as a lock.
+    fn is_on_empty_file(&self, step: &Step) -> bool {
+        let Some((Call::Create | Call::Unlink | Call::Allocate, file)) = step.call() else { return false };
+        !self.is_called(Call::Write, file) && !self.is_called(Call::Rename, file)
+    }
+
+    fn is_called(&self, call: Call, file: &str) -> bool {
+        self.is_recorded(&Behaviour::Calls(call, file).to_string())
+    }
+
+    fn is_recorded(&self, event: &str) -> bool {
+        self.situations_with(event).next().is_some()
+    }
+
+    fn situations_with(&self, event: &str) -> impl Iterator<Item = &Situation> {
+        self.candidates.iter().filter(move |candidate| candidate.has(event)).map(|candidate| &candidate.situation)
+    }
+}
+
+impl Candidate<'_> {
+    fn has(&self, event: &str) -> bool {
+        self.steps.is_some_and(|steps| steps.iter().any(|step| step.event == event))
+    }
+}
+
+fn is_service(situation: &Situation) -> bool {
+    matches!(situation.state, State::Follows | State::Leads) && situation.prelude == PLAIN
 }

@@ -12,6 +12,7 @@ mod calls;
 mod ending;
 mod injection;
 mod listing;
+mod preludes;
 mod priority;
 mod script;
 mod situations;

@@ -1,68 +1,119 @@
 //! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
+//!
+//! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
+//! to reach, and for items that resemble better ones.
 
 use std::collections::BTreeMap;
 
 use super::injection::{Injection, Mode};
 use super::situations::State;
-use super::{Item, Task};
+use super::{Item, Step, Task};
 use crate::plan::Call;
 
-/// What a step adds that a node also takes in ordinary service, or in other situations.
-pub(super) const ORDINARY: u32 = 16;
-pub(super) const SHARED: u32 = 2;
-/// What the second occurrence of a step adds, and each later one.
-const DEEPER: (u32, u32) = (8, 3);
+/// Stores commit by a rename. Right after it, one file is new while all others are still old.
+const AFTER_COMMIT: u32 = 1;
+/// A new file begins the next part of a store's work, and an action that is held at a sync is half done.
+const BETWEEN_PARTS: u32 = 6;
+/// Data is gone, and whatever replaces it may not be there yet.
+const AFTER_REMOVAL: u32 = 8;
+/// The handling of a failed sync is rarely tested.
+const FAILED_SYNC: u32 = 10;
+/// A file is left empty, unsynced or under its temporary name. Most recoveries expect that.
+const UNFINISHED_FILE: u32 = 12;
+/// A sync, a declared event or the end of a situation marks progress that others may rely on.
+const AT_MILESTONE: u32 = 14;
+/// A partial write is the case that every log is designed for.
+const PARTIAL_WRITE: u32 = 18;
+/// A stall or a cut loses no data by itself.
+const DELAY_AT_MILESTONE: u32 = 22;
+/// The moment is imprecise, or differs little from that of a better item.
+const NEAR_BETTER_ITEM: u32 = 26;
+/// The rest mostly repeats a state: a kill just after a sync leaves what the write before it left.
+const AT_OTHER_CALL: u32 = 34;
+/// Logs are read at intervals, so a fault hits a line less precisely than a call.
+const AT_OTHER_EVENT: u32 = 40;
 
-/// The rank of a fault at a kind of step. Stores commit by a rename, and begin the next part of their work with a new file, so the
-/// files disagree most there. A kill just before or after a sync leaves what the write before it left.
+/// The penalty for a step that a node also takes in ordinary service, where random plans hit it.
+pub(super) const ORDINARY: u32 = 16;
+/// The penalty for a step that other situations have too.
+pub(super) const SHARED: u32 = 2;
+/// The second occurrence of a step mostly leaves the same kind of state as the first.
+const SECOND_OCCURRENCE: u32 = 8;
+/// Further occurrences differ less from each other than the first two.
+const PER_LATER_OCCURRENCE: u32 = 3;
+/// The penalty for similar items grows with their square up to this many, so that no situation takes all the time.
+const SIMILAR_MAX: u32 = 8;
+
+/// A leader that is slow or half cut off may go on acting as one.
+const STALE_LEADER_BONUS: u32 = 8;
+/// A new or rare copy has no peer to make up for what its disk has lost.
+const DECISIVE_COPY_BONUS: u32 = 8;
+/// An action commits in several syncs, so its later ones are no repetitions.
+const LATER_COMMIT_BONUS: u32 = 10;
+
+/// The rank of a fault at a step. `depth` counts the more promising occurrences of that step.
 pub(super) fn of(injection: &Injection, depth: u32) -> u32 {
-    let is_line = injection.step.as_ref().is_some_and(super::Step::is_line);
-    let rank = match (&injection.mode, injection.call()) {
-        (Mode::CrashAfter, Some(Call::Rename)) => 1,
-        (Mode::CrashBefore, Some(Call::Create)) | (Mode::Action(_), Some(Call::Sync)) => 6,
-        (Mode::CrashAfter, Some(Call::Unlink | Call::Truncate)) => 8,
-        (Mode::Error, Some(Call::Sync)) => 10,
+    match depth {
+        0 => base(injection),
+        _ => base(injection) + SECOND_OCCURRENCE + (depth - 1) * PER_LATER_OCCURRENCE,
+    }
+}
+
+fn base(injection: &Injection) -> u32 {
+    let is_line = injection.step.as_ref().is_some_and(Step::is_line);
+    match (&injection.mode, injection.call()) {
+        (Mode::CrashAfter, Some(Call::Rename)) => AFTER_COMMIT,
+        (Mode::CrashBefore, Some(Call::Create)) | (Mode::Action(_), Some(Call::Sync)) => BETWEEN_PARTS,
+        (Mode::CrashAfter, Some(Call::Unlink | Call::Truncate)) => AFTER_REMOVAL,
+        (Mode::Error, Some(Call::Sync)) => FAILED_SYNC,
         (Mode::CrashBefore, Some(Call::Rename))
         | (Mode::CrashAfter, Some(Call::Create))
-        | (Mode::PowerLoss, Some(Call::Sync)) => 12,
+        | (Mode::PowerLoss, Some(Call::Sync)) => UNFINISHED_FILE,
         (Mode::CrashBefore | Mode::TornWrite | Mode::Stall, Some(Call::Sync))
-        | (Mode::PowerLoss, Some(Call::Rename)) => 14,
-        (Mode::CrashAfter | Mode::PowerLoss | Mode::Blackout, None) if !is_line => 14,
-        (Mode::CrashAfter, Some(Call::Write)) | (Mode::TornWrite, Some(Call::Rename)) => 18,
-        (Mode::Cut(_) | Mode::Stall, None) if !is_line => 22,
+        | (Mode::PowerLoss, Some(Call::Rename)) => AT_MILESTONE,
+        (Mode::CrashAfter | Mode::PowerLoss | Mode::Blackout, None) if !is_line => AT_MILESTONE,
+        (Mode::CrashAfter, Some(Call::Write)) | (Mode::TornWrite, Some(Call::Rename)) => PARTIAL_WRITE,
+        (Mode::Cut(_) | Mode::Stall, None) if !is_line => DELAY_AT_MILESTONE,
         (Mode::CrashAfter | Mode::Action(_), None)
         | (Mode::Error | Mode::PowerLoss, Some(Call::Write))
-        | (Mode::Cut(_), Some(Call::Sync)) => 26,
-        (_, Some(_)) => 34,
-        (_, None) => 40,
-    };
-    rank + depth.checked_sub(1).map_or(0, |later| DEEPER.0 + later * DEEPER.1)
-}
-
-/// Puts breadth before depth: an item falls back for each better one with its kind of fault in its situation, and for each with its
-/// fault and step elsewhere.
-pub(super) fn spread(items: &mut [Item]) {
-    items.sort_by_key(|item| item.rank);
-    let mut counts: BTreeMap<(String, &str), u32> = BTreeMap::new();
-    for item in items.iter_mut().filter(|item| matches!(item.task, Task::Inject(_))) {
-        let mut count = |key| {
-            let count = counts.entry(key).or_default();
-            std::mem::replace(count, *count + 1)
-        };
-        let (alike, elsewhere) = (count((item.situation.clone(), item.fault)), count((item.text.clone(), "")));
-        let after_other_prelude = count((format!("{:?} {}", item.place.state, item.text), ""));
-        item.rank += alike + alike.min(8).pow(2) / 4 + elsewhere + SHARED * after_other_prelude;
+        | (Mode::Cut(_), Some(Call::Sync)) => NEAR_BETTER_ITEM,
+        (_, Some(_)) => AT_OTHER_CALL,
+        (_, None) => AT_OTHER_EVENT,
     }
-    items.sort_by_key(|item| item.rank);
 }
 
-/// What a fault gains in a state where most depends on it: a leader that is slow or half cut off may go on acting as one, and a new
-/// or rare copy has no peer to make up for what its disk has lost. An action commits in several syncs.
+/// What is taken off the rank of a fault in a state where much depends on the victim.
 pub(super) fn bonus(state: &State, injection: &Injection) -> u32 {
+    let is_later_sync = injection.call() == Some(Call::Sync) && injection.nth > 1;
     match (state, &injection.mode) {
-        (State::Leads, Mode::Stall | Mode::Cut(_)) => 8,
-        (State::BacksUp | State::Joins, Mode::PowerLoss | Mode::TornWrite) => 8,
-        (State::Acts(_), Mode::CrashBefore) if injection.call() == Some(Call::Sync) && injection.nth > 1 => 10,
+        (State::Leads, Mode::Stall | Mode::Cut(_)) => STALE_LEADER_BONUS,
+        (State::BacksUp | State::Joins, Mode::PowerLoss | Mode::TornWrite) => DECISIVE_COPY_BONUS,
+        (State::Acts(_), Mode::CrashBefore) if is_later_sync => LATER_COMMIT_BONUS,
         _ => 0,
     }
+}
+
+/// Sorts items, breadth before depth: an aimed fault falls back for each better item that resembles it.
+pub(super) fn spread(items: &mut [Item]) {
+    items.sort_by_key(|item| item.rank);
+    let mut by_situation_and_fault = BTreeMap::new();
+    let mut by_step = BTreeMap::new();
+    let mut by_state_and_step = BTreeMap::new();
+    for item in items.iter_mut().filter(|item| matches!(item.task, Task::Inject(_))) {
+        let similar = count(&mut by_situation_and_fault, (item.situation.clone(), item.fault));
+        let elsewhere = count(&mut by_step, item.text.clone());
+        let state = format!("{:?}", item.place.state);
+        let after_other_prelude = count(&mut by_state_and_step, (state, item.text.clone()));
+        item.rank += similar + similar.min(SIMILAR_MAX).pow(2) / 4;
+        item.rank += elsewhere;
+        item.rank += SHARED * after_other_prelude;
+    }
+    items.sort_by_key(|item| item.rank);
+}
+
+/// Counts a key, and returns how often it was counted before.
+fn count<K: Ord>(counts: &mut BTreeMap<K, u32>, key: K) -> u32 {
+    let count = counts.entry(key).or_default();
+    *count += 1;
+    *count - 1
 }

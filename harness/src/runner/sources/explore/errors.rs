@@ -15,6 +15,16 @@ use crate::testbed::disk::served::{Period, Progress};
 
 /// The items below this rank get more turns.
 const URGENT: u32 = 3;
+/// A known call that follows another call than before may belong to other code, so its rank starts again from here.
+const NEW_PREDECESSOR: u32 = 2;
+/// A first start has no data to lose, and the calls after a recovery mostly repeat those of service.
+const MINOR_PERIOD: u32 = 2;
+/// Disks report most I/O errors at a sync.
+const RARE_ERROR: u32 = 1;
+/// An item repeats all requests before its call, so this many of them add 1 to its rank.
+const REQUESTS_PER_RANK: usize = 100;
+/// Each recording lists about this many of the later calls of a kind, for each doubling of their number.
+const SAMPLED: u32 = 4;
 /// So many calls of a kind are all listed. Of later ones, each recording has another sample.
 const LISTED: u32 = 32;
 const QUEUE_MAX: usize = 20_000;
@@ -53,51 +63,53 @@ impl Errors {
     /// Lists the calls of a recording that began with this state.
     pub fn add(&mut self, recording: &Recording, base: Option<&State>, ways: Ways, counts: &mut Explored) {
         let Recording { lineage, recorded, number, .. } = recording;
-        if lineage.error().is_some()
-            || !ways.no_room && !ways.io_error
-            || base.is_some_and(|base| base.recording.recorded.memory > BASE_MAX)
-        {
+        let allows_errors = ways.no_room || ways.io_error;
+        let is_base_too_large = base.is_some_and(|base| base.recording.recorded.memory > BASE_MAX);
+        if !allows_errors || lineage.error().is_some() || is_base_too_large {
             return;
         }
-        let (calls, base) =
-            (&recorded.points.calls[base.map_or(0, |base| base.calls().len())..], base.cloned().map(Arc::new));
-        let (mut seen, mut recent) = (HashMap::<String, u32>::new(), [const { String::new() }; 2]);
+        let calls = &recorded.points.calls[base.map_or(0, |base| base.calls().len())..];
+        let base = base.cloned().map(Arc::new);
+        let mut seen: HashMap<String, u32> = HashMap::new();
+        let mut count_earlier = |key: String| *seen.entry(key).and_modify(|count| *count += 1).or_default();
+        let mut label = String::new();
+        let mut predecessor = String::new();
         for call in calls {
-            let label = call.label();
-            if label != recent[1] {
-                recent = [std::mem::take(&mut recent[1]), label.clone()];
+            let next_label = call.label();
+            if next_label != label {
+                predecessor = std::mem::replace(&mut label, next_label);
             }
-            let Some(period) = call.progress.period.filter(|_| call.can_fail) else { continue };
-            // An error in the recovery of an empty store must not stand for all others.
-            let data = if base.is_some() && call.progress.ended > 0 { " with data" } else { "" };
-            let kind = format!("{period:?}{data}: {label} after {}", recent[0]);
-            let [of_label, of_kind] = [format!("{period:?}: {label}"), kind.clone()]
-                .map(|key| *seen.entry(key).and_modify(|nth| *nth += 1).or_default());
-            if of_kind >= LISTED
-                && !(u64::from(of_kind) + number).is_multiple_of((of_kind.next_power_of_two() / 8).into())
-            {
+            let Some(period) = call.progress.period else { continue };
+            if !call.can_fail {
                 continue;
             }
+            // An error in the recovery of an empty store must not stand for all others.
+            let data = if base.is_some() && call.progress.ended > 0 { " with data" } else { "" };
+            let kind = format!("{period:?}{data}: {label} after {predecessor}");
+            let earlier_with_label = count_earlier(format!("{period:?}: {label}"));
+            let earlier_of_kind = count_earlier(kind.clone());
+            if !is_listed(earlier_of_kind, *number) {
+                continue;
+            }
+            let mut call_rank = earlier_with_label.min(NEW_PREDECESSOR + earlier_of_kind);
+            call_rank += (call.progress.sent / REQUESTS_PER_RANK) as u32;
+            if !matches!(period, Period::Service | Period::Recovery | Period::Closing) {
+                call_rank += MINOR_PERIOD;
+            }
             for error in ways.errors(call, lineage.name()) {
-                let (fault, is_rare) =
-                    (name_of(&error), matches!(error, Kind::FsyncError { .. }) && call.call != Call::Sync);
-                let later = match period {
-                    Period::Service | Period::Recovery | Period::Closing => 0,
-                    _ => 2,
-                };
-                let rank = of_label.min(2 + of_kind) + later + u32::from(is_rare) + (call.progress.sent / 100) as u32;
-                let entry =
-                    Entry { key: format!("{fault}: {kind} #{of_kind}"), rank, expiry: Expiry::Never, is_own: true };
-                if self.queue.len() < QUEUE_MAX && self.open.insert(entry.key.clone()) {
-                    counts.items_of(period, fault).listed +=
-                        u64::from(self.results.tries(&entry.key, &self.context) == 0);
-                    self.push(Item {
-                        entry,
-                        lineage: lineage.with_error(call, error),
-                        progress: call.progress,
-                        base: base.clone(),
-                    });
+                let fault = name_of(&error);
+                let key = format!("{fault}: {kind} #{earlier_of_kind}");
+                if self.queue.len() >= QUEUE_MAX || !self.open.insert(key.clone()) {
+                    continue;
                 }
+                if self.results.tries(&key, &self.context) == 0 {
+                    counts.items_of(period, fault).listed += 1;
+                }
+                let is_rare = matches!(error, Kind::FsyncError { .. }) && call.call != Call::Sync;
+                let rank = if is_rare { call_rank + RARE_ERROR } else { call_rank };
+                let entry = Entry { key, rank, expiry: Expiry::Never, is_own: true };
+                let lineage = lineage.with_error(call, error);
+                self.push(Item { entry, lineage, progress: call.progress, base: base.clone() });
             }
         }
     }
@@ -134,4 +146,10 @@ impl Errors {
             self.open.remove(&item.entry.key);
         }
     }
+}
+
+/// Whether the recording with this number lists a call that has so many earlier ones of its kind.
+fn is_listed(earlier: u32, recording: u64) -> bool {
+    let stride = earlier.next_power_of_two() / (2 * SAMPLED);
+    earlier < LISTED || (u64::from(earlier) + recording).is_multiple_of(stride.into())
 }

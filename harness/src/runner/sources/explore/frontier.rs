@@ -20,22 +20,46 @@ const RECORDINGS_MAX: usize = 64;
 /// After so many, a state of the first start counts as an ordinary start. It has no data and so looks cheap, but often fails to open,
 /// and hundreds of them would then run for each large state.
 const CHEAP_FIRST_STARTS: u64 = 50;
+/// The time outside of service counts so many times. A first start can have hundreds of kinds, which would crowd service out.
+const OTHER_PERIOD_WEIGHT: u64 = 4;
+/// A kind is charged this fraction of its group's time, so that a group with thousands of kinds does not take all turns.
+const GROUP_FRACTION: u64 = 4;
+/// A state that turns out to be known is not reopened, but making it takes this fraction of its cost.
+const KNOWN_FRACTION: u64 = 16;
+/// The misses of a point at which nothing was unsynced, so that nothing can be torn.
+const NOTHING_TO_TEAR: u8 = u8::MAX;
 
-/// All of them.
+/// All points that have states left.
 #[derive(Debug, Default)]
 pub(super) struct Frontier {
     open: BTreeMap<u64, Open>,
     kinds: BTreeMap<Arc<str>, Kind>,
     /// What the states of each period have cost.
     spent: BTreeMap<Period, u64>,
-    /// The same for the kinds that end with the same call, or with a reply. A store with many files has thousands of kinds.
-    groups: Vec<(String, u64)>,
+    groups: Vec<Group>,
     /// The system calls at which a shutdown has been crashed.
     closing_calls: Vec<Call>,
     /// How many states of a first start have been admitted.
     first_starts: u64,
 }
 
+/// The kinds of one period that end with the same call, or with a reply.
+#[derive(Debug)]
+struct Group {
+    name: String,
+    spent: u64,
+}
+
+/// The place of a kind in the order. The fields are compared from top to bottom, and the least comes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    spent_on_period: u64,
+    can_wait: bool,
+    spent_on_kind: u64,
+    spent_on_group: u64,
+}
+
+/// A recording that has states left.
 #[derive(Debug)]
 struct Open {
     recording: Arc<Recording>,
@@ -56,7 +80,45 @@ struct Kind {
     recordings: BTreeMap<u64, Queue>,
 }
 
+impl Open {
+    fn new(recording: &Arc<Recording>) -> Self {
+        let recorded = &recording.recorded.points;
+        let mut seen = HashMap::new();
+        // A crash that leaves the state from which the recording began has been tried.
+        if let Some((digest, is_kill)) = recording.base {
+            let ended = recorded.calls[recorded.points[0].call].progress.ended;
+            seen.insert((digest, is_kill), ended);
+            seen.insert((digest, true), ended);
+        }
+        let left = recorded.points.len();
+        Self { recording: Arc::clone(recording), left, misses: vec![0; left], seen }
+    }
+
+    /// Notes a drawn state. Returns whether it is new, or has to keep more requests than when it was tried.
+    fn note(&mut self, state: &State, digest: Digest) -> bool {
+        let key = (digest, state.is_kill());
+        let ended = state.call().progress.ended;
+        let is_new = self.seen.get(&key).is_none_or(|tried| *tried < ended);
+        if is_new {
+            self.seen.insert(key, ended);
+        }
+        let misses = &mut self.misses[state.point];
+        if state.crash == power(0) && state.lost.is_empty() {
+            *misses = NOTHING_TO_TEAR;
+        } else if is_new && *misses != NOTHING_TO_TEAR {
+            *misses = 0;
+        } else {
+            *misses = misses.saturating_add(1);
+        }
+        is_new
+    }
+}
+
 impl Kind {
+    fn has_points(&self) -> bool {
+        self.recordings.values().any(|queue| !queue.points.is_empty())
+    }
+
     /// A shutdown has a small share of the time. Files with random names must not use that up before its last step is tried.
     fn is_urgent(&self, closing_calls: &[Call]) -> bool {
         self.period == Period::Closing && !closing_calls.contains(&self.call)
@@ -93,39 +155,38 @@ impl Frontier {
     /// Adds a recording, and drops old ones if all take more than this memory, in bytes. Returns hashes of the new kinds.
     pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> BTreeSet<u32> {
         let points = &recording.recorded.points.points;
-        let unknown = points.iter().filter(|point| !self.kinds.contains_key(&point.kind));
-        let hashes = unknown.map(|point| temblor_workloads::chance::of_bytes(point.kind.as_bytes()) as u32).collect();
+        let mut hashes = BTreeSet::new();
         for (at, point) in points.iter().enumerate() {
-            let period = recording.recorded.points.calls[point.call].progress.period.expect("a point has one");
-            let new = || {
-                let label = if point.follows_reply {
-                    String::new()
-                } else {
-                    recording.recorded.points.calls[point.call].label()
-                };
-                let name = format!("{period:?} {label}");
-                let group = self.groups.iter().position(|(its, _)| *its == name).unwrap_or_else(|| {
-                    self.groups.push((name, u64::from(!point.follows_reply)));
-                    self.groups.len() - 1
-                });
-                let call = recording.recorded.points.calls[point.call].call;
-                Kind { period, group, call, is_tried: false, spent: 0, recordings: BTreeMap::new() }
-            };
-            let kind = self.kinds.entry(Arc::clone(&point.kind)).or_insert_with(new);
+            if !self.kinds.contains_key(&point.kind) {
+                hashes.insert(temblor_workloads::chance::of_bytes(point.kind.as_bytes()) as u32);
+                self.add_kind(recording, at);
+            }
+            let kind = self.kinds.get_mut(&point.kind).expect("it was added");
             kind.recordings.entry(recording.number).or_default().points.insert((0, Reverse(at)));
         }
         if !points.is_empty() {
-            let (left, misses) = (points.len(), vec![0; points.len()]);
-            // A crash that leaves the state from which the recording began has been tried.
-            let ended = recording.recorded.points.calls[points[0].call].progress.ended;
-            let same = recording.base.into_iter().flat_map(|(digest, is_kill)| [(digest, is_kill), (digest, true)]);
-            let seen = same.map(|state| (state, ended)).collect();
-            self.open.insert(recording.number, Open { recording: Arc::clone(recording), left, misses, seen });
+            self.open.insert(recording.number, Open::new(recording));
         }
         while let Some(number) = self.surplus(memory_max) {
             self.remove(number);
         }
         hashes
+    }
+
+    /// Adds the kind of the point at this position.
+    fn add_kind(&mut self, recording: &Recording, at: usize) {
+        let point = &recording.recorded.points.points[at];
+        let call = &recording.recorded.points.calls[point.call];
+        let period = call.progress.period.expect("a point has one");
+        let label = if point.follows_reply { String::new() } else { call.label() };
+        let name = format!("{period:?} {label}");
+        let group = self.groups.iter().position(|group| group.name == name).unwrap_or(self.groups.len());
+        if group == self.groups.len() {
+            // Points after a reply win a tie, because a crash there can lose acknowledged data.
+            self.groups.push(Group { name, spent: u64::from(!point.follows_reply) });
+        }
+        let kind = Kind { period, group, call: call.call, is_tried: false, spent: 0, recordings: BTreeMap::new() };
+        self.kinds.insert(Arc::clone(&point.kind), kind);
     }
 
     fn remove(&mut self, number: u64) {
@@ -139,18 +200,14 @@ impl Frontier {
 
     /// Takes a point out, until its draw has been [judged](Frontier::admit).
     pub fn next(&mut self) -> Option<Draw> {
-        let kinds =
-            self.kinds.values_mut().filter(|kind| kind.recordings.values().any(|queue| !queue.points.is_empty()));
-        let kind = kinds.min_by_key(|kind| {
-            (
-                self.spent.get(&kind.period).copied().unwrap_or(0),
-                !kind.is_urgent(&self.closing_calls),
-                self.groups[kind.group].1 / 4 + kind.spent,
-                self.groups[kind.group].1,
-            )
+        let kind = self.kinds.values_mut().filter(|kind| kind.has_points()).min_by_key(|kind| Place {
+            spent_on_period: self.spent.get(&kind.period).copied().unwrap_or(0),
+            can_wait: !kind.is_urgent(&self.closing_calls),
+            spent_on_kind: kind.spent + self.groups[kind.group].spent / GROUP_FRACTION,
+            spent_on_group: self.groups[kind.group].spent,
         })?;
-        let (recording, queue) =
-            kind.recordings.iter_mut().filter(|(_, of)| !of.points.is_empty()).min_by_key(|(_, of)| of.spent)?;
+        let queues = kind.recordings.iter_mut().filter(|(_, queue)| !queue.points.is_empty());
+        let (recording, queue) = queues.min_by_key(|(_, queue)| queue.spent)?;
         let (number, Reverse(point)) = queue.points.pop_first()?;
         Some(Draw { recording: Arc::clone(&self.open[recording].recording), point, number })
     }
@@ -159,48 +216,58 @@ impl Frontier {
     pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, ways: Ways) -> Drawn {
         let Recording { number, recorded, .. } = &*state.recording;
         let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
-        let (key, ended) = ((digest, state.is_kill()), state.call().progress.ended);
-        let is_new = open.seen.get(&key).is_none_or(|tried| *tried < ended);
-        open.seen.extend(is_new.then_some((key, ended)));
-        let misses = &mut open.misses[state.point];
-        *misses = match *misses {
-            // Nothing was unsynced, so nothing can be torn.
-            _ if state.crash == power(0) && state.lost.is_empty() => u8::MAX,
-            misses if is_new && misses < u8::MAX => 0,
-            misses => misses.saturating_add(1),
-        };
+        let is_new = open.note(state, digest);
+        let cost = if is_new { cost } else { state.cost() / KNOWN_FRACTION };
+
         let kind = self.kinds.get_mut(&recorded.points.points[state.point].kind).expect("it was added");
-        let is_urgent = kind.is_urgent(&self.closing_calls);
-        self.closing_calls.extend(is_urgent.then_some(kind.call));
-        // Even a state that is known takes time to make.
-        let (queue, cost) =
-            (kind.recordings.entry(*number).or_default(), if is_new { cost } else { state.cost() / 16 });
-        (kind.spent, queue.spent) = (kind.spent + cost, queue.spent + cost);
-        self.groups[kind.group].1 += cost;
-        let is_first_of_kind = !std::mem::replace(&mut kind.is_tried, true);
-        // Service gets the largest share. A first start can have hundreds of kinds, which would crowd it out.
-        let weight = if kind.period == Period::Service || is_urgent { 1 } else { 4 };
-        self.first_starts += u64::from(is_new && kind.period == Period::FirstStart);
-        let is_surplus = is_new && kind.period == Period::FirstStart && self.first_starts > CHEAP_FIRST_STARTS;
-        *self.spent.entry(kind.period).or_default() += weight * if is_surplus { cost.max(START_MS) } else { cost };
-        if state.draw + 1 < ways.first_draws() || ways.power && *misses < MISSES_MAX {
-            queue.points.insert((state.draw + 1, Reverse(state.point)));
-            return Drawn { is_new, is_first_of_kind, has_exhausted: false };
+        let is_first_of_kind = !kind.is_tried;
+        kind.is_tried = true;
+        kind.spent += cost;
+        self.groups[kind.group].spent += cost;
+
+        let mut period_cost = cost;
+        if is_new && kind.period == Period::FirstStart {
+            self.first_starts += 1;
+            if self.first_starts > CHEAP_FIRST_STARTS {
+                period_cost = cost.max(START_MS);
+            }
         }
-        open.left -= 1;
+        if kind.is_urgent(&self.closing_calls) {
+            self.closing_calls.push(kind.call);
+        } else if kind.period != Period::Service {
+            period_cost *= OTHER_PERIOD_WEIGHT;
+        }
+        *self.spent.entry(kind.period).or_default() += period_cost;
+
+        let queue = kind.recordings.entry(*number).or_default();
+        queue.spent += cost;
+        let may_have_more = state.draw + 1 < ways.first_draws() || ways.power && open.misses[state.point] < MISSES_MAX;
+        if may_have_more {
+            queue.points.insert((state.draw + 1, Reverse(state.point)));
+        } else {
+            open.left -= 1;
+        }
         let is_over = open.left == 0;
-        is_over.then(|| self.remove(*number));
+        if is_over {
+            self.remove(*number);
+        }
         Drawn { is_new, is_first_of_kind, has_exhausted: is_over && !recorded.points.is_thinned }
     }
 
-    /// The recording that has to go, if any: the oldest of its sort.
+    /// The recording that has to go, if any: the oldest of a sort that has too many, or else the largest.
     fn surplus(&self, memory_max: u64) -> Option<u64> {
         let all = || self.open.values().map(|open| &open.recording);
-        let of_sort =
-            |is_first: bool| all().filter(move |of| of.lineage.faults.is_empty() == is_first).map(|of| of.number);
-        let takes_too_much = self.open.len() > 1 && all().map(|of| of.recorded.memory).sum::<u64>() > memory_max;
-        let largest = all().filter(|_| takes_too_much).max_by_key(|of| of.recorded.memory).map(|of| of.number);
-        let first = of_sort(true).next().filter(|_| of_sort(true).count() > FIRSTS_MAX);
-        first.or(of_sort(false).next().filter(|_| self.open.len() > RECORDINGS_MAX)).or(largest)
+        let (firsts, deeper): (Vec<_>, Vec<_>) = all().partition(|recording| recording.lineage.faults.is_empty());
+        let memory: u64 = all().map(|recording| recording.recorded.memory).sum();
+        let surplus = if firsts.len() > FIRSTS_MAX {
+            firsts.first().copied()
+        } else if self.open.len() > RECORDINGS_MAX {
+            deeper.first().copied()
+        } else if self.open.len() > 1 && memory > memory_max {
+            all().max_by_key(|recording| recording.recorded.memory)
+        } else {
+            None
+        };
+        surplus.map(|recording| recording.number)
     }
 }

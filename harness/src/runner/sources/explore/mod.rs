@@ -226,15 +226,18 @@ impl<'a> Explorer<'a> {
 impl<'w> Worker<'w, '_> {
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
         // After a reply, the first crash takes all that is unsynced.
-        let (ways, turn) =
-            (self.explorer.ways, if recording.recorded.points.points[*point].follows_reply { 0 } else { *point });
+        let turn = if recording.recorded.points.points[*point].follows_reply { 0 } else { *point };
+        let ways = self.explorer.ways;
         let state = State::new(recording, *point, ways.crash(turn, *number), *number);
-        let (digest, mut counts) = (state.disk.digest(), Explored::default());
+        let digest = state.disk.digest();
+        let mut counts = Explored::default();
         let cost = state.cost() + if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
         let mut queue = self.explorer.queue();
         let drawn = queue.frontier.admit(&state, digest, cost, ways);
         let is_new = drawn.is_new && !queue.is_known(&state, digest);
-        is_new.then(|| queue.count(&state, digest, cost, &mut counts));
+        if is_new {
+            queue.count(&state, digest, cost, &mut counts);
+        }
         drop(queue);
         if ways.is_first_of_its_kind(turn, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
@@ -248,7 +251,9 @@ impl<'w> Worker<'w, '_> {
     }
 
     fn reopen(&mut self, state: State) -> Result<()> {
-        let (mut counts, period, fault) = (Explored::default(), state.period(), state.fault());
+        let mut counts = Explored::default();
+        let period = state.period();
+        let fault = state.fault();
         let outcome =
             if let Some((verdict, is_cached)) = self.by_shortcut(&state)?.filter(|(verdict, _)| has_held(verdict)) {
                 (counts.shortcuts, counts.cached) = (1, is_cached.into());

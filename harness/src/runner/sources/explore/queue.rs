@@ -15,10 +15,21 @@ use crate::testbed::disk::served::{Digest, Period};
 /// About how long an ordinary start of a store takes, and one by a shortcut, in ms.
 pub(super) const START_MS: u64 = 100;
 pub(super) const SHORTCUT_MS: u64 = 5;
-/// While states are left, they get about this time between two recordings of the first start, from a state, and with an error, in ms.
-const PAUSES: [u64; 3] = [25_000, 4_000, 400];
-/// The same before the long recording, and before the first few from a state.
-const FIRST_PAUSES: [u64; 2] = [3_000, 600];
+/// The time that states get between two recordings from the first start, in ms. Each brings thousands of states.
+const FIRST_START_INTERVAL_MS: u64 = 25_000;
+/// The second of those recordings is the long one, which reaches rare work. So it comes sooner.
+const LONG_RECORDING_INTERVAL_MS: u64 = 3_000;
+/// The interval between recordings of a recovery, which bring fewer states.
+const RECOVERY_INTERVAL_MS: u64 = 4_000;
+/// A short exploration should crash a recovery too. This interval applies until it has [`EARLY_DEEPER`] such states, or
+/// [`EARLY_STATES`] of any kind.
+const EARLY_RECOVERY_INTERVAL_MS: u64 = 600;
+const EARLY_DEEPER: u64 = 4;
+const EARLY_STATES: u64 = 20;
+/// The interval between recordings with an error. Each tries only one error, so they have to be frequent.
+const ERROR_INTERVAL_MS: u64 = 400;
+/// That interval covers so many requests before the call that fails.
+const FREE_REQUESTS: usize = 20;
 /// So many states count as ordinary starts, so that even a short exploration has recordings of each sort.
 const EARLY: u64 = 100;
 
@@ -35,9 +46,10 @@ pub(super) struct WorkQueue {
     begun: u64,
     firsts: u64,
     pub under_way: usize,
-    /// The time of all states so far, and the same when each of the [`PAUSES`] began, in ms.
-    spent: u64,
-    paused_at: [u64; 3],
+    /// The estimated time of all states so far.
+    spent_ms: u64,
+    /// What `spent_ms` was when the current interval of each kind of recording began.
+    interval_starts: HashMap<RecordingKind, u64>,
     /// The state from which the next recording goes on.
     base: Option<State>,
     pub errors: Errors,
@@ -67,41 +79,88 @@ pub(super) enum Source {
     Error(Box<Item>),
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum RecordingKind {
+    FirstStart,
+    Recovery,
+    Error,
+}
+
 impl WorkQueue {
-    /// `None` if it has to wait for a recording.
+    /// The next task; `None` if the thread has to wait for a recording.
     pub fn next(&mut self, ways: Ways) -> Option<Task> {
         if let Some(state) = self.again.pop() {
             return Some(Task::Reopen(Box::new(state)));
         }
-        let is_idle = self.frontier.is_empty();
-        let pauses = [
-            Some(if self.firsts == 1 { FIRST_PAUSES[0] } else { PAUSES[0] }),
-            self.base
-                .as_ref()
-                .map(|_| if self.total.deeper < 4 && self.total.reopened < 20 { FIRST_PAUSES[1] } else { PAUSES[1] }),
-            self.errors.is_urgent().map(|is_urgent| PAUSES[2] >> (u32::from(is_urgent) + u32::from(ways.only_errors))),
-        ];
-        let waits = (0..pauses.len())
-            .filter_map(|at| Some((at, self.spent.saturating_sub(self.paused_at[at]) as f64 / pauses[at]? as f64)));
-        let due = waits.filter(|(_, waited)| is_idle || *waited >= 1.0).max_by(|one, other| one.1.total_cmp(&other.1));
         // The first recording has to show that the system starts at all.
-        let Some((at, _)) = due.filter(|_| self.under_way == 0 || self.total.recordings > 0) else {
-            return self.frontier.next().map(Task::Draw);
-        };
-        self.spent += START_MS * u64::from(is_idle);
-        (self.paused_at[at], self.under_way, self.begun) = (self.spent, self.under_way + 1, self.begun + 1);
-        self.firsts += u64::from(at == 0);
-        let source = match at {
-            0 => Source::First(self.firsts - 1),
-            1 => Source::After(Box::new(self.base.take()?)),
-            _ => {
-                let item = self.errors.next()?;
+        let may_record = self.under_way == 0 || self.total.recordings > 0;
+        match self.most_overdue(ways) {
+            Some(kind) if may_record => Some(self.begin_recording(kind)),
+            _ => self.frontier.next().map(Task::Draw),
+        }
+    }
+
+    /// The kind of recording that has waited for the most intervals. If no state is left, part of an interval is enough.
+    fn most_overdue(&self, ways: Ways) -> Option<RecordingKind> {
+        let mut chosen = None;
+        let mut most_intervals = if self.frontier.is_empty() { 0.0 } else { 1.0 };
+        for kind in [RecordingKind::FirstStart, RecordingKind::Recovery, RecordingKind::Error] {
+            let Some(interval_ms) = self.interval_ms(kind, ways) else { continue };
+            let start_ms = self.interval_starts.get(&kind).copied().unwrap_or(0);
+            let intervals = self.spent_ms.saturating_sub(start_ms) as f64 / interval_ms as f64;
+            if intervals >= most_intervals {
+                most_intervals = intervals;
+                chosen = Some(kind);
+            }
+        }
+        chosen
+    }
+
+    /// The time between two recordings of a kind; `None` if there is nothing to record.
+    fn interval_ms(&self, kind: RecordingKind, ways: Ways) -> Option<u64> {
+        let is_early = self.total.deeper < EARLY_DEEPER && self.total.reopened < EARLY_STATES;
+        match kind {
+            RecordingKind::FirstStart if self.firsts == 1 => Some(LONG_RECORDING_INTERVAL_MS),
+            RecordingKind::FirstStart => Some(FIRST_START_INTERVAL_MS),
+            RecordingKind::Recovery if self.base.is_none() => None,
+            RecordingKind::Recovery if is_early => Some(EARLY_RECOVERY_INTERVAL_MS),
+            RecordingKind::Recovery => Some(RECOVERY_INTERVAL_MS),
+            RecordingKind::Error => {
+                let mut interval_ms = ERROR_INTERVAL_MS;
+                if self.errors.is_urgent()? {
+                    interval_ms /= 2;
+                }
+                if ways.only_errors {
+                    interval_ms /= 2;
+                }
+                Some(interval_ms)
+            }
+        }
+    }
+
+    fn begin_recording(&mut self, kind: RecordingKind) -> Task {
+        // Without states no time would pass, and one kind would get every turn.
+        if self.frontier.is_empty() {
+            self.spent_ms += START_MS;
+        }
+        let mut interval_start_ms = self.spent_ms;
+        let source = match kind {
+            RecordingKind::FirstStart => {
+                self.firsts += 1;
+                Source::First(self.firsts - 1)
+            }
+            RecordingKind::Recovery => Source::After(Box::new(self.base.take().expect("it is only due with a base"))),
+            RecordingKind::Error => {
+                let item = self.errors.next().expect("it is only due with an item");
                 // It has to make all requests before its call again.
-                self.paused_at[at] += SHORTCUT_MS * item.progress.sent.saturating_sub(20) as u64;
+                interval_start_ms += SHORTCUT_MS * item.progress.sent.saturating_sub(FREE_REQUESTS) as u64;
                 Source::Error(Box::new(item))
             }
         };
-        Some(Task::Record(self.begun - 1, source))
+        self.interval_starts.insert(kind, interval_start_ms);
+        self.under_way += 1;
+        self.begun += 1;
+        Task::Record(self.begun - 1, source)
     }
 
     /// Whether another recording has had this state of the first start.
@@ -110,34 +169,45 @@ impl WorkQueue {
     }
 
     /// Counts a state that is about to be judged, at this cost.
-    pub fn count(&mut self, state: &State, digest: Digest, cost: u64, counts: &mut Explored) {
-        self.spent += if self.total.reopened < EARLY { START_MS } else { cost };
-        let (key, is_lossy) =
-            (u128::from_le_bytes(*digest.first_chunk().expect("it is longer")), !state.lost.is_empty());
-        let (is_new, lacked_data) = (!self.counted.contains_key(&key), self.counted.entry(key).or_default());
-        counts.with_loss += u64::from(is_lossy && !std::mem::replace(lacked_data, true));
-        counts.states += u64::from(is_new);
-        counts.in_first_start += u64::from(is_new && state.call().progress.period == Some(Period::FirstStart));
-        counts.deeper += u64::from(is_new && !state.recording.lineage.faults.is_empty());
+    pub fn count(&mut self, state: &State, digest: Digest, cost_ms: u64, counts: &mut Explored) {
+        self.spent_ms += if self.total.reopened < EARLY { START_MS } else { cost_ms };
         counts.reopened += 1;
         *counts.faults.entry(state.fault().to_owned()).or_default() += 1;
+
+        let key = u128::from_le_bytes(*digest.first_chunk().expect("it is longer"));
+        if !self.counted.contains_key(&key) {
+            counts.states += 1;
+            counts.in_first_start += u64::from(state.call().progress.period == Some(Period::FirstStart));
+            counts.deeper += u64::from(!state.recording.lineage.faults.is_empty());
+        }
+        let lacked_data = self.counted.entry(key).or_default();
+        if !state.lost.is_empty() && !*lacked_data {
+            *lacked_data = true;
+            counts.with_loss += 1;
+        }
     }
 
-    /// Offers a state that has held for the next recording. Torn ones leave most to recover, and kills leave data that is still unsynced.
+    /// Offers a state that has held as the base of the next recording of a recovery.
     pub fn offer(&mut self, state: &State) {
-        let is_torn = !state.lost.is_empty() && state.crash != Crash::PowerFailure { keep_ppm: 0 };
-        let is_better = is_torn || state.is_kill() && self.total.reopened.is_multiple_of(2);
-        // The first ones should have data to lose.
-        let has_data = |of: &State| of.call().progress.ended > 0 || self.total.reopened > EARLY / 2;
-        let is_better = self.base.as_ref().is_none_or(|base| (has_data(state), is_better) > (has_data(base), false));
+        let lineage = &state.recording.lineage;
         // A recording gets only one error, so these would keep errors from the first recoveries.
-        let is_premature = state.recording.lineage.error().is_some() && self.total.reopened < EARLY / 4;
-        if state.recording.lineage.faults.len() < DEPTH_MAX
-            && !is_premature
-            && state.period() != Period::Closing
-            && is_better
-        {
+        let is_premature = lineage.error().is_some() && self.total.reopened < EARLY / 4;
+        if is_premature || lineage.faults.len() >= DEPTH_MAX || state.period() == Period::Closing {
+            return;
+        }
+        if self.base.as_ref().is_none_or(|base| self.is_better_base(state, base)) {
             self.base = Some(state.clone());
         }
+    }
+
+    fn is_better_base(&self, state: &State, base: &State) -> bool {
+        // The first recoveries should have data to lose.
+        let has_data = |state: &State| state.call().progress.ended > 0;
+        if self.total.reopened <= EARLY / 2 && has_data(state) != has_data(base) {
+            return has_data(state);
+        }
+        // Torn states leave most to recover, and kills leave data that is still unsynced.
+        let is_torn = !state.lost.is_empty() && state.crash != Crash::PowerFailure { keep_ppm: 0 };
+        is_torn || state.is_kill() && self.total.reopened.is_multiple_of(2)
     }
 }

@@ -10,9 +10,11 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use table::{Counts, Row, Table};
 
-/// What an item adds to its rank for each other workload that has tried it, if it has missed its step, and for each try.
+/// The penalty for each other workload that has tried an item. Most recoveries don't depend on the workload.
 const ELSEWHERE: u32 = 16;
+/// An item that has missed its step once gets a second try, but may well miss it again.
 const MISSED: u32 = 12;
+/// The penalty for each earlier try, so that repetitions go round the whole list.
 const PER_TRY: u32 = 8;
 /// The most items with a result. The oldest go first.
 const RESULTS_MAX: usize = 100_000;
