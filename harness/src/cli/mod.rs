@@ -143,6 +143,32 @@ struct Flags {
     schema: Option<&'static Output>,
 }
 
+impl Flags {
+    /// The flags of a subcommand that can't search.
+    fn of(matches: &clap::ArgMatches) -> Self {
+        let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
+        let system = system.map(args::new::SystemFlags::of).unwrap_or_default();
+        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| args::new::is_set(flags, "images"));
+        let exports_markdown = matches.subcommand_matches("export").is_some_and(args::report::is_markdown);
+        let creates_election = matches.subcommand_matches("new").is_some_and(args::new::is_election);
+        let schema =
+            matches.subcommand_matches("schema").and_then(|of| Output::find(args::added_values::typed(of, "what")?));
+        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| args::new::is_set(flags, "verbose"));
+        let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
+        let closes_unverified = verify.is_some_and(|flags| args::new::is_set(flags, "force"));
+        Flags {
+            system,
+            closes_unverified,
+            is_verbose,
+            prunes_images,
+            exports_markdown,
+            creates_election,
+            schema,
+            ..Flags::default()
+        }
+    }
+}
+
 /// What a command line asks for.
 #[expect(clippy::large_enum_variant, reason = "a process has only one")]
 enum Asked {
@@ -155,7 +181,7 @@ const FIRST: &[&str] = &["run", "explore", "explain", "report", "replay", "shrin
 
 /// The command line, whose help begins with the verbs that people need.
 pub fn command() -> clap::Command {
-    let has_many = |verb: &clap::Command| ["run", "plan"].contains(&verb.get_name());
+    let has_many = |verb: &clap::Command| ["run", "test", "plan"].contains(&verb.get_name());
     ordered(extended().mut_subcommands(|verb| if has_many(&verb) { args::headings::grouped(verb) } else { verb }))
 }
 
@@ -169,7 +195,7 @@ fn extended() -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     ClusterVerb::augment_subcommands(command).about(about).mut_subcommands(|verb| match verb.get_name() {
         name if args::search::VERBS.contains(&name) => extend(verb),
-        "explain" => args::log_files::with_more_paths(verb),
+        "explain" | "report" => args::log_files::with_more_paths(verb),
         "new" => verb.mut_subcommands(args::new::extended),
         "export" => args::report::with_markdown(verb),
         "schema" => {
@@ -263,34 +289,16 @@ fn read_by(command: fn() -> clap::Command) -> Result<Asked, clap::Error> {
     {
         wishes.rate = described_rate(system, wishes.workload.as_deref()).unwrap_or(wishes.rate);
     }
-    if let (Verb::Explain(args), Some((_, flags))) = (&mut cli.verb, matches.subcommand()) {
-        args.foreign.logs.more = args::log_files::more_paths(flags);
+    if let Verb::Explain(ExplainArgs { foreign, .. }) | Verb::Report(ReportArgs { foreign, .. }) = &mut cli.verb
+        && let Some((_, flags)) = matches.subcommand()
+    {
+        foreign.logs.more = args::log_files::more_paths(flags);
     }
     let is_searchable = |name: &str| {
         command.find_subcommand(name).is_some_and(|verb| verb.get_arguments().any(|of| of.get_id() == "no_feedback"))
     };
     let Some((verb, flags)) = matches.subcommand().filter(|(name, _)| is_searchable(name)) else {
-        let system = matches.subcommand_matches("new").and_then(|new| new.subcommand()).map(|(_, flags)| flags);
-        let system = system.map(args::new::SystemFlags::of).unwrap_or_default();
-        let prunes_images = matches.subcommand_matches("prune").is_some_and(|flags| args::new::is_set(flags, "images"));
-        let exports_markdown = matches.subcommand_matches("export").is_some_and(args::report::is_markdown);
-        let creates_election = matches.subcommand_matches("new").is_some_and(args::new::is_election);
-        let schema =
-            matches.subcommand_matches("schema").and_then(|of| Output::find(args::added_values::typed(of, "what")?));
-        let is_verbose = matches.subcommand().is_some_and(|(_, flags)| args::new::is_set(flags, "verbose"));
-        let verify = matches.subcommand_matches("regressions").and_then(|verb| verb.subcommand_matches("verify"));
-        let closes_unverified = verify.is_some_and(|flags| args::new::is_set(flags, "force"));
-        let flags = Flags {
-            system,
-            closes_unverified,
-            is_verbose,
-            prunes_images,
-            exports_markdown,
-            creates_election,
-            schema,
-            ..Flags::default()
-        };
-        return Ok(Asked::Verb(Box::new(cli), flags));
+        return Ok(Asked::Verb(Box::new(cli), Flags::of(&matches)));
     };
     let known = command.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
     let typed = known.filter(|flag| flags.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine));

@@ -1,4 +1,4 @@
-//! Durations on the command line: `500ms`, `30s`, `5m`, `1h`, or bare seconds. Kept as whole microseconds.
+//! Durations on the command line: `500ms`, `30s`, `5m`, `1h`, `30d`, or bare seconds. Kept as whole microseconds.
 
 use serde::{Deserialize, Deserializer};
 
@@ -12,9 +12,10 @@ pub fn parse_us(text: &str) -> Result<u64, String> {
         "" | "s" => 1_000_000,
         "m" => 60_000_000,
         "h" => 3_600_000_000,
+        "d" => 86_400_000_000,
         _ => {
             return Err(format!(
-                "unknown unit of time: {unit:?}\n\n  tip: use us, ms, s, m or h; plain numbers are seconds"
+                "unknown unit of time: {unit:?}\n\n  tip: use us, ms, s, m, h or d; plain numbers are seconds"
             ));
         }
     };
@@ -66,9 +67,14 @@ mod tests {
 
     #[test]
     fn durations_have_a_unit_or_are_seconds() {
-        for (text, us) in
-            [("30s", 30_000_000), ("5m", 300_000_000), ("2", 2_000_000), ("1.5s", 1_500_000), ("20ms", 20_000)]
-        {
+        for (text, us) in [
+            ("30s", 30_000_000),
+            ("5m", 300_000_000),
+            ("2", 2_000_000),
+            ("1.5s", 1_500_000),
+            ("20ms", 20_000),
+            ("30d", 2_592_000_000_000),
+        ] {
             assert_eq!(parse_us(text), Ok(us), "{text}");
         }
     }

@@ -83,3 +83,19 @@ fn the_logs_of_a_run_are_not_taken_for_one_node_each() {
     temblor.write("log-times.txt", "");
     assert_says(&temblor.run("check . --text leader=won").expect(2), "has several logs for each node");
 }
+
+#[apply(trial!)]
+fn report_takes_several_logs_and_check_takes_the_latest_run() {
+    let temblor = Temblor::new();
+    temblor.write("a.log", "won 2\n");
+    temblor.write("b.log", "won 2\n");
+    temblor.run("report a.log b.log --text leader=won<*><term>").expect(0);
+    assert!(temblor.read("report.html").contains("a and b both led term 2"));
+    temblor.run("check").expect(2);
+    let bug = temblor_node::bugs::BUGS[0];
+    temblor.run(&format!("run {} -x sim --bug {1} --plan {1}", bug.algorithm, bug.name)).expect(1);
+    for command in ["check", "replay --runs 1"] {
+        temblor.run(command).expect(1);
+    }
+    assert_eq!(temblor.run("shrink --for 5s").code, temblor.run("shrink --budget 5s").code);
+}

@@ -14,7 +14,7 @@ use crate::cli::JudgeArgs;
 pub struct CheckArgs {
     /// History files, run directories, Jepsen store directories, or - for stdin. You can also pass
     /// one log file per node
-    #[arg(required = true, value_name = "PATH")]
+    #[arg(value_name = "PATH", default_value = "results/latest")]
     pub paths: Vec<PathBuf>,
     /// Allow the history's custom checker to run, even if you haven't run it before
     #[arg(long)]

@@ -1,12 +1,15 @@
-//! The help of `run` and `plan`: their flags under headings, the usual ones first.
+//! The help of `run`, `test` and `plan`: their flags under headings, the usual ones first.
 
 /// Each heading with the names of its flags. One that is not here stays under "Options".
 const HEADINGS: [(&str, &[&str]); 8] = [
-    ("The system", &["over", "nodes", "bin", "upgrade_to", "env", "init_timeout"]),
-    ("Faults", &["nemesis", "nemesis_interval", "beyond_model", "latency", "disk", "settle", "plan", "seed"]),
+    ("The system", &["over", "nodes", "node_count", "node", "nodes_file", "bin", "upgrade_to", "env", "init_timeout"]),
+    (
+        "Faults",
+        &["nemesis", "nemesis_interval", "beyond_model", "latency", "latency_dist", "disk", "settle", "plan", "seed"],
+    ),
     ("Load", &["workload", "time_limit", "rate", "concurrency"]),
     ("Many runs", &["for", "runs", "jobs", "keep_going", "fail_fast", "no_feedback", "shard", "resume", "trust"]),
-    ("Verdict and output", &["require", "json", "verbose", "out", "log_stderr"]),
+    ("Verdict and output", &["require", "availability", "json", "verbose", "out", "log_stderr"]),
     ("Transactions", &["consistency_models", "key_count", "min_txn_length", "max_txn_length", "max_writes_per_key"]),
     ("Algorithms and your own nodes", &["executor", "verify", "machines", "bug", "http"]),
     ("Broadcasts", &["fanout", "topology", "chain_depth", "burst_size", "fifo_gaps"]),
@@ -25,10 +28,11 @@ pub(in crate::cli) fn grouped(verb: clap::Command) -> clap::Command {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_flag_of_run_has_a_heading() {
+    fn every_flag_of_run_and_test_has_a_heading() {
         let command = crate::cli::command();
-        let flags = command.find_subcommand("run").unwrap().get_arguments().filter(|flag| !flag.is_positional());
-        let without = flags.filter(|flag| flag.get_help_heading().is_none()).map(|flag| flag.get_id().as_str());
+        let flags = ["run", "test"].into_iter().flat_map(|verb| command.find_subcommand(verb).unwrap().get_arguments());
+        let shown = flags.filter(|flag| !flag.is_positional() && !flag.is_hide_set());
+        let without = shown.filter(|flag| flag.get_help_heading().is_none()).map(|flag| flag.get_id().as_str());
         assert_eq!(Vec::from_iter(without), [""; 0]);
     }
 }

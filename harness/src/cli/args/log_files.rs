@@ -12,7 +12,7 @@ use crate::store::event_logs::texts::Key;
 use crate::store::history::History;
 use crate::systems::daemons::Real;
 
-/// The id of the further paths of `explain`, whose released arguments have room for only one.
+/// The id of the further paths of `explain` and `report`, whose released arguments have room for only one.
 const MORE: &str = "more_logs";
 
 #[derive(Debug, Clone, Default, Args)]
@@ -46,6 +46,20 @@ impl LogArgs {
         *logs || !text.is_empty() || texts_from.is_some() || !crashed.is_empty() || *settled || are_of_course(paths)
     }
 
+    /// The arguments after the first path with which another command reads the same logs.
+    pub fn words(&self) -> Vec<String> {
+        let Self { logs, text, texts_from, crashed, settled, more } = self;
+        let mut words: Vec<String> = more.iter().map(|path| path.display().to_string()).collect();
+        for (key, pattern) in text {
+            words.extend(["--text".to_owned(), format!("{}={pattern}", key.name())]);
+        }
+        words.extend(texts_from.iter().map(|system| format!("--texts-from={system}")));
+        words.extend(crashed.iter().map(|node| format!("--crashed={node}")));
+        words.extend(logs.then(|| "--logs".to_owned()));
+        words.extend(settled.then(|| "--settled".to_owned()));
+        words
+    }
+
     pub fn open(&self, paths: &[PathBuf], options: &Options) -> Result<History> {
         let (texts, crashed, options) = (self.text.clone(), self.crashed.clone(), options.clone());
         let mut settings = Settings { texts, promises: Vec::new(), crashed, is_settled: self.settled, options };
@@ -61,10 +75,10 @@ impl LogArgs {
     }
 }
 
-/// Lets `explain` take several files.
+/// Lets `explain` or `report` take several files.
 pub(in crate::cli) fn with_more_paths(verb: clap::Command) -> clap::Command {
     let more = Arg::new(MORE).value_name("LOG").num_args(0..).value_parser(value_parser!(PathBuf));
-    verb.arg(more.help("The other nodes' log files, if PATH is a log file").help_heading(None))
+    verb.arg(more.help("The other nodes' log files, if the first path is a log file").help_heading(None))
 }
 
 pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {

@@ -16,7 +16,7 @@ pub struct ReplayArgs {
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
     /// How many times to repeat the run
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, visible_alias = "runs", value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub times: u64,
     /// Replay against this variant of a real system, or `default` for no variant
     #[arg(long, value_name = "NAME")]
@@ -55,7 +55,7 @@ pub struct ShrinkArgs {
     #[arg(long, short = 'x', value_name = "NAME", value_enum)]
     pub executor: Option<Executor>,
     /// Time limit for shrinking [default: 60s, or 10m on real processes]
-    #[arg(long, value_name = "TIME", value_parser = parse_some_us)]
+    #[arg(long, visible_alias = "for", value_name = "TIME", value_parser = parse_some_us)]
     pub budget: Option<u64>,
     /// Allow the recorded program to run, even if you haven't run it here before
     #[arg(long)]

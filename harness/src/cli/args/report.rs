@@ -15,7 +15,8 @@ pub struct ReportArgs {
     /// A run directory, a history file, a Jepsen store directory, or - for stdin
     #[arg(value_name = "RUN", default_value = "results/latest", value_parser = run_path())]
     pub run: PathBuf,
-    /// Where to write the report [default: report.html next to the history]
+    /// Where to write the report [default: report.html next to the history, or here for
+    /// several log files]
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Open the report in your browser

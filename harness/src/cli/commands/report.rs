@@ -23,6 +23,8 @@ pub fn report(args: &ReportArgs) -> Result<Exit> {
         None if args.run == Path::new("-") => {
             return Err(usage("--out FILE is required when the history comes from stdin".to_owned()));
         }
+        // Among the logs, the page would be taken for one.
+        None if !args.foreign.logs.more.is_empty() => REPORT.into(),
         None => locate(&args.run).with_file_name(REPORT),
     };
     let options = args.foreign.options(&args.judge)?;
@@ -60,7 +62,8 @@ fn flags(ReportArgs { judge, foreign, .. }: &ReportArgs) -> Vec<String> {
         ("initial", foreign.initial.as_ref().map(ToString::to_string)),
         ("consistency-models", levels),
     ];
-    flags.into_iter().filter_map(|(name, value)| Some([format!("--{name}"), value?])).flatten().collect()
+    let flags = flags.into_iter().filter_map(|(name, value)| Some([format!("--{name}"), value?])).flatten();
+    foreign.logs.words().into_iter().chain(flags).collect()
 }
 
 /// Opens a page in the browser, or reports that this is impossible.
