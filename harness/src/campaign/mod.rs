@@ -27,7 +27,7 @@ mod tests;
 pub use crate::runner::pace;
 pub use failures::{causes, earlier, recurrence, regressions, rerun, triage};
 pub(crate) use failures::{follow_up, inquiry, progress, remembered, retries, saved_settings, situations};
-pub use pool::{canary, quota};
+pub use pool::{canary, disk_quota as quota};
 pub(crate) use records::notes;
 pub use records::{folder, identity, journal, outline, reached, record, shape, status};
 pub(crate) use reports::brief;

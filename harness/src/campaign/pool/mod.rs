@@ -2,10 +2,10 @@
 
 mod attempts;
 pub mod canary;
+pub mod disk_quota;
 mod dispatch;
 mod exploring;
-mod failures;
-pub mod quota;
+mod follow_up_time;
 mod searching;
 mod slots;
 
@@ -16,7 +16,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
-use self::quota::Quota;
+use self::disk_quota::Quota;
+use self::follow_up_time::{kept, kept_to_shrink};
 use crate::campaign::failures::triage::Earlier;
 pub use crate::campaign::records::context::CampaignContext;
 pub use crate::campaign::records::folder::SCRATCH;
@@ -33,7 +34,6 @@ use crate::host::info::available_memory;
 use crate::host::terminal::{is_followed, progress};
 use crate::runner::pace::{IDLE, Pace};
 use crate::runner::sources::explore::{Explored, Explorer};
-use failures::{kept, kept_to_shrink};
 use searching::Tally;
 use slots::Slots;
 

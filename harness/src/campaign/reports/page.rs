@@ -12,7 +12,7 @@ use super::matrix::Matrix;
 use super::report::{closing_in, commands, details, headline, items, kept_as};
 use super::summary::{CellSummary, Summary};
 use super::wordings;
-use crate::campaign::pool::quota;
+use crate::campaign::pool::disk_quota;
 use crate::campaign::records::folder::{before, name};
 use crate::campaign::records::reached;
 use crate::campaign::records::status::RunMark;
@@ -268,7 +268,7 @@ fn here(summary: &Summary) -> Markup {
                 div { dt { "temblor" } dd { (safe_text(&here.temblor)) } }
                 @for session in &here.sessions { div { dt { "Session" } dd { (safe_text(&session.date)) ", shard " (safe_text(&session.shard)) ", " (safe_text(&crate::host::info::in_words(&session.machine))) } } }
                 @for (shard, runs) in &here.shards { div { dt { "Shard " (safe_text(shard)) } dd { (runs) " runs" } } }
-                @if let Some(dropped) = quota::in_words(&here.dropped) { div { dt { "Files" } dd { (dropped) } } }
+                @if let Some(dropped) = disk_quota::in_words(&here.dropped) { div { dt { "Files" } dd { (dropped) } } }
                 @if here.again > 0 { div { dt { "Repeated" } dd { (here.again) " runs, because the machine or the harness was too slow" } } }
             }
         }

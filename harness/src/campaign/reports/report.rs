@@ -9,7 +9,7 @@ use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use super::wordings;
 use crate::campaign::failures::earlier;
-use crate::campaign::pool::quota;
+use crate::campaign::pool::disk_quota;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::record::{Line, Today};
 use crate::campaign::records::status::RunMark;
@@ -66,7 +66,7 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         let _ = writeln!(text, "{}", wrap(&harmless(&line), 2));
     }
     text.push_str(&next_steps(summary, folder));
-    text.extend(quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
+    text.extend(disk_quota::in_words(&summary.here.dropped).map(|dropped| format!("\n{}\n", wrap(&dropped, 0))));
     let _ = writeln!(text, "\n{}", wrap(&closing_in(summary, folder), 0));
     text.trim_start_matches('\n').to_owned()
 }

@@ -11,7 +11,7 @@ use temblor_workloads::chance::{mix, of_bytes};
 use super::coverage::unreached;
 use crate::campaign::failures::causes::with_items;
 pub use crate::campaign::failures::failure_summary::FailureSummary;
-use crate::campaign::pool::quota::DroppedLine;
+use crate::campaign::pool::disk_quota::DroppedLine;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::notes::OTHER_SHARD;
 use crate::campaign::records::outline::Outline;

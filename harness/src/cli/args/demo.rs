@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use clap::builder::TypedValueParser;
 
 use crate::cli::Executor;
 use crate::config::durations::parse_some_us;

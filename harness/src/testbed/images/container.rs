@@ -28,7 +28,8 @@ use nix::unistd::{Pid, close, dup2_stderr, dup2_stdout, gethostname, pipe2};
 use serde::{Deserialize, Serialize};
 
 use super::config::{Account, stop_signal};
-use super::{Image, init, one_user, root};
+use super::one_user_hints;
+use super::{Image, init, root};
 use crate::host::containment::{ANY, Wait, fork, open_pid, reap};
 use crate::host::files::replace;
 use crate::host::terminal::{note, unfiltered};
@@ -217,7 +218,7 @@ fn run(mut container: Container, command: &[String]) -> Result<ExitStatus> {
         attend(first, output.into(), &signals, stop_signal(&container.stop_signal).unwrap_or(Signal::SIGTERM))?;
     let status = init::reported(reported).unwrap_or(status);
     if container.name.is_some() && status.code().is_some_and(|code| code != 0) {
-        one_user::hint(container.account.uid, &last).into_iter().for_each(note);
+        one_user_hints::hint(container.account.uid, &last).into_iter().for_each(note);
     }
     Ok(status)
 }

@@ -13,7 +13,7 @@ mod container;
 mod health;
 mod init;
 mod layers;
-mod one_user;
+mod one_user_hints;
 mod root;
 mod sources;
 mod tools;
