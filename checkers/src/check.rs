@@ -46,7 +46,7 @@ pub fn check<R: Read>(open: impl FnMut() -> io::Result<R>, options: &Options) ->
     Ok(check_typed(open, options)?.verdict)
 }
 
-/// The same, with the typed steps of the witnesses.
+/// Judges a history like [`check`], and also returns the steps of each witness as typed values.
 pub fn check_typed<R: Read>(
     open: impl FnMut() -> io::Result<R>,
     options: &Options,
@@ -54,7 +54,7 @@ pub fn check_typed<R: Read>(
     check_with(open, options, |_, _| None)
 }
 
-/// The same for a history that may name its own checker. Once the history has proved readable, `ask` gets that program and the
+/// Judges a history that may name its own checker. Once the history has proved readable, `ask` gets that program and the
 /// number of ops, and may start it. Without an answer, its property is unknown.
 pub fn check_with<R: Read>(
     mut open: impl FnMut() -> io::Result<R>,

@@ -1,7 +1,30 @@
-//! Reads histories of distributed systems and proves which guarantees held.
+//! Checks the history of a distributed system, and reports which guarantees held. Each violation comes with the operations that prove it.
 //!
-//! A history ([`op`], [`header`]) is the only input of a checker, and a [`verdict`] its only output. This crate does no IO
-//! and shares no code with the nodes that it judges.
+//! A history has one JSON object per line; `HISTORY.md` in this package describes it. This crate does no I/O, and shares no code with the
+//! nodes that it checks.
+//!
+//! ```
+//! use temblor_checkers::{check::check, options::Options, verdict::Outcome};
+//!
+//! let history = r#"{"index":0,"time":0,"process":"n1","type":"info","f":"leader","value":{"term":2}}
+//! {"index":1,"time":5,"process":"n2","type":"info","f":"leader","value":{"term":2}}
+//! "#;
+//! let options = Options { require: Some(vec!["one-leader-per-term".to_owned()]), ..Options::default() };
+//! let verdict = check(|| Ok(history.as_bytes()), &options)?;
+//!
+//! assert_eq!(verdict.outcome, Outcome::Violation);
+//! let witness = verdict.properties.iter().find_map(|property| property.witnesses.first()).unwrap();
+//! assert_eq!(witness.sentence, "n1 and n2 both led term 2");
+//! # Ok::<(), temblor_checkers::check::CheckError>(())
+//! ```
+//!
+//! # What you need
+//! - [`check::check`] reads a history and returns a [`verdict::Verdict`].
+//! - [`options::Options`] selects the properties, and [`table::CHECKERS`] lists them.
+//! - [`foreign`] converts the histories of Jepsen and Maelstrom.
+//!
+//! # Internals
+//! The other modules serve the `temblor` command. [`reader`] parses lines into an [`op::Op`] each, and [`judge`] passes them to the checkers.
 
 mod budgets;
 pub mod check;

@@ -1,7 +1,31 @@
-//! temblor: a fault-injection test harness for distributed systems.
+//! Tests distributed systems by injecting faults. temblor starts the nodes, crashes, pauses and partitions them, records a history, and
+//! checks guarantees such as linearizability, total order or one leader per term.
 //!
-//! The path of a run: [`cli`] reads the command line, and [`runner`] creates a plan. [`run`] conducts it on an [`executor`] (real
-//! processes on a [`testbed`], or virtual time) and writes the history. The judge in `temblor_checkers` reads only that file.
+//! Most people use the `temblor` command. To run it from a `#[test]`, use [`Check`]:
+//!
+//! ```
+//! use temblor::Check;
+//! use temblor::testing::Executor;
+//!
+//! // Five simulated runs of the bundled FIFO broadcast. A violation would panic, with a diagram of it.
+//! let passed = Check::by("fifo").executor(Executor::Sim).nemesis("partition,kill").seeds(1..=5).run();
+//! assert!(passed.deliveries > 0);
+//! ```
+//!
+//! To test your own system, pass its description, which `temblor new system` generates:
+//!
+//! ```no_run
+//! temblor::Check::by("tests/my-store.toml").nemesis("partition,kill").seeds(1..=5).run();
+//! ```
+//!
+//! # What you need
+//! - [`Check`] configures and starts the runs. [`testing`] has more examples, and the types of the results.
+//! - [`node`] lets you write an algorithm as a layer, which [`Check::layers`] simulates without any process.
+//!
+//! # Internals
+//! All other modules implement the command. They stay compatible between releases, but tests don't need them. [`cli`] reads the command
+//! line, and [`runner`] creates a plan. [`run`] conducts it on an [`executor`], with real processes on a [`testbed`] or in virtual time.
+//! [`temblor_checkers`] then checks the history. `ARCHITECTURE.md` in the repository has a map.
 
 pub mod campaign;
 pub mod cli;
@@ -20,3 +44,4 @@ pub mod testing;
 pub use compat::*;
 /// The building blocks of a node's layers.
 pub use temblor_node as node;
+pub use testing::Check;

@@ -1,7 +1,42 @@
-//! The broadcast algorithms of the lectures as sans-IO layers, and the process that runs them.
+//! The algorithms of Martin Kleppmann's lectures on distributed systems, and the interface for writing your own.
 //!
-//! Start with [`algorithms`] (what there is), [`layer`] (the interface) and any file of [`layers`] (an algorithm). The
-//! [`runtime`] is the only part that does IO.
+//! An algorithm is a [`layer::Layer`]: a state machine that reacts to requests, packets and timers, and does no I/O. So the same code runs
+//! as a real process and in temblor's simulator.
+//!
+//! ```
+//! use temblor_node::id::NodeId;
+//! use temblor_node::layer::{Context, Layer, To};
+//! use temblor_node::packet::Packet;
+//!
+//! /// Best-effort broadcast: send each message once to every node.
+//! #[derive(Debug)]
+//! struct SendOnce;
+//!
+//! impl Layer for SendOnce {
+//!     fn request(&mut self, _: To, packet: Packet, cx: &mut Context<'_>) {
+//!         cx.send(To::Others, packet.clone());
+//!         cx.deliver(cx.me(), packet);
+//!     }
+//!
+//!     fn receive(&mut self, from: NodeId, packet: Packet, cx: &mut Context<'_>) {
+//!         cx.deliver(from, packet);
+//!     }
+//! }
+//!
+//! // Pass this function to `temblor::Check::layers` to test the algorithm under faults.
+//! fn layers() -> Vec<Box<dyn Layer>> {
+//!     vec![Box::new(SendOnce)]
+//! }
+//! assert!(layers()[0].broadcasts());
+//! ```
+//!
+//! # What you need
+//! - [`layer::Layer`] and [`layer::Context`] are the interface, and [`packet::Packet`] is what layers exchange.
+//! - [`serve`] runs your layers as a node's process.
+//! - [`layers`] has the broadcast algorithms, which you can stack below your own. [`algorithms::ALGORITHMS`] lists all bundled ones.
+//!
+//! # Internals
+//! The other modules implement the bundled algorithms and their planted bugs. Only [`runtime`] does I/O.
 
 pub mod algorithms;
 pub mod bugs;

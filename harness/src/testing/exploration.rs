@@ -44,10 +44,10 @@ impl Check {
         self.try_explore(states).unwrap_or_else(|error| panic!("{error:#}"))
     }
 
-    /// The same, but returns an error instead of a panic.
+    /// Tries crash states like [`Check::explore`], but returns an error instead of panicking.
     ///
     /// # Errors
-    /// As [`Check::explore`] panics.
+    /// A state violated a promise, or the exploration tested too little for a verdict.
     pub fn try_explore(&self, states: u32) -> Result<Explored> {
         let group = create_group(&self.folder(), &self.system.algorithm, *self.seeds.start())?;
         let summary = self.answer_of(self.words_of_exploration(states), &group);

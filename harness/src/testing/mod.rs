@@ -7,7 +7,7 @@
 //! Check::by("fifo").node("target/debug/my-node").nemesis("partition,kill").seeds(1..=5).run();
 //! ```
 //!
-//! A service that is no node is tested as it is, each of its nodes on a machine of its own: a description says how it is started
+//! Any other service runs unmodified, with each node on a machine of its own. A description says how to start it
 //! (`harness/docs/systems.md`).
 //!
 //! ```no_run
@@ -68,7 +68,7 @@ const RUNS: usize = 5;
 /// The main phase where nobody says how long it is, us.
 const LENGTH_US: u64 = 1_000_000;
 
-/// A check: the system, the faults and the number of runs.
+/// A test of a system under faults. Start with [`Check::by`], set the options that you need, and call [`Check::run`].
 #[derive(Debug)]
 pub struct Check {
     system: SystemArgs,
@@ -90,7 +90,7 @@ pub struct Check {
 /// The result of the runs, if there was no violation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passed {
-    /// Runs that count.
+    /// The number of runs that tested something.
     pub runs: u64,
     /// Acknowledged requests in these runs.
     pub acknowledged: u64,
@@ -99,7 +99,8 @@ pub struct Passed {
 }
 
 impl Check {
-    /// A check of this algorithm's promises, within its system model (`temblor list algorithms`).
+    /// Creates a check of a system's promises. Pass the path of a description, the name of a bundled system (`temblor list`), or the
+    /// name of an algorithm (`temblor list algorithms`).
     pub fn by(algorithm: &str) -> Self {
         let system = SystemArgs { algorithm: algorithm.to_owned(), over: None, fanout: None, http: false };
         let wishes = Wishes { length_us: LENGTH_US, ..Wishes::default() };
@@ -120,14 +121,14 @@ impl Check {
         }
     }
 
-    /// The same over this layer: `Check::by("fifo").over("durable-eager")`.
+    /// Runs the algorithm on top of this layer: `Check::by("fifo").over("durable-eager")`.
     #[must_use]
     pub fn over(mut self, layer: &str) -> Self {
         self.system.over = Some(layer.to_owned());
         self
     }
 
-    /// The same with the settings of this variant of a real system.
+    /// Selects a variant from the system's description.
     #[must_use]
     pub fn variant(self, name: &str) -> Self {
         self.over(name)
@@ -155,14 +156,14 @@ impl Check {
         self
     }
 
-    /// Arguments of the program.
+    /// Sets the arguments of the program given to [`Check::node`].
     #[must_use]
     pub fn args(mut self, args: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.node.get_or_insert_default().args = args.into_iter().map(Into::into).collect();
         self
     }
 
-    /// An environment variable of the program.
+    /// Sets an environment variable for the program given to [`Check::node`].
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.node.get_or_insert_default().env.insert(name.to_owned(), value.to_owned());
@@ -177,35 +178,35 @@ impl Check {
         self
     }
 
-    /// How to run the nodes.
+    /// Selects real processes (the default) or virtual time.
     #[must_use]
     pub fn executor(mut self, executor: Executor) -> Self {
         self.executor = executor;
         self
     }
 
-    /// How many nodes; if not said 3, or as many as a real system has.
+    /// Sets the number of nodes. The default is 3, or the number in a real system's description.
     #[must_use]
     pub fn nodes(mut self, nodes: u16) -> Self {
         self.nodes = Some(nodes);
         self
     }
 
-    /// The faults: names or classes of `temblor list faults`, `none`, or `all` that the model allows (the default).
+    /// Selects the faults: a comma-separated list from `temblor list faults`, or `none`. The default is `all` that the system's model allows.
     #[must_use]
     pub fn nemesis(mut self, list: &str) -> Self {
         self.wishes.nemesis = list.split(',').map(|name| name.trim().to_owned()).collect();
         self
     }
 
-    /// What clients do (`temblor list workloads`).
+    /// Selects the requests that clients send (`temblor list workloads`).
     #[must_use]
     pub fn workload(mut self, name: &str) -> Self {
         self.workload = Some(name.to_owned());
         self
     }
 
-    /// Length of the main phase of each run; if not said a second, and longer for a real system.
+    /// Sets how long each run sends requests and injects faults. The default is one second, or longer for a real system.
     #[must_use]
     pub fn time_limit(mut self, length: Duration) -> Self {
         let length_us = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
@@ -241,7 +242,7 @@ impl Check {
         self
     }
 
-    /// Does it.
+    /// Makes one run for each seed, and checks its history.
     ///
     /// # Panics
     /// A promise was broken: the message is the witness, as `temblor explain` shows it. Or something could not be run, or nothing
@@ -253,10 +254,10 @@ impl Check {
         }
     }
 
-    /// The same, but returns an error instead of a panic.
+    /// Makes one run for each seed like [`Check::run`], but returns an error instead of panicking.
     ///
     /// # Errors
-    /// As [`Check::run`] panics.
+    /// A promise was violated, a run could not be made, or the runs tested too little for a verdict.
     pub fn try_run(&self) -> Result<Passed> {
         let mut system = System::find(&self.system, None)?.played_by(self.node.as_ref());
         if let Some(build) = self.layers {

@@ -177,7 +177,7 @@ struct Draft<'a> {
     scenery: Scenery,
 }
 
-/// Draws the plan of a seed.
+/// Generates a plan for the system in `setting`, with the workload and faults in `wishes`. The same arguments give the same plan.
 pub fn draw(setting: &Setting, wishes: &Wishes, seed: u64) -> Result<Plan, DrawError> {
     Ok(draw_with(setting, wishes, seed, None)?.0)
 }
