@@ -120,7 +120,7 @@ fn a_wrong_command_line_is_2() {
             $ temblor run fifo --time-limit 5x
             error: invalid value '5x' for '--time-limit <TIME>': unknown unit of time: "x"
 
-              tip: use us, ms, s, m or h; plain numbers are seconds
+              tip: use us, ms, s, m, h or d; plain numbers are seconds
 
             For more information, try '--help'.
             $ temblor run fifo --time-limit 0

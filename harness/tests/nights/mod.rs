@@ -164,7 +164,7 @@ fn a_skipped_case_or_assertion_is_not_a_fixed_one() {
         });
         let head = "format = 1\nabout = 'a shop'\nnodes = 1\nantithesis = true\nmodel = { settle = '2s', patience = '200ms' }\n\
                     process = [{ name = 'web', command = ['python3', '-m', 'http.server', '8080'] }]\nready.port = 8080\n";
-        temblor.write("shop.toml", &format!("{head}{}", tests.concat()));
+        temblor.write("shop.toml", format!("{head}{}", tests.concat()));
         temblor.write("build", build);
         temblor.run("run shop.toml --nemesis kill --time-limit 1s --seed 1").expect(1);
         temblor.run("regressions add").expect(0);
@@ -188,7 +188,7 @@ fn a_failure_is_in_the_scope_of_any_search_that_has_the_faults_of_its_plan() {
     // Shrinking has removed the delay.
     regression["plan"] = serde_json::from_str(&temblor.read("results/latest/plan.json")).unwrap();
     assert_ne!(regression["plan"]["faults"], json!([]));
-    temblor.write(&file, &regression.to_string());
+    temblor.write(&file, regression.to_string());
     for (faults, today) in [("delay", "fails"), ("pause", "not-run")] {
         temblor.run(&format!("{} --for 6s --fail-fast", RUN.replace("none", faults))).expect(1);
         let lines = temblor.json_lines("results/latest/runs.jsonl");
