@@ -5,6 +5,7 @@
 //! `judge/outcome.rs` compares the findings with the promises. If there is a violation, a second reading finds the earlier ops
 //! that its witness mentions.
 
+mod applied;
 mod classification;
 mod coverage;
 mod evidence;
@@ -334,12 +335,7 @@ impl Judge {
     #[inline]
     fn delivery(&mut self, node: Node, message: Message) {
         self.counts.deliveries += 1;
-        if !self.ledger.recovery.is_idle() {
-            let up = self.ledger.nodes.iter().filter(|(_, state)| state.down.is_none() && !state.unhealed);
-            let members = &self.ledger.members;
-            let up = up.map(|(node, _)| node).filter(|node| members.has(*node) && members.serves(*node));
-            self.ledger.recovery.delivered(message, node, self.last.time, up);
-        }
+        self.follow_recovery(node, message);
         if self.held.holds(node) {
             return self.hold(node, message);
         }
@@ -349,7 +345,18 @@ impl Judge {
         }
     }
 
+    #[inline]
+    fn follow_recovery(&mut self, node: Node, message: Message) {
+        if !self.ledger.recovery.is_idle() {
+            let up = self.ledger.nodes.iter().filter(|(_, state)| state.down.is_none() && !state.unhealed);
+            let members = &self.ledger.members;
+            let up = up.map(|(node, _)| node).filter(|node| members.has(*node) && members.serves(*node));
+            self.ledger.recovery.delivered(message, node, self.last.time, up);
+        }
+    }
+
     fn start(&mut self, node: Node) {
+        self.ledger.applied.restart(node, self.last);
         if !self.ledger.started(node, self.last) {
             return;
         }

@@ -4,6 +4,7 @@
 //! node that delivered it. A second reading finds the lines that prove a violation.
 
 pub mod answers;
+pub mod applied;
 pub mod attempts;
 pub mod bits;
 pub mod calls;
@@ -45,6 +46,8 @@ use crate::guarantees::Guarantees;
 use crate::header::{Acknowledges, Crashes};
 use crate::op::{Message, Node};
 use answers::Answers;
+use applied::AppliedLogs;
+use applied::comparison::Comparison;
 use attempts::Attempts;
 use bits::Bits;
 use counters::Counters;
@@ -102,6 +105,10 @@ pub struct Ledger {
     pub logs: logs::Logs,
     /// Their terms and logs.
     pub replicas: Replicas,
+    /// What they applied at each index of a replicated log.
+    pub applied: AppliedLogs,
+    /// The comparison of that, once the history has ended, if it has such entries.
+    pub comparison: Option<Comparison>,
     /// Requested and completed charges.
     pub payments: PaymentLedger,
     /// Echoes and ids that clients received.
@@ -179,6 +186,8 @@ impl Ledger {
             reported: Default::default(),
             logs: Default::default(),
             replicas: Replicas::default(),
+            applied: AppliedLogs::default(),
+            comparison: None,
             payments: PaymentLedger::default(),
             answers: Answers::default(),
             registers: RegisterLedger::default(),

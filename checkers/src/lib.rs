@@ -26,6 +26,7 @@
 //! # Internals
 //! The other modules serve the `temblor` command. [`reader`] parses lines into an [`op::Op`] each, and [`judge`] passes them to the checkers.
 
+pub mod applied;
 mod budgets;
 pub mod check;
 mod checksum;

@@ -38,4 +38,10 @@ pub struct Summary {
     pub reused: Option<String>,
     /// Whether the logs had more events than temblor reads.
     pub truncated: bool,
+    /// By key: why a line that matches it was not used.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub skipped: BTreeMap<String, String>,
+    /// Whether log files were checked, and all their lines are of one node.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub single_node: bool,
 }

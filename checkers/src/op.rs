@@ -172,6 +172,20 @@ pub struct Op {
     pub event: Event,
 }
 
+impl Op {
+    /// Turns the delivery of a message at an index, which is read as [`Event::Other`], into [`Event::Deliver`]. Other ops stay as they are.
+    #[must_use]
+    pub fn without_index(mut self) -> Self {
+        if let (Process::Node(_), Event::Other(other)) = (self.process, &self.event)
+            && other.f == "deliver"
+            && let Some(message) = other.value["message"].as_u64()
+        {
+            self.event = Event::Deliver { message, pos: None };
+        }
+        self
+    }
+}
+
 /// The names of the nodes of a history, in the order of its first line (or, without one, of appearance).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
@@ -233,7 +247,7 @@ impl Names {
     }
 
     /// The id of a message in the file, if that is a string.
-    pub(crate) fn message(&self, number: Message) -> Option<&str> {
+    pub fn message(&self, number: Message) -> Option<&str> {
         self.messages.get(usize::try_from(number).ok()?.checked_sub(1)?).map(String::as_str)
     }
 

@@ -28,7 +28,7 @@ pub struct Orders {
     nodes: Vec<Deliveries>,
     state: State,
     /// Deliveries after another sender's message, at a node that was not the first to deliver both, with a fault in
-    /// force.
+    /// force. For a real system, all deliveries that were compared with another node's order.
     pub exercised: u64,
     /// Whether positions of messages were dropped that a new node would have to be compared with.
     pub has_forgotten: bool,
@@ -192,15 +192,21 @@ impl Orders {
     #[inline]
     fn follow(&mut self, ledger: &Ledger, delivery: &Delivery, position: u32) -> bool {
         let sender = ledger.messages.get(delivery.id).sender;
+        let has_others = self.nodes.len() > 1;
         let course = &mut self.nodes[delivery.node.at()];
-        let other = course.last.replace(sender).is_some_and(|last| last != sender);
+        let previous = course.last.replace(sender);
+        let is_check = match ledger.guarantees {
+            // A real system may reorder any two messages, and its logs may not name their senders.
+            Some(_) => previous.is_some() && has_others,
+            None => previous.is_some_and(|previous| previous != sender) && delivery.contested,
+        };
         if course.diverged.is_some() || delivery.is_partial {
-            self.exercised += u64::from(other && delivery.contested);
+            self.exercised += u64::from(is_check);
             return false;
         }
         match self.sequence.get(position as usize) {
             None if self.cut => {
-                self.exercised += u64::from(other && delivery.contested);
+                self.exercised += u64::from(is_check);
                 return false;
             }
             None => {
@@ -210,7 +216,7 @@ impl Orders {
             Some(there) if *there == delivery.id => {}
             Some(_) => course.diverged = Some(Divergence { position, id: delivery.id, at: delivery.at }),
         }
-        self.exercised += u64::from(other && delivery.contested);
+        self.exercised += u64::from(is_check);
         course.diverged.is_none()
     }
 

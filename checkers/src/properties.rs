@@ -1,6 +1,7 @@
 //! The checkers: one file per property, or per group of closely related ones.
 
 pub mod agreement;
+pub mod applied_log;
 pub mod assertions;
 pub mod availability;
 pub mod bank;

@@ -7,6 +7,7 @@ use crate::header::Header;
 use crate::ledger::logs::{BROADCAST, DELIVER};
 use crate::ledger::nodes::MAX_NODES;
 use crate::ledger::reads::ReadValue;
+use crate::properties::applied_log;
 use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, PropertyKind, find};
 use crate::tally::Tally;
@@ -33,6 +34,8 @@ pub(super) struct Limits {
     pub is_crowded: bool,
     /// Whether so many lines had to wait that the judge stopped following messages.
     pub has_overflowed: bool,
+    /// Whether snapshots have indexes, but deliveries don't.
+    pub lacks_indexes: bool,
     /// Reports that the nodes offered, and never made.
     pub offered: Vec<String>,
     /// How long after the heal a replica still lacked data, and served no read, if it caught up only in extra time, us.
@@ -43,6 +46,9 @@ pub(super) struct Limits {
 impl Evidence<'_> {
     /// A checker's finding, with all that the history leaves open.
     pub fn weigh(&self, checker: &Checker, mut finding: Finding) -> Finding {
+        let is_by_index = self.end.ledger.comparison.is_some() && applied_log::PROPERTIES.contains(&checker.name);
+        let feed = if is_by_index && checker.feed == Feed::Commits { Feed::DeliveryOrder } else { checker.feed };
+        let checker = &Checker { feed, ..*checker };
         let not_judged = |why: String| Finding {
             unknown: Some(why.clone()),
             remark: Some(Remark::NotInForce(why)),
@@ -70,9 +76,12 @@ impl Evidence<'_> {
             .clone()
             .or(finding.unknown)
             .or_else(|| self.dropped(checker))
+            .or_else(|| self.uncompared(checker))
             .or_else(|| self.overdue(checker).filter(|_| is_promised));
-        finding.doubt =
-            doubt.or(finding.doubt).or_else(|| self.end.ledger.logs.reused().filter(|_| checker.feed.is_of_messages()));
+        finding.doubt = doubt.or(finding.doubt);
+        if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
+            finding.doubt = finding.doubt.or_else(|| self.end.ledger.logs.reused());
+        }
         finding
     }
 
@@ -90,7 +99,13 @@ impl Evidence<'_> {
             }
         };
         // A script that records such events takes the workload's place.
-        let has_run = || if checker.feed.is_of_messages() { ledger.messages.len() > 0 } else { self.has(checker.feed) };
+        let has_run = || {
+            if checker.feed.is_of_messages() {
+                ledger.messages.len() > 0 || ledger.comparison.is_some()
+            } else {
+                self.has(checker.feed)
+            }
+        };
         is_listed && !self.limits.is_required && !(is_promised && has_run())
     }
 
@@ -135,13 +150,17 @@ impl Evidence<'_> {
         let has_senders = end.ledger.messages.len() > logs.anonymous;
         // Numbers give the order of a sender's messages, but don't show that it sent them.
         let is_inferred = logs.summary.unlogged >= end.ledger.messages.len() as u64;
-        if feed.is_of_messages() && end.ledger.messages.len() == 0
+        if feed.is_of_messages() && end.ledger.messages.len() == 0 && end.ledger.comparison.is_none()
             || needs_senders && !has_senders
             || feed == Feed::Broadcasts && is_inferred
         {
             return Some(self.unreported(BROADCAST));
         }
-        let is_silent = |node: &_| logs.declares_at(DELIVER, *node) && !end.ledger.nodes.get(*node).has_delivered();
+        let is_silent = |node: &_| {
+            logs.declares_at(DELIVER, *node)
+                && !end.ledger.nodes.get(*node).has_delivered()
+                && !end.ledger.applied.nodes.contains_key(node)
+        };
         let silent = Vec::from_iter(end.correct().into_iter().filter(is_silent).map(|node| end.name(node).to_owned()));
         if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !silent.is_empty() {
             return Some(format!("the `deliver` text matched no known message in the log of {}", listed(silent)));
@@ -193,6 +212,26 @@ impl Evidence<'_> {
         };
         // A text that matches nowhere is more often a typo than a program that delivers nothing.
         let is_unmatched = feed.is_of_messages() && ledger.logs.declares(DELIVER) && !self.has(feed);
+        if is_liveness && ledger.service.unstarted.is_some() {
+            return Some("the system never started".to_owned());
+        }
+        if feed == Feed::Leaders && ledger.logs.declares("leader") && !self.has(feed) && unsettled.is_none() {
+            return Some(self.unreported("leader"));
+        }
+        if feed.is_of_messages() && self.limits.lacks_indexes {
+            return Some("snapshots are reported with an index, but deliveries are not".to_owned());
+        }
+        // Two leaders of a term, and two entries at an index, are wrong whatever other lines say.
+        let rests_on_absence = is_liveness
+            || feed.is_of_messages()
+                && !["total-order", "uniform-total-order", "one-order", "state-machine-safety"].contains(&checker.name);
+        let is_by_index = ledger.comparison.is_some() && ["gap-free-order", "stable-log"].contains(&checker.name);
+        if rests_on_absence
+            && !is_by_index
+            && let Some(why) = feed.report().and_then(|report| ledger.logs.skipped(report))
+        {
+            return Some(why);
+        }
         let ordered: &[&str] = match feed {
             Feed::SenderOrder => &[BROADCAST, DELIVER],
             Feed::DeliveryOrder | Feed::Deliveries if !is_liveness => &[DELIVER],
@@ -209,6 +248,22 @@ impl Evidence<'_> {
                 feed.report()
                     .and_then(|_| ledger.logs.misnumbered().or_else(|| ledger.logs.unread().filter(|_| is_liveness)))
             })
+    }
+
+    /// Why a property that compares nodes can't hold: the log files show only one.
+    fn uncompared(&self, checker: &Checker) -> Option<String> {
+        let compares_nodes = checker.feed == Feed::DeliveryOrder
+            || [
+                "agreement",
+                "uniform-agreement",
+                "causal-order",
+                "consensus-agreement",
+                "one-leader-per-term",
+                "one-leader-in-the-end",
+            ]
+            .contains(&checker.name);
+        let why = "it compares nodes, but all lines are of one node (if nodes share a file, add --text 'node=PATTERN' with <node>)";
+        (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
     }
 
     /// Why a property that needs replicas to catch up has not held in time.
@@ -243,7 +298,7 @@ impl Evidence<'_> {
             }
             "recovers" if ledger.parts.has_dropped => "there are more keys, locks and logs than temblor can follow",
             "majority-serves" if ledger.faults.has_dropped => "more faults were in force than temblor can follow",
-            _ => return feed.report().and_then(|_| ledger.logs.unread()),
+            _ => return feed.report().and_then(|report| ledger.logs.unread().or_else(|| ledger.logs.skipped(report))),
         };
         Some(why.to_owned())
     }

@@ -55,7 +55,7 @@ impl Findings {
     pub fn locate(&mut self, op: &Op, names: &Names) {
         let renamed = self.members_so_far.renamed();
         let names = renamed.as_deref().unwrap_or(names);
-        self.search.take(&self.members_so_far.translated(op), &mut self.proofs, names);
+        self.search.take(&self.members_so_far.translated(op).into_owned().without_index(), &mut self.proofs, names);
         if let (Process::Nemesis, Event::Other(other)) = (op.process, &op.event) {
             self.members_so_far.take(op.kind, other, names);
         }
@@ -163,7 +163,11 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
 }
 
 fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
-    let finding = evidence.weigh(checker, state.finish(evidence.end));
+    let mut finding = state.finish(evidence.end);
+    if let Some(comparison) = &evidence.end.ledger.comparison {
+        finding = comparison.finding(checker.name, finding, evidence.end);
+    }
+    let finding = evidence.weigh(checker, finding);
     let mut judged = judged(checker.name, checker.kind, finding, evidence.header, evidence.end);
     if evidence.is_of_other_workload(checker) {
         judged.verdict.promised = Some(Condition::Always);

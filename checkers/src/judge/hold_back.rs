@@ -56,6 +56,8 @@ pub enum WaitingLine {
     Snapshot(Box<Snapshot>),
     /// A delivery that a snapshot already covered.
     Covered(Box<Covered>),
+    /// The steps of a replicated log, up to this many of its node. They wait for the end of the history.
+    Applied(usize),
     /// A life ends.
     Exit,
     /// A later life begins.
@@ -85,6 +87,21 @@ impl HoldBack {
         }
         self.waiting += 1;
         self.queues[node.at()].push_back(held);
+    }
+
+    /// Lets the steps of a node's replicated log wait, up to this many.
+    pub fn push_applied(&mut self, node: Node, steps: usize) {
+        match self.queues.get_mut(node.at()).and_then(VecDeque::back_mut) {
+            Some(WaitingLine::Applied(until)) => *until = steps,
+            _ => self.push(node, WaitingLine::Applied(steps)),
+        }
+    }
+
+    /// Removes all waiting lines of a node.
+    pub fn take_all(&mut self, node: Node) -> VecDeque<WaitingLine> {
+        let lines = self.queues.get_mut(node.at()).map(std::mem::take).unwrap_or_default();
+        self.waiting -= lines.len();
+        lines
     }
 
     /// Adds lines to the front of the queue.
@@ -168,6 +185,7 @@ impl Judge {
             let waits = match held {
                 WaitingLine::Delivery(..) => !id.is_some_and(|id| self.ledger.settled(id)),
                 WaitingLine::Snapshot(_) => !self.is_known(node),
+                WaitingLine::Applied(_) => true,
                 _ => false,
             };
             if waits {
@@ -182,6 +200,7 @@ impl Judge {
 
     /// The file has ended: releases everything.
     pub(super) fn release_all(&mut self) {
+        self.compare_applied();
         self.ledger.close();
         while let Some(first) = self.held.nodes().first().copied() {
             let mut moved = false;
@@ -214,7 +233,7 @@ impl Judge {
         match *held {
             WaitingLine::Delivery(message, _) => self.ledger.messages.find(message),
             WaitingLine::Broadcast(id) => Some(id),
-            WaitingLine::Snapshot(_) | WaitingLine::Covered(_) | WaitingLine::Exit | WaitingLine::Restart => None,
+            _ => None,
         }
     }
 
@@ -223,6 +242,7 @@ impl Judge {
         match (held, id) {
             (WaitingLine::Snapshot(snapshot), _) => self.open(node, *snapshot),
             (WaitingLine::Covered(covered), _) => self.uncover(node, *covered),
+            (WaitingLine::Applied(_), _) => unreachable!("they have become deliveries"),
             (WaitingLine::Exit, _) => self.ledger.left(node),
             (WaitingLine::Restart, _) => self.restart(node),
             (WaitingLine::Broadcast(id), _) => self.pass_broadcast(node, id),

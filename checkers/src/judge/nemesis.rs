@@ -50,7 +50,7 @@ impl Judge {
                 }
             }
             ("impaired", Kind::Info) => return self.impairment(&other.value, names),
-            ("upgrade-command" | "quiet", Kind::Info) => return,
+            ("upgrade-command" | "quiet" | "late-reply" | "client-timeout", Kind::Info) => return,
             (CONTACT, Kind::Info) if other.value["test"].is_string() => {
                 return self.ledger.executions.contacts.take(&other.value, names);
             }
@@ -103,6 +103,7 @@ impl Judge {
         self.ledger.service.planned_faults = value["planned_faults"].as_u64().unwrap_or(0);
         let left = value["faulty"].as_array().into_iter().flatten().filter_map(|name| node_in(name, names));
         left.for_each(|node| self.ledger.nodes.get_mut(node).unhealed = true);
+        self.ledger.applied.heal = Some(self.last.index);
         self.ledger.reads.healed(self.last.index);
         self.ledger.requests.heal(self.last.index);
         self.ledger.service.heal(self.last);

@@ -142,7 +142,7 @@ pub(super) fn outcome(
     });
     if counts.acknowledged == 0
         && counts.deliveries == 0
-        && (speaks_of_messages || !elected)
+        && (speaks_of_messages || !elected || !has_started)
         && !has_tests
         && !lacks_lines
     {

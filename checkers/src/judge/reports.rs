@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::Judge;
+use crate::applied;
 use crate::ledger::members::Members;
 use crate::ledger::replicated_log::Entry;
 use crate::logs;
@@ -15,6 +16,9 @@ impl Judge {
         let text = |key: &str| other.value.get(key).and_then(Value::as_str);
         let misbehaved = |misdeed: Misbehaviour, what: String| Some(ReportContent::Misbehaved(misdeed, what));
         let what = match other.f.as_str() {
+            f if applied::has_index(f, &other.value) => return self.applied(node, other),
+            applied::START => return self.program_started(node),
+            "process-start" if !self.ledger.logs.has_deliveries => return self.ledger.applied.restart(node, self.last),
             "exit" => return self.exit(node, &other.value, names),
             "process-exit" => return self.process_exit(node, &other.value),
             "forbidden-line" => self.forbidden_line(node, &other.value),
@@ -61,7 +65,11 @@ impl Judge {
         let (log, line) = (self.ledger.logs.get_mut(node), self.last.index);
         match f.as_str() {
             logs::CUT if value["final"] == true => log.is_unflushed = true,
-            logs::CUT => (log.cut, log.last_cut) = (log.cut.or(Some(line)), Some(line)),
+            logs::CUT => {
+                log.cut = log.cut.or(Some(line));
+                log.last_cut = Some(line);
+                self.ledger.applied.restart(node, self.last);
+            }
             logs::AMBIGUOUS => log.ambiguous = log.ambiguous.or(Some(line)),
             _ => self.ledger.begin_sequence(node, line),
         }

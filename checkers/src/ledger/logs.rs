@@ -161,6 +161,16 @@ impl Logs {
         truncated.or(is_unread.then_some("the run ended before its logs were read")).map(str::to_owned)
     }
 
+    /// Why a line that feeds this report was not used.
+    pub fn skipped(&self, report: &str) -> Option<String> {
+        let keys: &[&str] = match report {
+            DELIVER => &[DELIVER, BROADCAST, "installed", "state", "start"],
+            "leader" => &["leader", "follows", "steps-down", "term", "start"],
+            _ => &["vote", "term"],
+        };
+        keys.iter().find_map(|key| self.summary.skipped.get(*key)).cloned()
+    }
+
     /// The deliveries that no order compares, in words.
     pub fn left_out(&self) -> Option<String> {
         let count = self.summary.ambiguous;

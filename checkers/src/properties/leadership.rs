@@ -60,21 +60,23 @@ pub fn one_leader_per_term() -> Box<dyn Property> {
 
 impl Property for OneLeaderPerTerm {
     fn reported(&mut self, ledger: &Ledger, report: &NodeReport) {
-        let claim = || Claim { node: report.node, life: ledger.nodes.get(report.node).lives, at: report.at };
+        let state = ledger.nodes.get(report.node);
+        let claim =
+            || Claim { node: report.node, life: state.lives.saturating_add(state.program_starts), at: report.at };
         match report.what {
             ReportContent::Follows(number, leader) => {
                 self.followed
                     .entry((Term { group: report.group.clone(), number }, leader))
                     .or_insert((report.node, report.at));
+                self.indications += 1;
             }
             ReportContent::Leads(number) => self.claimed(Term { group: None, number }, claim()),
             ReportContent::Claims { term: Some(number) } => {
                 self.claimed(Term { group: report.group.clone(), number }, claim());
             }
-            ReportContent::Claims { term: None } => return self.lacks_terms = true,
-            _ => return,
+            ReportContent::Claims { term: None } => self.lacks_terms = true,
+            _ => {}
         }
-        self.indications += 1;
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
@@ -99,7 +101,7 @@ impl Property for OneLeaderPerTerm {
             }
         }
         let unknown = (indications == 0 && lacks_terms)
-            .then_some("the claims to lead name no terms (put <term> in the `leader` text)");
+            .then_some("the claims to lead name no terms (put <term> in the `leader` text, or add a `term` text)");
         Finding { unknown: unknown.map(str::to_owned), ..Finding::of_safety(tally, indications.saturating_sub(1)) }
     }
 }
@@ -108,8 +110,11 @@ impl OneLeaderPerTerm {
     fn claimed(&mut self, term: Term, claim: Claim) {
         let first = *self.claims.entry(term.clone()).or_insert(claim);
         if first.is_of(&claim) {
+            // A repeated claim checks nothing.
+            self.indications += u64::from(first.at == claim.at);
             return;
         }
+        self.indications += 1;
         let others = self.others.entry(term.clone()).or_default();
         if !others.iter().any(|other| other.is_of(&claim)) {
             others.push(claim);

@@ -100,10 +100,16 @@ impl MessageIds {
     /// Checks that the id of an op fits the earlier ones.
     #[inline]
     pub(super) fn follow(&mut self, op: &Op, names: &Names) -> Result<(), String> {
-        let (Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. }) = op.event
-        else {
-            return Ok(());
+        let message = match &op.event {
+            Event::Request { message, .. } | Event::Broadcast(message) | Event::Deliver { message, .. } => {
+                Some(*message)
+            }
+            Event::Other(other) if other.f == "deliver" && matches!(op.process, Process::Node(_)) => {
+                other.value["message"].as_u64()
+            }
+            _ => None,
         };
+        let Some(message) = message else { return Ok(()) };
         self.has_numbers |= !std::mem::take(&mut self.is_string);
         if self.has_numbers && !self.numbers.is_empty() {
             return Err("message ids must be all numbers or all strings; this history has both".to_owned());

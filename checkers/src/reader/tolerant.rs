@@ -7,6 +7,7 @@ use serde::de::{self, Deserializer, Visitor};
 use serde_json::Value;
 
 use super::{Context, first_line};
+use crate::applied;
 use crate::edn::{Dialect, Parser};
 use crate::excerpt::{abridged, excerpt};
 use crate::header::Header;
@@ -212,10 +213,17 @@ fn payment(f: &str, value: Value, context: &mut Context) -> Result<Event, String
     Ok(other(f.to_owned(), value))
 }
 
-fn indication(f: String, value: Value, context: &mut Context) -> Result<Event, String> {
+fn indication(f: String, mut value: Value, context: &mut Context) -> Result<Event, String> {
     let mut message = |id, of| context.ids.number(id, of, &mut context.names);
     match f.as_str() {
         "broadcast" => Ok(Event::Broadcast(message(Some(&value), "a node's broadcast")?)),
+        _ if applied::has_index(&f, &value) => {
+            applied::validate(&f, &value)?;
+            if f == "deliver" && !value["message"].is_null() {
+                value["message"] = context.ids.number(value.get("message"), "a delivery", &mut context.names)?.into();
+            }
+            Ok(other(f, value))
+        }
         "deliver" if value.is_object() => {
             let message = message(value.get("message"), "a delivery")?;
             let pos = u32_in(&value, "pos").and_then(NonZeroU32::new);

@@ -2,6 +2,7 @@
 
 mod answers;
 mod appends;
+mod applied;
 mod bank;
 mod batches;
 pub mod cases;

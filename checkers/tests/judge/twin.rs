@@ -5,6 +5,7 @@
 mod agreement;
 mod answers;
 mod appends;
+pub mod applied;
 mod bank;
 mod batches;
 mod causal_order;

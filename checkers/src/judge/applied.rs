@@ -1,0 +1,71 @@
+//! The ops of a replicated log with indexes. They wait until the history ends, and then become deliveries.
+
+use super::Judge;
+use super::hold_back::{WAITING_MAX, WaitingLine};
+use crate::ledger::applied::comparison::Comparison;
+use crate::ledger::applied::holdings::Deliveries;
+use crate::op::{Node, Other};
+use crate::property::ReportContent;
+
+impl Judge {
+    /// Takes an entry, a snapshot or a hash.
+    pub(super) fn applied(&mut self, node: Node, Other { f, value }: &Other) {
+        self.limits.has_overflowed |= self.ledger.applied.len >= WAITING_MAX;
+        if !self.ledger.members.serves(node) || self.limits.has_overflowed {
+            return;
+        }
+        self.counts.deliveries += u64::from(f == "deliver");
+        if let Some(message) = value["message"].as_u64() {
+            self.follow_recovery(node, message);
+        }
+        let steps = self.ledger.applied.take(node, f, value, self.last);
+        self.held.push_applied(node, steps);
+    }
+
+    /// A program says that it has started. It has forgotten that it led, and may apply its log again.
+    pub(super) fn program_started(&mut self, node: Node) {
+        self.ledger.applied.restart(node, self.last);
+        self.ledger.nodes.get_mut(node).program_starts += 1;
+        self.ledger.replicas.restarted(node);
+        if self.ledger.reported.leaders {
+            self.report(node, ReportContent::StepsDown(None));
+        }
+    }
+
+    /// Compares the logs, and replaces their waiting steps by deliveries.
+    pub(super) fn compare_applied(&mut self) {
+        if self.ledger.applied.len == 0 {
+            return;
+        }
+        let comparison = Comparison::of(&self.ledger);
+        // Without senders, the checkers of broadcasts have nothing to add.
+        let has_senders = self.ledger.messages.len() > 0;
+        let sent = self.ledger.messages.iter().map(|(_, message)| message.number).collect();
+        for (&node, steps) in &self.ledger.applied.nodes {
+            let mut deliveries =
+                Deliveries::new(node, &comparison, (!self.ledger.logs.summary.anonymous).then_some(&sent));
+            let mut done = 0;
+            for line in self.held.take_all(node) {
+                match line {
+                    WaitingLine::Applied(until) if has_senders => {
+                        for step in &steps[done..until] {
+                            deliveries
+                                .after(step)
+                                .into_iter()
+                                .for_each(|message| self.held.push(node, WaitingLine::Delivery(message, step.at)));
+                        }
+                        done = until;
+                    }
+                    WaitingLine::Applied(_) => {}
+                    other => self.held.push(node, other),
+                }
+            }
+        }
+        self.ledger.unreported = self.ledger.unreported.or(comparison.unreported);
+        if self.ledger.applied.entries > 0 {
+            self.ledger.comparison = Some(comparison);
+        } else if self.counts.deliveries > 0 {
+            self.limits.lacks_indexes = true;
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Replicated logs whose nodes report the index of each entry that they apply (`HISTORY.md`, "Replicated logs").
+//!
+//! An index is the log's own, so it may skip numbers (no-ops) or repeat them (batches). What a line means can depend on any later
+//! line of any node. So the steps are collected first, and compared at the end, in O(n log n).
+
+pub mod batches;
+pub mod comparison;
+pub mod holdings;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use crate::applied::{INSTALLED, STATE};
+use crate::ledger::faults::Moment;
+use crate::op::{Message, Node};
+
+/// The steps of all nodes.
+#[derive(Default)]
+pub struct AppliedLogs {
+    pub nodes: BTreeMap<Node, Vec<Step>>,
+    /// The number of entries, and of all steps but starts.
+    pub entries: u64,
+    pub len: usize,
+    /// The line of the heal.
+    pub heal: Option<u64>,
+    /// Whether a script has reported them.
+    pub is_scripted: bool,
+    /// The contents of entries and the hashes, each with its number.
+    texts: BTreeMap<Box<str>, Text>,
+}
+
+/// The number of a text in [`AppliedLogs`].
+pub type Text = u32;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    pub kind: StepKind,
+    pub index: u64,
+    /// The hash of the state after it.
+    pub state: Option<Text>,
+    pub at: Moment,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepKind {
+    Entry(Content),
+    Snapshot,
+    State,
+    /// A life begins, or lines are missing. It has no index.
+    Start,
+}
+
+/// What an entry holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Content {
+    /// A message, which has a unique id.
+    Message(Message),
+    /// A command, which may occur any number of times.
+    Command(Text),
+    /// Only the index was reported, as for a no-op.
+    Nothing,
+}
+
+impl AppliedLogs {
+    /// Takes an op for which [`crate::applied::has_index`] holds. Returns the number of its node's steps.
+    pub fn take(&mut self, node: Node, f: &str, value: &Value, at: Moment) -> usize {
+        let kind = match (f, value["message"].as_u64()) {
+            (INSTALLED, _) => StepKind::Snapshot,
+            (STATE, _) => StepKind::State,
+            (_, Some(message)) => StepKind::Entry(Content::Message(message)),
+            (_, None) => StepKind::Entry(self.number(&value["entry"]).map_or(Content::Nothing, Content::Command)),
+        };
+        let state = self.number(&value["state"]);
+        self.entries += u64::from(matches!(kind, StepKind::Entry(_)));
+        self.len += 1;
+        self.is_scripted |= value["script"] == true;
+        let steps = self.nodes.entry(node).or_default();
+        steps.push(Step { kind, index: value["index"].as_u64().unwrap_or(0), state, at });
+        steps.len()
+    }
+
+    /// A node's next steps need not continue its earlier ones.
+    pub fn restart(&mut self, node: Node, at: Moment) {
+        if let Some(steps) = self.nodes.get_mut(&node) {
+            steps.push(Step { kind: StepKind::Start, index: 0, state: None, at });
+        }
+    }
+
+    /// All texts, by their numbers.
+    pub fn texts(&self) -> Vec<&str> {
+        let mut texts = vec![""; self.texts.len()];
+        for (text, number) in &self.texts {
+            texts[*number as usize] = text;
+        }
+        texts
+    }
+
+    fn number(&mut self, value: &Value) -> Option<Text> {
+        let text = match value {
+            Value::Null => return None,
+            Value::String(text) => text.clone(),
+            other => {
+                let mut sorted = other.clone();
+                sorted.sort_all_objects();
+                sorted.to_string()
+            }
+        };
+        let next = self.texts.len() as Text;
+        Some(*self.texts.entry(text.into()).or_insert(next))
+    }
+}

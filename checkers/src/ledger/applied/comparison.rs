@@ -1,0 +1,241 @@
+//! Compares what the nodes of a replicated log applied, index by index.
+//!
+//! State machine safety: no two nodes apply different entries at one index (Ongaro and Ousterhout 2014, figure 3). Replicas that have
+//! applied the same entries also have the same state (Schneider 1990).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::batches::{Batch, Batches, Entry, NodeStep};
+use super::{Content, StepKind};
+use crate::ledger::Ledger;
+use crate::op::Node;
+
+/// A batch is compared with at most so many different ones at its index.
+const VARIANTS_MAX: usize = 16;
+
+/// The result of the comparison.
+#[derive(Default)]
+pub struct Comparison {
+    /// Sorted by index, then by node, then by time.
+    pub batches: Batches,
+    pub anomalies: Vec<Anomaly>,
+    /// The indexes at which batches differ.
+    pub disputed: BTreeSet<u64>,
+    /// How many batches and hashes were compared with another node's.
+    pub compared: u64,
+    /// The snapshots that no hash has checked.
+    pub unchecked_snapshots: u64,
+    /// A node whose snapshot may hold entries that no node has reported.
+    pub unreported: Option<Node>,
+}
+
+/// Something that a correct log never shows.
+#[derive(Clone, Copy, Debug)]
+pub struct Anomaly {
+    pub kind: AnomalyKind,
+    /// The step that `wrong` contradicts.
+    pub other: NodeStep,
+    pub wrong: NodeStep,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum AnomalyKind {
+    /// Different entries at one index.
+    Fork,
+    /// The batch of `wrong` lacks the entry `other`.
+    ShortBatch,
+    /// Different hashes at one index.
+    State,
+    /// The node of `wrong` came from this step, and skipped the index of `other`.
+    Gap(super::Step),
+    /// A lower index after a higher one.
+    Reordered,
+    /// One index twice in a life.
+    Repeated,
+    /// One id twice in the log.
+    Duplicate,
+}
+
+impl Comparison {
+    pub fn of(ledger: &Ledger) -> Self {
+        let mut batches = Batches::default();
+        let mut firsts = Vec::new();
+        for (node, steps) in &ledger.applied.nodes {
+            let state = ledger.nodes.get(*node);
+            // A script reports at its own pace, so temblor's restarts don't divide its reports.
+            let is_scripted = ledger.applied.is_scripted;
+            if matches!(steps[0].kind, StepKind::Entry(_)) {
+                firsts.push(batches.all.len());
+            }
+            batches.add(*node, steps, state.program_starts > 0 || state.lives > 0 && !is_scripted);
+        }
+        // Nothing precedes the beginning of the log.
+        for first in firsts {
+            if let Some(batch) = batches.all.get_mut(first)
+                && batch.index <= 1
+            {
+                batch.may_lack_head = false;
+            }
+        }
+        batches.all.sort_by_key(|batch| batch.index);
+
+        let mut comparison = Self::default();
+        for at_index in batches.all.chunk_by(|one, other| one.index == other.index) {
+            comparison.compare_entries(at_index, &batches, ledger);
+        }
+        comparison.find_gaps(&batches);
+        comparison.compare_states(&batches, ledger);
+        comparison.find_duplicates(&batches);
+        for (kind, pairs) in [(AnomalyKind::Reordered, &batches.reordered), (AnomalyKind::Repeated, &batches.repeated)]
+        {
+            comparison.anomalies.extend(pairs.iter().map(|&[other, wrong]| Anomaly { kind, other, wrong }));
+        }
+        comparison.anomalies.sort_by_key(|anomaly| anomaly.other.step.index.min(anomaly.wrong.step.index));
+        comparison.unreported = super::holdings::unreported(&batches, ledger);
+        Self { batches, ..comparison }
+    }
+
+    /// Compares the batches at one index.
+    fn compare_entries(&mut self, at_index: &[Batch], batches: &Batches, ledger: &Ledger) {
+        let mut variants: Vec<&Batch> = Vec::new();
+        let mut own_longest: Option<&Batch> = None;
+        for batch in at_index {
+            own_longest.take_if(|own| own.node != batch.node);
+            let has_content = batches.entries_of(batch)[0].content != Content::Nothing;
+            self.compared += u64::from(has_content && batch.node != at_index[0].node);
+            let others = variants.iter().copied().filter(|variant| variant.node != batch.node);
+            for other in own_longest.into_iter().chain(others) {
+                if !can_be_same(other, batch, batches) {
+                    self.disputed.insert(batch.index);
+                    self.anomalies.push(difference(other, batch, batches));
+                }
+            }
+            // Some properties only count correct nodes, so a faulty one can't stand for them.
+            let form = |batch: &Batch| (batch.may_lack_head, batch.may_lack_tail, ledger.faulty(batch.node));
+            let is_known = variants
+                .iter()
+                .any(|variant| form(variant) == form(batch) && contents(variant, batches).eq(contents(batch, batches)));
+            if !is_known && variants.len() < VARIANTS_MAX {
+                variants.push(batch);
+            }
+            if own_longest.is_none_or(|own| own.entries.len() <= batch.entries.len()) {
+                own_longest = Some(batch);
+            }
+        }
+    }
+
+    fn find_gaps(&mut self, batches: &Batches) {
+        let late: BTreeSet<(Node, u64)> =
+            batches.reordered.iter().map(|[_, late]| (late.node, late.step.index)).collect();
+        for jump in &batches.jumps {
+            let first = batches.all.partition_point(|batch| batch.index <= jump.from.index);
+            let mut between = batches.all[first..].iter().take_while(|batch| batch.index < jump.to.index);
+            if let Some(skipped) = between.find(|batch| !late.contains(&(jump.node, batch.index))) {
+                let wrong = NodeStep { node: jump.node, step: jump.to };
+                self.anomalies.push(Anomaly {
+                    kind: AnomalyKind::Gap(jump.from),
+                    other: batches.step(skipped, 0),
+                    wrong,
+                });
+            }
+        }
+    }
+
+    fn compare_states(&mut self, batches: &Batches, ledger: &Ledger) {
+        let is_complete = |batch: &&Batch| !(batch.may_lack_tail && batches.has_long_ones);
+        let with_state = batches.all.iter().filter(|batch| batch.state.is_some()).filter(is_complete);
+        let mut states: Vec<NodeStep> = with_state.map(|batch| batches.step(batch, usize::MAX)).collect();
+        for (&node, steps) in &ledger.applied.nodes {
+            let alone = steps.iter().filter(|step| step.state.is_some() && !matches!(step.kind, StepKind::Entry(_)));
+            states.extend(alone.map(|&step| NodeStep { node, step }));
+        }
+        states.sort_by_key(|state| (state.step.index, ledger.faulty(state.node)));
+
+        let mut checked_lines = Vec::new();
+        for at_index in states.chunk_by(|one, other| one.step.index == other.step.index) {
+            let first = at_index[0];
+            for &state in &at_index[1..] {
+                self.compared += u64::from(state.node != first.node);
+                checked_lines.extend([first.step.at.index, state.step.at.index]);
+                if state.step.state != first.step.state {
+                    self.anomalies.push(Anomaly { kind: AnomalyKind::State, other: first, wrong: state });
+                }
+            }
+        }
+        checked_lines.sort_unstable();
+        for steps in ledger.applied.nodes.values() {
+            // A later hash checks a snapshot too, unless the state was replaced in between.
+            let mut is_checked = false;
+            for step in steps.iter().rev() {
+                is_checked |= step.state.is_some() && checked_lines.binary_search(&step.at.index).is_ok();
+                self.unchecked_snapshots += u64::from(step.kind == StepKind::Snapshot && !is_checked);
+                is_checked &= !matches!(step.kind, StepKind::Snapshot | StepKind::Start);
+            }
+        }
+    }
+
+    /// Finds the ids that stand twice in the log. Where nodes disagree on the log, only a node's own entries count.
+    fn find_duplicates(&mut self, batches: &Batches) {
+        let mut latest: BTreeMap<_, (&Batch, usize)> = BTreeMap::new();
+        for batch in &batches.all {
+            let owner = if self.disputed.is_empty() { None } else { Some(batch.node) };
+            for (position, Entry { content, .. }) in batches.entries_of(batch).iter().enumerate() {
+                let Content::Message(message) = *content else { continue };
+                let Some((earlier, its_position)) = latest.insert((message, owner), (batch, position)) else {
+                    continue;
+                };
+                if earlier.index != batch.index || earlier.entries == batch.entries {
+                    let other = batches.step(earlier, its_position);
+                    self.anomalies.push(Anomaly {
+                        kind: AnomalyKind::Duplicate,
+                        other,
+                        wrong: batches.step(batch, position),
+                    });
+                }
+            }
+        }
+    }
+}
+
+fn contents<'a>(batch: &Batch, batches: &'a Batches) -> impl DoubleEndedIterator<Item = Content> + use<'a> {
+    batches.entries_of(batch).iter().map(|entry| entry.content)
+}
+
+/// Whether both can be parts of one batch.
+pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
+    let (short, long) = if one.entries.len() <= other.entries.len() { (one, other) } else { (other, one) };
+    let has_same_length = short.entries.len() == long.entries.len();
+    let is_whole = |batch: &Batch| !batch.may_lack_head && !batch.may_lack_tail;
+    let is_within = |part: &Batch, whole: &Batch| {
+        let all: BTreeSet<Content> = contents(whole, batches).collect();
+        contents(part, batches).all(|content| all.contains(&content))
+    };
+    if !batches.has_long_ones || !short.may_lack_head && !long.may_lack_head {
+        let is_prefix = contents(short, batches).zip(contents(long, batches)).all(|(one, other)| one == other);
+        is_prefix && (has_same_length || short.may_lack_tail)
+    } else if !short.may_lack_tail && !long.may_lack_tail {
+        let is_suffix =
+            contents(short, batches).rev().zip(contents(long, batches).rev()).all(|(one, other)| one == other);
+        is_suffix && (has_same_length || short.may_lack_head)
+    } else if is_whole(long) {
+        is_within(short, long)
+    } else if is_whole(short) {
+        is_within(long, short)
+    } else {
+        // One may be the beginning, and the other the end.
+        true
+    }
+}
+
+/// The first place at which two batches differ.
+fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
+    let common = contents(one, batches).zip(contents(other, batches)).take_while(|(one, other)| one == other).count();
+    let (kind, reference, wrong) = if common == one.entries.len() {
+        (AnomalyKind::ShortBatch, other, one)
+    } else if common == other.entries.len() {
+        (AnomalyKind::ShortBatch, one, other)
+    } else {
+        (AnomalyKind::Fork, one, other)
+    };
+    Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
+}
