@@ -14,6 +14,7 @@ measurements=(
   "executors lockstep"
   "machines machines"
   "check-broadcast judge 2000000"
+  "check-logs log_files"
   "check-transactions judge transactions"
   "crash-states-sqlite crash_states sqlite 45"
   "crash-states-redb crash_states redb 45"

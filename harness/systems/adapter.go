@@ -108,6 +108,27 @@ func (o *nodeObserver) Broadcast(message any, send func() error) error {
 // Deliver reports a delivery. Call it from the goroutine that receives.
 func (o *nodeObserver) Deliver(message any) { o.Report("deliver", Body{"message": message}) }
 
+// Applied reports a message of a replicated log, at the log's own index. It counts as a "deliver".
+func (o *nodeObserver) Applied(index uint64, message any) {
+	o.Report("deliver", Body{"index": index, "message": message})
+}
+
+// AppliedEntry reports any other command of such a log.
+func (o *nodeObserver) AppliedEntry(index uint64, entry any) {
+	o.Report("deliver", Body{"index": index, "entry": entry})
+}
+
+// Installed reports that a snapshot has replaced the state, up to and including this index.
+func (o *nodeObserver) Installed(index uint64) { o.Report("installed", Body{"index": index}) }
+
+// State reports a hash of the state after all entries at this index.
+func (o *nodeObserver) State(index uint64, hash string) {
+	o.Report("state-hash", Body{"index": index, "state": hash})
+}
+
+// Started reports that the replica has restarted, though the adapter has not. It may now apply its log again.
+func (o *nodeObserver) Started() { o.Report("program-start", nil) }
+
 // Leader reports that this node leads a term.
 func (o *nodeObserver) Leader(term uint64) { o.Report("leader", Body{"term": term}) }
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import copy
 import gc
+import itertools
 import json
 import os
 import select
@@ -38,6 +39,7 @@ UNKNOWN, NOT_SUPPORTED, UNAVAILABLE, NO_SUCH_KEY, MISMATCH, CONFLICT = 0, 10, 11
 writing = threading.Lock()
 restarted = threading.Event()
 forked = threading.Event()
+reported: list[Any] = []  # the messages that `log` has yielded
 C = TypeVar("C", bound="Connection")
 S = TypeVar("S", bound="Shareable")
 T = TypeVar("T")
@@ -478,6 +480,24 @@ class Observer:
         """Call this from the thread that receives. `position` counts from 1, in a log that outlives restarts."""
         self._report("deliver", message=message, pos=position)
 
+    def applied(self, index: int, message: int | None = None, entry: object = None, state: object = None) -> None:
+        """Reports an entry of a replicated log, at the log's own index. It counts as a "deliver".
+
+        Pass either the `message` of a broadcast, or any other command as `entry`. `state` is a hash of the state after it."""
+        self._report("deliver", index=index, message=message, entry=entry, state=None if state is None else str(state))
+
+    def installed(self, index: int, state: object = None) -> None:
+        """Reports that a snapshot has replaced the state, up to and including this index."""
+        self._report("installed", index=index, state=None if state is None else str(state))
+
+    def state(self, index: int, state: object) -> None:
+        """Reports a hash of the state after all entries at this index."""
+        self._report("state-hash", index=index, state=str(state))
+
+    def started(self) -> None:
+        """Reports that the replica has restarted, though the adapter has not. It may now apply its log again."""
+        self._report("program-start")
+
     def leader(self, term: int, group: str | None = None) -> None:
         self._report("leader", term=term, group=group)
 
@@ -583,7 +603,7 @@ def start(request, ready, log):
         time.sleep(0.1)
     observed = [kind for kind in request["body"].get("observe", []) if kind in observer.kinds or (log and kind == "deliver")]
     with observer.sending:  # the report of a first broadcast must not wait while its message leaves
-        reply(request, "init_ok", observe=observed)
+        reply(request, "init_ok", observe=observed + (["reread"] if log and "deliver" in observed else []))
         observer._begin(request["dest"])
     if log and "deliver" in observed:
         report(request["dest"], log)
@@ -591,16 +611,37 @@ def start(request, ready, log):
 
 def report(node, log):
     """Reports each message of the log once, with its position. If the log breaks off, it is read from the beginning again."""
-    reported = 0
     while True:
         try:
             for position, message in enumerate(log(), 1):
-                if position > reported:
+                if position > len(reported):
                     write(node, "observer", {"type": "deliver", "message": message, "pos": position})
-                    reported = position
+                    reported.append(message)
         except Exception as error:
             print("the log broke off:", repr(error)[:200], file=sys.stderr, flush=True)
         time.sleep(0.1)
+
+
+def reread(request: dict[str, Any], log: Callable[[], Iterator[Any]]) -> None:
+    """Reads the log again at the end of a run. Reports each position whose message has changed, and the last one."""
+    expected = list(reported)
+    found: list[Any] = []
+
+    def read() -> None:
+        try:
+            for message in itertools.islice(log(), len(expected)):
+                found.append(message)  # one by one, because a shorter log never ends
+        except Exception as error:  # noqa: BLE001 - a shorter log proves nothing
+            print("the log broke off:", repr(error)[:200], file=sys.stderr, flush=True)
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    reader.join(TIMEOUT)
+    pairs = list(zip(expected, found))
+    for position, (before, message) in enumerate(pairs, 1):
+        if message != before or position == len(pairs):
+            observer.deliver(message, position)
+    reply(request, "reread_ok")
 
 
 def answer(request, requests):
@@ -645,7 +686,8 @@ def serve(ready, requests, log=None, watch=None, reports=(), close=None):
     """Serves requests until stdin ends.
 
     `ready` gets the names of all nodes. It is called until it returns something true.
-    `log`, if there is one, yields all messages in their order, from the first, and goes on to wait for new ones.
+    `log`, if there is one, yields all messages in their order, from the first, and goes on to wait for new ones. It is
+    called again at the end of a run.
     `watch`, if there is one, gets a revision, and yields the changes from there on as the system sends them: lists of
     `[revision, key, value]`, with `None` for a delete. It may raise `Compacted`.
     `reports` names what the adapter tells `observer`: "broadcast", "deliver", "leader", "follows", "vote", "steps-down".
@@ -671,6 +713,8 @@ def serve(ready, requests, log=None, watch=None, reports=(), close=None):
             workers.run(start, request, ready, log)
         elif body["type"] == "topology":
             workers.run(reply, request, "topology_ok")
+        elif body["type"] == "reread" and request["src"] == "c0":
+            workers.run(reread, request, log)
         elif body["type"] == "watch" and watch:
             # Chosen here, in the order of the requests: one that was given up must not take events from a later stream.
             stream = streams.get(body["watcher"])

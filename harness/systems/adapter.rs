@@ -126,6 +126,31 @@ pub mod observer {
         report(json!({ "type": "deliver", "message": message }));
     }
 
+    /// A message of a replicated log, at the log's own index. It counts as a `deliver`.
+    pub fn applied(index: u64, message: u64) {
+        report(json!({ "type": "deliver", "index": index, "message": message }));
+    }
+
+    /// Any other command of such a log.
+    pub fn applied_entry(index: u64, entry: &str) {
+        report(json!({ "type": "deliver", "index": index, "entry": entry }));
+    }
+
+    /// A snapshot has replaced the state, up to and including this index.
+    pub fn installed(index: u64) {
+        report(json!({ "type": "installed", "index": index }));
+    }
+
+    /// A hash of the state after all entries at this index.
+    pub fn state_hash(index: u64, hash: &str) {
+        report(json!({ "type": "state-hash", "index": index, "state": hash }));
+    }
+
+    /// The replica has restarted, though the adapter has not. It may now apply its log again.
+    pub fn started() {
+        report(json!({ "type": "program-start" }));
+    }
+
     /// This node leads the term.
     pub fn leader(term: u64) {
         report(json!({ "type": "leader", "term": term }));

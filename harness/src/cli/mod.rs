@@ -133,6 +133,8 @@ struct Flags {
     closes_unverified: bool,
     /// `campaign --verbose` and `merge --verbose`
     is_verbose: bool,
+    /// `check --fail-untested`
+    fails_untested: bool,
     /// `prune --images`
     prunes_images: bool,
     /// `export --format markdown`
@@ -160,6 +162,9 @@ impl Flags {
             system,
             closes_unverified,
             is_verbose,
+            fails_untested: matches
+                .subcommand_matches("check")
+                .is_some_and(|flags| args::new::is_set(flags, "fail_untested")),
             prunes_images,
             exports_markdown,
             creates_election,
@@ -204,6 +209,7 @@ fn extended() -> clap::Command {
         }
         "regressions" => verb.mut_subcommand("verify", args::campaign::with_force),
         "campaign" | "merge" => args::search::with_verbose(verb),
+        "check" => args::search::with_fail_untested(verb),
         "prune" => args::campaign::with_images(verb),
         _ => verb,
     })

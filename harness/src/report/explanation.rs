@@ -1,12 +1,14 @@
 //! The explanation of one violation as text, at most 80 columns wide: the sentence, the diagram with its panels, and the
 //! numbered steps with their reasons.
 
+use temblor_checkers::op::Names;
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
 use crate::host::terminal::Paint;
 use crate::host::text::{clipped, columns, folded, harmless, time_ms};
 use crate::report::diagram::Diagram;
 use crate::report::diagram::cycle::Cycle;
+use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{self, Style, WIDTH};
 
 /// The greatest widths of a name and of an action in the table of steps.
@@ -15,12 +17,25 @@ const WHAT_MAX: usize = 36;
 
 /// Everything about one violation.
 pub fn in_full(property: &str, witness: &Witness, diagram: &Diagram, style: Style) -> String {
+    let witness = &diagram.cluster.ids.witness(witness);
     format!(
-        "{}{}\n{}",
+        "{}{}\n{}{}",
         headline(property, witness, style),
         picture(witness, diagram, style),
-        steps(witness, diagram, style)
+        steps(witness, diagram, style),
+        quotes(diagram, style)
     )
+}
+
+/// The log lines that the steps were made from.
+fn quotes(diagram: &Diagram, style: Style) -> String {
+    let mut text = String::new();
+    for (step, quote) in &diagram.cluster.quotes {
+        // Never wrapped, so that a terminal can link it.
+        text += &format!("  {step:>2}  {}:{}\n", style.charset.text(&harmless(&quote.file)), quote.line);
+        text += &lines(&quote.text, "      | ", style, Paint::Plain);
+    }
+    if text.is_empty() { text } else { format!("\nThe log lines behind these steps:\n{text}") }
 }
 
 /// What made it possible, the diagram, and what belongs to it.
@@ -63,6 +78,7 @@ pub fn headline(property: &str, witness: &Witness, style: Style) -> String {
 
 /// One line for a violation that is not shown in full.
 pub fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
+    let witness = MessageIds::of(Names::default(), witness).witness(witness);
     let follows = witness.consequence_of.as_ref().map_or(String::new(), |earlier| format!(" (because {earlier})"));
     lines(&format!("{property}: {}{follows}", witness.sentence), "  ", style, Paint::Plain)
 }

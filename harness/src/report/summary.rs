@@ -167,6 +167,14 @@ pub fn closing(verdict: &Verdict) -> String {
     wrap(&text, 0)
 }
 
+/// Turns "OK, but untested" into "nothing to judge".
+pub(crate) fn fail_if_untested(verdict: &mut Verdict) {
+    if verdict.outcome == Outcome::Clean && !is_tested(verdict) {
+        verdict.outcome =
+            Outcome::Nothing(format!("nothing in this history could have violated {}", promised(verdict)));
+    }
+}
+
 /// Whether any promised property could have failed.
 fn is_tested(verdict: &Verdict) -> bool {
     of_promises(verdict).any(|property| property.exercised > 0) || of_promises(verdict).next().is_none()

@@ -16,6 +16,7 @@ use crate::host::terminal::Paint;
 use crate::host::text::{clipped, harmless};
 use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
+use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::text::{Style, WIDTH};
 use crate::report::diagram::traffic::Traffic;
 use crate::report::diagram::{self, Diagram, Material, calls, messages_of, served};
@@ -50,14 +51,25 @@ pub fn in_full(run: &Path, history: &History, (property, witness): Violation<'_>
     let run = history.folder().filter(|_| is_archive(run)).unwrap_or(run);
     let logs = match property.property.as_str() {
         "survives" => log(run, witness, style),
-        _ => {
-            let (nodes, steps) = (history.nodes()?, history.steps_of(witness)?);
-            logged(&log_excerpt::around_typed(run, &nodes, witness, &steps, diagram.begin_ns()), style)
-        }
+        _ => logged(&selected_lines(run, history, witness, &diagram)?, style),
     };
     let error = own_error(run, (property, witness))
         .map_or(String::new(), |error| format!("\n{}", explanation::lines(&harmless(&error), "", style, Paint::Plain)));
     Ok(explanation::in_full(&property.property, witness, &diagram, style) + &error + &logs)
+}
+
+/// What else the nodes logged around a violation.
+pub(crate) fn selected_lines(
+    run: &Path,
+    history: &History,
+    witness: &Witness,
+    diagram: &Diagram,
+) -> Result<Vec<Logged>> {
+    let steps = history.steps_of(witness)?;
+    // The numbers of messages that have other ids are in no log.
+    let has_numbers = !witness.messages.iter().any(|message| witness.sentence.contains(&format!("m{message} is \"")));
+    let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
+    Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, diagram.begin_ns()))
 }
 
 /// What faults did to the remote calls in the first witness of a run, without the last full stops.
@@ -111,29 +123,39 @@ fn logged(lines: &[Logged], style: Style) -> String {
 /// # Errors
 /// The history or its trace can't be read.
 pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<Diagram> {
-    let (evidence, frames, traffic) = sources(history, (property, witness))?;
+    let (evidence, ids, frames, traffic) = sources(history, (property, witness))?;
     let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
     let material = Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster };
     let mut diagram = diagram::compose_with(material, history.shrunk(witness).as_ref());
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
+    diagram.use_ids(ids);
+    let quotes = history.quotes(witness);
+    diagram.cluster.quotes = (1..)
+        .zip(&witness.steps)
+        .filter_map(|(number, step)| Some((number, quotes.get(&step.index)?.clone())))
+        .collect();
     Ok(diagram)
 }
 
 /// The ids of the faults that the diagram of a witness shows.
 pub(crate) fn blamed(history: &History, (property, witness): Violation<'_>) -> Result<BTreeSet<u64>> {
-    let (evidence, frames, traffic) = sources(history, (property, witness))?;
+    let (evidence, _, frames, traffic) = sources(history, (property, witness))?;
     let (property, traffic, roster) = (&*property.property, traffic.as_ref(), history.roster()?);
     Ok(diagram::blamed(Material { property, witness, evidence: &evidence, frames: &frames, traffic, roster }))
 }
 
-fn sources(history: &History, (property, witness): Violation<'_>) -> Result<(Evidence, Frames, Option<Traffic>)> {
+fn sources(
+    history: &History,
+    (property, witness): Violation<'_>,
+) -> Result<(Evidence, MessageIds, Frames, Option<Traffic>)> {
     let steps = history.steps_of(witness)?;
-    let evidence = evidence::read_typed(history.bytes()?, witness, steps).with_context(|| history.failed())?;
+    let (evidence, ids) =
+        evidence::read_with_ids(history.bytes()?, witness, steps).with_context(|| history.failed())?;
     let frames = frames(history, witness, &evidence)?;
     let is_unnamed = frames.arrived.is_empty() && frames.lost.is_empty() && property.property != "survives";
     let traffic = if is_unnamed { traffic(history, witness, &evidence)? } else { None };
-    Ok((evidence, frames, traffic))
+    Ok((evidence, ids, frames, traffic))
 }
 
 /// The traffic between the steps of a witness, if there is a trace.

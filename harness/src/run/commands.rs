@@ -20,6 +20,8 @@ pub(crate) enum Command {
     Reply { connection: u64, line: Value },
     /// An order for the fault of a remote call with this id.
     Call(u32, CallOrder),
+    /// Ask the adapter of a node to read its log again, if it can.
+    Reread(usize),
     /// Tell the person who follows the run.
     News(String),
 }

@@ -29,6 +29,8 @@ pub(crate) enum Input {
     Delayed(u64),
     /// A node has answered `init` with these reports under `observe`.
     Offered(Vec<String>),
+    /// The adapter of a node has read its log again, or can't.
+    Reread(usize),
     /// The executor is about to take the commands.
     Dispatch,
     /// The executor is a new one, on which no process runs yet.
@@ -196,6 +198,7 @@ impl Conductor<'_> {
                 self.end_by_harness(&reason);
             }
             Input::Delayed(delay_ns) => self.phases.note_delay(delay_ns),
+            Input::Reread(node) => self.phases.note_reread(node),
             Input::Offered(reports) => self.offers.add(reports),
             Input::Dispatch => self.with_own_tests(|tests, cx| tests.excuse_executions(cx)),
             Input::NewExecutor => self.start_the_others(),

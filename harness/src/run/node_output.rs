@@ -4,11 +4,13 @@
 //! reporting its own `start`, a node could hide a duplicate. Refused lines are recorded as invalid.
 
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+use temblor_checkers::applied;
 use temblor_checkers::op::MAX_MESSAGE;
 
 use super::envelope::{Body, OBSERVE};
+use crate::host::info;
 
 /// The longest indication to record, in bytes, because lines of a history have a maximum length.
 const LENGTH_MAX: usize = 64 << 10;
@@ -94,6 +96,9 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
     if raw.get().len() > LENGTH_MAX {
         return Err("the indication is too long".to_owned());
     }
+    if let Some(value) = with_index(raw, body)? {
+        return Ok(Indication::Other(body.kind.to_string(), value));
+    }
     match body.kind.as_ref() {
         "broadcast" => Ok(Indication::Broadcast(number("broadcast", "message", body.message)?)),
         "deliver" => {
@@ -112,6 +117,41 @@ pub fn indication(raw: &RawValue, body: &Body<'_>) -> Result<Indication, String>
         kind if RESERVED.contains(&kind) => Err(format!("{kind}, which only temblor may report")),
         kind => Ok(Indication::Other(kind.to_owned(), value(kind, raw)?)),
     }
+}
+
+/// The value of a report about an index of a replicated log, if this is one.
+fn with_index(raw: &RawValue, body: &Body<'_>) -> Result<Option<Value>, String> {
+    let kind = body.kind.as_ref();
+    if body.pos.is_some()
+        || !["deliver", applied::INSTALLED, applied::STATE].contains(&kind)
+        || !raw.get().contains("\"index\"")
+    {
+        return Ok(None);
+    }
+    let value: Value = serde_json::from_str(raw.get()).map_err(|error| format!("no body: {error}"))?;
+    if !applied::has_index(kind, &value) {
+        return Ok(None);
+    }
+    if !value["message"].is_null() {
+        number(kind, "a whole number as its message", body.message)?;
+    }
+    applied_value(kind, &value).map(Some)
+}
+
+/// Checks such a report, and returns its value for the history. Long contents are replaced by digests, which still compare correctly.
+pub(super) fn applied_value(kind: &str, report: &Value) -> Result<Value, String> {
+    applied::validate(kind, report)?;
+    let mut value = Map::new();
+    for key in ["message", "entry", "index", "state"].into_iter().filter(|key| !report[key].is_null()) {
+        let mut field = report[key].clone();
+        field.sort_all_objects();
+        let text = field.to_string();
+        if key != "message" && (text.len() > SHOWN || !is_shallow(report)) {
+            field = format!("{}...{}", excerpt(text.as_bytes()), info::hash(text.as_bytes())).into();
+        }
+        value.insert(key.to_owned(), field);
+    }
+    Ok(value.into())
 }
 
 /// Parses a reply to a client.
@@ -248,6 +288,9 @@ mod tests {
             r#"{"type":"deliver","message":1,"pos":"3"}"#,
             r#"{"type":"deliver","message":1,"pos":4294967296}"#,
             r#"{"type":"broadcast"}"#,
+            r#"{"type":"deliver","message":1,"index":-1}"#,
+            r#"{"type":"deliver","message":"x","index":1}"#,
+            r#"{"type":"state-hash","index":1}"#,
             r#"{"type":"leader","term":18446744073709551615}"#,
             r#"{"type":"commit","index":18446744073709551615}"#,
         ] {

@@ -1,5 +1,6 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use crate::host::files::{is_there, open_regular};
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
+use crate::store::event_logs::quotes::{self, Quote};
 use crate::store::folder::{history_of, trace_of};
 use crate::store::manifest::{Manifest, SYSTEM};
 use crate::store::ranking::violations;
@@ -164,10 +166,20 @@ impl History {
         &self.name
     }
 
+    /// The log lines that the steps of a witness were made from, by the index of each op.
+    pub(crate) fn quotes(&self, witness: &Witness) -> BTreeMap<u64, Quote> {
+        let indices: Vec<u64> = witness.steps.iter().map(|step| step.index).collect();
+        match (&self.source, &self.logs) {
+            (Some(source), _) => indices.iter().filter_map(|index| Some((*index, source.quote(*index)?))).collect(),
+            (None, Some(folder)) => quotes::saved(folder, &indices),
+            (None, None) => BTreeMap::new(),
+        }
+    }
+
     /// The lines in its file, from 1, of the ops with these indices.
     pub(crate) fn lines(&self, indices: &[u64]) -> Result<Vec<u64>> {
-        if let Some(Source { lines, .. }) = &self.source {
-            return Ok(indices.iter().map(|index| lines.get(*index as usize).copied().unwrap_or(0).into()).collect());
+        if let Some(source) = &self.source {
+            return Ok(indices.iter().map(|index| source.quote(*index).map_or(0, |quote| quote.line)).collect());
         }
         let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
         if let Some(Converted { imported, .. }) = &self.converted {

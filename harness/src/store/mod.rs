@@ -10,6 +10,7 @@ pub mod export;
 pub mod folder;
 pub(crate) mod free_space;
 pub mod history;
+pub(crate) mod late_replies;
 pub(crate) mod load_failures;
 pub mod logs;
 pub(crate) mod manifest;

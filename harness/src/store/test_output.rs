@@ -1,5 +1,7 @@
 //! Finds the line that says why a test failed, and tells a failed assertion from a broken connection.
 
+use super::event_logs::reader::without_colours;
+
 use serde::{Deserialize, Serialize};
 
 /// The longest name or message, in characters.
@@ -130,15 +132,6 @@ fn is_trailer(line: &str) -> bool {
     let mut words = line.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
     TRAILERS.iter().any(|start| line.starts_with(start))
         || words.all(|word| OF_SUMMARIES.split_whitespace().any(|usual| usual == word))
-}
-
-fn without_colours(text: &str) -> String {
-    let mut pieces = text.split("\x1b[");
-    let first = pieces.next();
-    first
-        .into_iter()
-        .chain(pieces.map(|piece| piece.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, rest)| rest)))
-        .collect()
 }
 
 #[cfg(test)]

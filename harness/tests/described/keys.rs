@@ -71,8 +71,21 @@ const OF_COMMANDS: [&str; 37] = [
 ];
 
 /// Those that the tests of order and leaders have.
-const OF_LOGS: [&str; 9] =
-    ["gaps", "settled", "broadcast", "deliver", "vote", "follows", "steps-down", "identity", "log-file"];
+const OF_LOGS: [&str; 13] = [
+    "installed",
+    "state",
+    "start",
+    "term",
+    "gaps",
+    "settled",
+    "broadcast",
+    "deliver",
+    "vote",
+    "follows",
+    "steps-down",
+    "identity",
+    "log-file",
+];
 
 pub fn trials() -> Vec<Trial> {
     vec![

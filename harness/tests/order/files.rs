@@ -72,8 +72,8 @@ fn each_set_of_logs_has_its_verdict() {
 fn a_witness_has_the_lines_of_each_file_whatever_their_order() {
     let temblor = write("|b 1,b 2,||||||||,,,d 2 2,d 2 1,");
     let explained = temblor.shell("temblor explain p*.txt --require fifo-order").expect(0);
-    assert_says(&explained, "p2 broadcasts m2 2");
-    assert_says(&explained, "p10 delivers m2 4");
+    assert_says(&explained, "p2 broadcasts p2:2 2");
+    assert_says(&explained, "p10 delivers p2:2 4");
     temblor.shell("mkdir all && gzip p2.txt && mv p*.txt* all && temblor check all --require fifo-order").expect(1);
 }
 

@@ -1,8 +1,12 @@
 //! Order and leaders by every way in: a flawed program is red, its twin is OK, and a silent one is not OK.
 
 mod files;
+mod forms;
 mod logs;
+mod oracle;
+mod printer;
 mod promises;
+mod replicated;
 
 use serde_json::{Value, json};
 
@@ -23,7 +27,7 @@ const ROWS: [(&str, i32, [&str; 4]); 6] = [
 const TEXTS: &str = "broadcast = ['broadcast <id>'], deliver = ['deliver <id>'], leader = ['leader <term>']";
 
 pub fn trials() -> Vec<Trial> {
-    let mut trials = Vec::new();
+    let mut trials: Vec<Trial> = replicated::trials().collect();
     for way in ["node", "adapter", "log", "script", "files"] {
         let needs =
             if ["node", "files"].contains(&way) { &[Need::PYTHON][..] } else { &[Need::PYTHON, Need::Machines] };

@@ -1,6 +1,7 @@
 //! The registers. They are in memory, and are made again from the last snapshot and the log behind it.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fs, io};
@@ -54,6 +55,10 @@ impl State {
         };
         self.registers.insert(key, value);
         Outcome::Done
+    }
+
+    fn checksum(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.registers)
     }
 
     fn snapshot(self) -> Snapshot<Types> {
@@ -117,7 +122,11 @@ impl RaftStateMachine<Types> for Store {
             state.applied = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => Outcome::Done,
-                EntryPayload::Normal(change) => state.change(change),
+                EntryPayload::Normal(change) => {
+                    let outcome = state.change(change.clone());
+                    println!("applied {change:?} at index {}, state {:x}", entry.log_id.index, state.checksum());
+                    outcome
+                }
                 EntryPayload::Membership(members) => {
                     state.membership = StoredMembership::new(Some(entry.log_id), members);
                     Outcome::Done
@@ -137,6 +146,8 @@ impl RaftStateMachine<Types> for Store {
 
     async fn install_snapshot(&mut self, _: &SnapshotMeta<u64, BasicNode>, state: Box<State>) -> Result<()> {
         self.save(&state)?;
+        let index = state.applied.map_or(0, |applied| applied.index);
+        println!("installed a snapshot through index {index}, state {:x}", state.checksum());
         *self.state() = *state;
         Ok(())
     }

@@ -24,6 +24,16 @@ pub(super) fn of(cell: &Cell, allowed: &[&str], has_worklist: bool) -> Vec<Strin
     groups.iter().map(|(remedy, names)| format!("{} ({remedy})", names.join(", "))).collect()
 }
 
+/// The situations that the worklist of a cluster lacks, with what adds them.
+pub(super) fn situations(cell: &Cell) -> Option<&'static str> {
+    let roles = cell.system.setting(cell.nodes_of(0)).features.roles;
+    let is_cluster = roles.first().is_some_and(|role| role.nodes.len() > 1);
+    (is_cluster && roles.iter().all(|role| !role.leader)).then_some(
+        "\"leads\", \"is elected\", \"votes\" and \"was deposed\" (if there is a leader, add a `leader` pattern, or report it \
+         from an adapter with supports = [\"leader\"])",
+    )
+}
+
 /// `None` if the fault makes no sense here.
 fn remedy(fault: &FaultEntry, setting: &Setting, cell: &Cell) -> Option<&'static str> {
     let has_membership = setting.features.roles.iter().any(|role| role.min_members.is_some());

@@ -56,6 +56,8 @@ pub(crate) struct Exploration {
     worklist: Table,
     /// The faults that `all` left out, with what adds them.
     left_out: BTreeSet<String>,
+    /// The situations that the worklist lacks, with what adds them.
+    situations_left_out: BTreeSet<String>,
     /// The allowed faults that never had an effect.
     without_effect: BTreeSet<String>,
     /// The runs that were cut short when the time was up, with what each waited for.
@@ -81,6 +83,7 @@ impl Searcher {
                     format!("{system}: {text}")
                 }
             };
+            report.situations_left_out.extend(omissions::situations(cell).filter(|_| !rows.is_empty()).map(named));
             report.left_out.extend(omissions::of(cell, &allowed, !rows.is_empty()).iter().map(|text| named(text)));
             report
                 .without_effect
@@ -117,15 +120,16 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
     let united = shards.iter().filter_map(|shard| Exploration::of(shard)).reduce(|mut all, one| {
         all.without_effect = &all.without_effect & &one.without_effect;
         all.left_out.extend(one.left_out);
+        all.situations_left_out.extend(one.situations_left_out);
         all.cut.extend(one.cut);
         all
     });
-    let Some(Exploration { workloads_not_run, left_out, without_effect, cut, .. }) =
+    let Some(Exploration { workloads_not_run, left_out, situations_left_out, without_effect, cut, .. }) =
         united.filter(|_| !learned.systems.is_empty())
     else {
         return Ok(());
     };
-    Exploration { workloads_not_run, left_out, without_effect, cut, ..Exploration::default() }
+    Exploration { workloads_not_run, left_out, situations_left_out, without_effect, cut, ..Exploration::default() }
         .write(whole, lines, &learned, rows)?;
     learned.save(&learned::path_for(whole.path(), name)?)
 }
@@ -201,6 +205,11 @@ impl Exploration {
             (self.workloads_not_run.len(), "workload", "workloads"),
             (self.without_effect.len(), "fault that never had an effect", "faults that never had an effect"),
             (self.left_out.len(), "group of faults that `all` omits", "groups of faults that `all` omits"),
+            (
+                self.situations_left_out.len(),
+                "group of situations that need a known leader",
+                "groups of situations that need a known leader",
+            ),
         ];
         counts.iter().filter(|(count, ..)| *count > 0).map(|(count, one, many)| counted(count, one, many)).collect()
     }
@@ -225,6 +234,7 @@ impl Exploration {
                 .map(|(what, names)| format!("{what}: {}", names.join(", "))),
         );
         lines.extend(self.left_out.iter().map(|text| format!("`all` left out {text}")));
+        lines.extend(self.situations_left_out.iter().map(|text| format!("the worklist left out {text}")));
         lines.extend(self.cut.iter().take(NAMED).map(|text| format!("cut short when the search ended: {text}")));
         lines.extend(
             self.cut.len().checked_sub(NAMED + 1).map(|more| format!("{} more were cut short; see {FILE}", more + 1)),

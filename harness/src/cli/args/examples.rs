@@ -11,6 +11,7 @@ Examples:
   temblor new system my-store --from compose.yaml --test tester
   temblor new system my-etcd --like etcd
   temblor new system my-store --library --lang rust
+  temblor new system my-raft --replicated-log -- ./raft {name} {others.peers}
   temblor new system my-table --s3 seaweedfs
   temblor new system my-store --lang go -- python3 store.py --peers={peers}
 

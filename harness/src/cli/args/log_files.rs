@@ -1,4 +1,4 @@
-//! The arguments that say how to read one log file for each node.
+//! The arguments that say how to read log files.
 
 use std::path::PathBuf;
 
@@ -16,13 +16,15 @@ use crate::systems::daemons::Real;
 const MORE: &str = "more_logs";
 
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Log files (one per node)", about = None, long_about = None)]
+#[command(next_help_heading = "Log files", about = None, long_about = None)]
 pub(crate) struct LogArgs {
     /// Treat the paths as log files, or a directory of log files. This is automatic if a file
     /// starts with a line like `b 7` or `d 2 7`
     #[arg(long)]
     logs: bool,
-    /// The part of a log line that marks an event, such as 'deliver=got <id>' (repeatable)
+    /// The part of a log line that marks an event, such as 'leader=won term <term>' or
+    /// 'deliver=applied <id> at <pos>' (repeatable). If nodes share a file, add one like
+    /// 'node=<node> |'. 'run=TEXT' separates test runs
     #[arg(long, value_name = "KEY=TEXT", value_parser = text)]
     text: Vec<(Key, String)>,
     /// Use the log strings and promises from this description
@@ -87,9 +89,9 @@ pub(in crate::cli) fn more_paths(flags: &ArgMatches) -> Vec<PathBuf> {
 
 fn text(argument: &str) -> Result<(Key, String), String> {
     let (name, text) = argument.split_once('=').unwrap_or_default();
-    let key = Key::ALL.into_iter().find(|key| key.name() == name && !text.is_empty());
-    Ok((
-        key.ok_or_else(|| format!("write KEY=TEXT; the keys are {}", Key::ALL.map(Key::name).join(", ")))?,
-        text.to_owned(),
-    ))
+    let keys = || Key::ALL.into_iter().chain(Key::OF_FILES);
+    match keys().find(|key| key.name() == name) {
+        Some(key) if !text.is_empty() => Ok((key, key.with_owner(text))),
+        _ => Err(format!("write KEY=TEXT; the keys are {}", keys().map(Key::name).collect::<Vec<_>>().join(", "))),
+    }
 }

@@ -95,7 +95,12 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
     let s3 = clap::Arg::new("s3").long("s3").value_name("SERVER").value_parser(["minio", "seaweedfs"]).help(about);
     let s3 = s3.num_args(0..=1).default_missing_value("minio");
     let s3 = s3.conflicts_with_all(["library", "lang", "command", "from", "env", "like", "init", "load", "check"]);
-    let optional = |arg: clap::Arg| arg.required(false).required_unless_present_any(["library", "from", "like", "s3"]);
+    let about = "Test a Raft or Paxos log: from the log lines of COMMAND, or else as a library in an adapter";
+    let log = clap::Arg::new("replicated_log").long("replicated-log").action(clap::ArgAction::SetTrue).help(about);
+    let log = log.conflicts_with_all(["library", "lang", "from", "env", "like", "s3", "test", "init", "load", "check"]);
+    let optional = |arg: clap::Arg| {
+        arg.required(false).required_unless_present_any(["library", "from", "like", "s3", "replicated_log"])
+    };
     let shell = |name: &'static str, needs: &'static str, help: &'static str| {
         let arg = clap::Arg::new(name).long(name).value_name("COMMAND").requires(needs).requires("library").help(help);
         arg.conflicts_with_all(["lang", "command", "from", "like", "test"])
@@ -107,7 +112,7 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
         .arg(shell("init", "load", "With --load, the command that creates the store"))
         .arg(shell("load", "check", "With --library, repeat COMMAND in the data directory as the workload"))
         .arg(shell("check", "load", "With --load, the command that must succeed after each crash"))
-        .args([like, s3, from, env.requires("from").help(help)])
+        .args([log, like, s3, from, env.requires("from").help(help)])
         .mut_args(|arg| if arg.get_id() == "command" { optional(arg) } else { arg })
 }
 
@@ -116,6 +121,7 @@ fn with_system_flags(system: clap::Command) -> clap::Command {
 pub(in crate::cli) struct SystemFlags {
     pub test: Option<String>,
     pub is_library: bool,
+    pub is_replicated_log: bool,
     /// The commands that take the place of its adapter, by their flags.
     pub commands: Vec<(&'static str, String)>,
     pub like: Option<String>,
@@ -129,6 +135,7 @@ impl SystemFlags {
         Self {
             test: flags.try_get_one("test").ok().flatten().cloned(),
             is_library: is_set(flags, "library"),
+            is_replicated_log: is_set(flags, "replicated_log"),
             commands: ["init", "load", "check"]
                 .into_iter()
                 .filter_map(|name| Some((name, flags.try_get_one::<String>(name).ok()??.clone())))

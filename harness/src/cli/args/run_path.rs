@@ -21,6 +21,10 @@ pub fn run_path() -> impl TypedValueParser<Value = PathBuf> {
 
 fn followed(path: OsString) -> PathBuf {
     let path = PathBuf::from(path);
+    // The link to a pipe names no file.
+    if path.starts_with("/dev/fd") || path.starts_with("/proc/self/fd") {
+        return path;
+    }
     let target = path.read_link().ok().filter(|target| !target.as_os_str().is_empty());
     target.and_then(|target| Some(path.parent()?.join(target))).unwrap_or(path)
 }

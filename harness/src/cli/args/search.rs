@@ -10,6 +10,7 @@ use crate::config::durations::parse_some_us;
 /// The verbs that have them.
 pub(in crate::cli) const VERBS: [&str; 2] = ["run", "test"];
 const VERBOSE: &str = "Print the tables of a search too, not only its summary";
+const FAIL_UNTESTED: &str = "Exit with 4 if nothing could have violated the required properties";
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(about = None, long_about = None)]
@@ -33,6 +34,8 @@ pub(crate) struct SearchArgs {
     pub shard: Option<String>,
     #[arg(long, help = VERBOSE)]
     pub verbose: bool,
+    #[arg(long, help = FAIL_UNTESTED)]
+    pub fail_untested: bool,
     /// Continue an interrupted search
     #[arg(long, value_name = "DIR", conflicts_with_all = ["for", "runs", "plan", "seed", "nemesis", "bin", "workload"])]
     pub resume: Option<PathBuf>,
@@ -47,4 +50,10 @@ pub(crate) struct SearchArgs {
 /// `campaign` or `merge` with the flag for the searches among campaigns.
 pub(in crate::cli) fn with_verbose(verb: clap::Command) -> clap::Command {
     verb.arg(clap::Arg::new("verbose").long("verbose").action(clap::ArgAction::SetTrue).help(VERBOSE))
+}
+
+/// `check` with the same flag as `run`.
+pub(in crate::cli) fn with_fail_untested(verb: clap::Command) -> clap::Command {
+    let flag = clap::Arg::new("fail_untested").long("fail-untested").action(clap::ArgAction::SetTrue);
+    verb.arg(flag.help(FAIL_UNTESTED).help_heading(None))
 }

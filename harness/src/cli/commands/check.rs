@@ -11,7 +11,7 @@ use crate::store::history::present;
 use crate::systems::trust::{Consent, admit_checker};
 
 /// Judges each path. The exit code is the worst of all. An invalid history does not prevent the judgement of the others.
-pub fn check(args: &CheckArgs) -> Result<Exit> {
+pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let (mut foreign, mut paths) = (args.foreign.clone(), args.paths.clone());
     let are_logs = !paths.is_empty() && foreign.logs.are_meant(&paths);
@@ -26,7 +26,7 @@ pub fn check(args: &CheckArgs) -> Result<Exit> {
     for path in &paths {
         let opened = foreign.open(path, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));
         let judged = opened.and_then(|history| Ok((history.judge(&options)?, history)));
-        let (verdict, history) = match judged {
+        let (mut verdict, history) = match judged {
             Ok(judged) => judged,
             // With several paths, a flag that does not fit one must not hide a violation in another.
             Err(error) if paths.len() == 1 && is_of_flags && error.is::<UsageError>() => return Err(error),
@@ -36,6 +36,9 @@ pub fn check(args: &CheckArgs) -> Result<Exit> {
                 continue;
             }
         };
+        if fails_untested {
+            summary::fail_if_untested(&mut verdict);
+        }
         exit = exit.worst(Exit::from(&verdict));
         if args.judge.json {
             answer_json(&reading::json(&history, &verdict)?)?;

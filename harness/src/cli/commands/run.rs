@@ -69,7 +69,7 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     if args.runs == 1 {
         follow_runs();
     }
-    several::run_all(args, &runner(args, system, launch)?, &plans, many.jobs.unwrap_or(1) as usize)
+    several::run_all(args, &runner(args, system, launch)?, &plans, many)
 }
 
 /// Names the flags that can't apply to this command. Releases have accepted them, so they are not refused.

@@ -104,8 +104,12 @@ impl Machine<'_> {
             Err(why) => Err(why),
             Ok((envelope, body)) => match envelope.dest.as_ref() {
                 "observer" => node_output::indication(envelope.body, &body).map(|it| Some(NodeOutput::Indication(it))),
+                CONTROLLER if body.kind == "reread_ok" => {
+                    self.apply(Input::Reread(node));
+                    Ok(None)
+                }
                 CONTROLLER => {
-                    // After `init` it only gets `topology` from the controller.
+                    // Any other reply after `init_ok` is to `topology`.
                     if self.node_handles[node].is_introduced {
                         self.placed(node)
                     } else {
@@ -165,6 +169,7 @@ impl Machine<'_> {
         // What it has done until now belongs to its start.
         self.read_logs(node, Extent::Piece);
         self.node_handles[node].is_introduced = true;
+        self.node_handles[node].can_reread = body.observe.iter().flatten().any(|f| f == "reread");
         let listen = body.listen.as_deref().and_then(|listen| listen.parse::<SocketAddr>().ok());
         self.node_handles[node].listen = listen;
         if let Some(listen) = listen.or_else(|| self.open_shim(node)) {

@@ -1,16 +1,21 @@
 //! Collects the events in the daemons' logs during a run, and stops the daemons in the end, so that they write the rest.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
+
+use serde_json::json;
+use temblor_checkers::applied::INSTALLED;
 
 use super::Machine;
 use super::events::ControllerEvent;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
+use crate::store::event_logs::matches::Matches;
+use crate::store::event_logs::quotes::Quotes;
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending, EventLogs};
-use crate::systems::daemons::Extent;
+use crate::systems::daemons::{Extent, Match};
 use crate::testbed::machines::control::{Request, Response};
 
 /// A machine gives its daemons 10 s after SIGTERM, and then responds.
@@ -21,8 +26,18 @@ const STOP_LIMIT: Duration = Duration::from_secs(12);
 pub(super) struct Collected {
     /// Absent if there are only claims to lead, which the conductor records at once.
     events: Option<EventLogs>,
-    /// The keys whose texts have matched on some node, by the position of their daemon; and those that came flushed.
-    matched: BTreeSet<(usize, Key)>,
+    /// By the position of their daemon.
+    matches: BTreeMap<usize, Matches>,
+    quotes: Quotes,
+    /// The quotes of the claims to lead, by the index of their ops.
+    recorded: BTreeMap<u64, u32>,
+    /// By key: why a matching line was not used.
+    unused: BTreeMap<Key, String>,
+    /// The nodes and streams that have logged a start since temblor started their program.
+    started: BTreeSet<(usize, usize)>,
+    /// The highest index of a replicated log that each node has logged.
+    indexes: BTreeMap<usize, u64>,
+    /// The keys whose lines came flushed, with the position of their daemon.
     flushed: BTreeSet<(usize, Key)>,
     /// Whether the run is over, so that the conductor records nothing more.
     pub is_stopping: bool,
@@ -34,41 +49,85 @@ impl Collected {
     }
 
     /// Adds the events to the finished history. Returns its number of ops, if that has changed.
-    pub fn merge(self, setup: &super::Setup<'_>) -> io::Result<Option<usize>> {
-        self.events.map(|events| events.merge_into(&setup.folder.file("history.jsonl"), setup.header)).transpose()
+    pub fn merge(mut self, setup: &super::Setup<'_>) -> io::Result<Option<usize>> {
+        let nodes = setup.folder.file("nodes");
+        let Some(mut events) = self.events else {
+            return self.quotes.save(&nodes, self.recorded.into_iter()).map(|()| None);
+        };
+        self.unused.into_iter().for_each(|(key, why)| events.skip(key, why));
+        let quotes = events.merge_into(&setup.folder.file("history.jsonl"), setup.header, &self.recorded)?;
+        self.quotes.save(&nodes, (0..).zip(quotes.iter().copied()))?;
+        Ok(Some(quotes.len()))
     }
 }
 
 impl Machine<'_> {
     fn arrival(&self) -> Arrival {
         let ops = u32::try_from(self.conductor.ops()).ok().filter(|_| !self.collected.is_stopping);
-        Arrival { ops: ops.unwrap_or(Arrival::AFTER_STOP), line: 0, ns: self.clock.now_ns() }
+        Arrival { ops: ops.unwrap_or(Arrival::AFTER_STOP), quote: 0, ns: self.clock.now_ns() }
     }
 
-    /// Takes a line that matches a text of this daemon.
-    pub(super) fn take_fact(
-        &mut self,
-        node: usize,
-        (daemon, stream): (usize, usize),
-        mut fact: Fact,
-        is_flushed: bool,
-    ) {
-        self.collected.matched.insert((daemon, fact.key));
+    pub(super) fn matches_of(&mut self, daemon: usize) -> &mut Matches {
+        let real = self.setup.launch.real.as_ref().expect("only real systems have daemons");
+        self.collected.matches.entry(daemon).or_insert_with(|| Matches::new(&real.description.process[daemon].texts()))
+    }
+
+    /// Takes a line that matches a pattern of this daemon.
+    pub(super) fn take_match(&mut self, node: usize, daemon: usize, stream: usize, found: Match) {
+        let Match { mut fact, line, text, is_flushed } = found;
+        self.matches_of(daemon).count(node, fact.pattern);
+        if fact.key.is_of_messages() {
+            self.matches_of(daemon).take_line(Some(node), &text);
+        }
         self.collected.flushed.extend(is_flushed.then_some((daemon, fact.key)));
-        if fact.key == Key::Leader && !self.collected.is_stopping {
-            let indication = match fact.number.filter(|_| fact.group.is_none()) {
-                Some(term) => Indication::Leader(term),
-                None => Indication::Other("leader".to_owned(), fact.claim()),
-            };
-            self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
+        let path = self.node_handles[node].logs[stream].1.path().to_string_lossy().into_owned();
+        let file = path.rfind("/nodes/").map_or(&*path, |at| &path[at + 1..]);
+        let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
+        // A quote is not worth a failed run.
+        let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
+        if !self.collected.is_stopping {
+            self.tell_conductor(node, &fact, quote);
+        }
+        if let Some(flaw) = &fact.flaw {
+            self.collected
+                .unused
+                .entry(fact.key)
+                .or_insert_with(|| format!("{file}:{line} matches `{}`, but {flaw}", fact.key.name()));
+            return;
+        }
+        if fact.key == Key::Start {
+            // The first is of the start that temblor made. Something else has restarted the program for any other.
+            if self.collected.started.insert((node, stream)) {
+                return;
+            }
+            self.cut_logs(node);
+            self.collected.started.insert((node, stream));
         }
         if !fact.key.is_of_messages() {
             fact.group = self.conductor.claim_of(node, fact.claim())["group"].as_str().map(str::to_owned);
         }
-        let at = self.arrival();
+        let at = Arrival { quote, ..self.arrival() };
         if let Some(events) = &mut self.collected.events {
             events.push(node, stream as u8, at, fact);
         }
+    }
+
+    /// Passes on what faults can be aimed at: a claim to lead, or a snapshot that brings its node forward.
+    fn tell_conductor(&mut self, node: usize, fact: &Fact, quote: u32) {
+        let mut is_ahead = false;
+        if let Some(index) = fact.index {
+            let highest = self.collected.indexes.entry(node).or_default();
+            is_ahead = index > *highest;
+            *highest = index.max(*highest);
+        }
+        let indication = match (fact.key, fact.number) {
+            (Key::Leader, Some(term)) if fact.group.is_none() => Indication::Leader(term),
+            (Key::Leader, _) => Indication::Other("leader".to_owned(), fact.claim()),
+            (Key::Installed, _) if is_ahead => Indication::Other("event".to_owned(), json!({ "name": INSTALLED })),
+            _ => return,
+        };
+        self.collected.recorded.insert(self.conductor.ops(), quote);
+        self.notify(Event::Said { node, said: NodeOutput::Indication(indication) });
     }
 
     /// The daemons of a node that have texts, with their positions and whether they log deliveries.
@@ -82,6 +141,7 @@ impl Machine<'_> {
 
     /// The programs of a node start; or with an ending, they have ended.
     pub(super) fn mark_logs(&mut self, node: usize, ending: Option<Ending>) {
+        self.collected.started.retain(|(its, _)| *its != node);
         let (at, has_texts) = (self.arrival(), !self.logging_daemons(node).is_empty());
         match (self.collected.events.as_mut().filter(|_| has_texts), ending) {
             (Some(events), Some(ending)) => events.end(node, at, ending),
@@ -160,26 +220,25 @@ impl Machine<'_> {
         running.into_iter().for_each(|node| self.finish_logs(node));
     }
 
-    /// Notes about the texts that no log has shown.
-    pub(super) fn unmatched_texts(&self) -> Vec<String> {
-        let mut notes = Vec::new();
-        for (at, daemon) in self.setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
-            for key in Key::ALL.into_iter().filter(|key| !self.collected.matched.contains(&(at, *key))) {
-                let texts =
-                    Vec::from_iter(daemon.texts().into_iter().filter(|(its, _)| *its == key).map(|(_, text)| text));
-                let logs = if self.collected.events.is_some() {
-                    ".*log, and check that the program flushes its lines"
-                } else {
-                    ".log"
-                };
-                let note = || {
-                    format!(
-                        "no log line matched `{}` = {texts:?}; compare it with nodes/*.{}{logs}",
-                        key.name(),
-                        daemon.name
-                    )
-                };
-                notes.extend((!texts.is_empty()).then(note));
+    /// Notes about what was read from the logs, and about the patterns that no line has matched.
+    pub(super) fn notes_on_logs(&mut self) -> Vec<String> {
+        let mut notes: Vec<String> = self.collected.unused.values().cloned().collect();
+        let has_events = self.collected.events.is_some();
+        let setup = self.setup;
+        for (at, daemon) in setup.launch.real.iter().flat_map(|real| real.description.process.iter().enumerate()) {
+            let files = format!("{}.{}", daemon.name, if has_events { "*log" } else { "log" });
+            for (node, name) in setup.plan.nodes.iter().enumerate() {
+                if has_events && self.logging_daemons(node).iter().any(|(its, ..)| *its == at) {
+                    notes.push(format!("{name}: nodes/{name}.{files}, {}", self.matches_of(at).of_node(node)));
+                }
+            }
+            let advice = if has_events { ", and check that the program flushes its lines" } else { "" };
+            let matches = self.matches_of(at);
+            for (key, hint) in matches.unmatched() {
+                // A description may have a pattern for each version of its program.
+                if has_events || !matches.has(key) {
+                    notes.push(format!("{hint}; compare it with nodes/*.{files}{advice}"));
+                }
             }
         }
         notes

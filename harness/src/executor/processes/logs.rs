@@ -47,10 +47,11 @@ impl Machine<'_> {
         let (daemon, log) = &mut self.node_handles[node].logs[stream];
         let daemon = *daemon;
         for sign in log.signs(extent, self.disks.of(node)) {
+            if let (Sign::Line(line), Some(daemon)) = (&sign, daemon) {
+                self.matches_of(daemon).take_line(Some(node), line);
+            }
             match sign {
-                Sign::Fact(fact, is_flushed) => {
-                    self.take_fact(node, (daemon.expect("only daemons have texts"), stream), fact, is_flushed)
-                }
+                Sign::Fact(found) => self.take_match(node, daemon.expect("only daemons have texts"), stream, *found),
                 Sign::Rotated => self.cut_logs(node),
                 _ if self.collected.is_stopping => {}
                 Sign::Event(event) => {

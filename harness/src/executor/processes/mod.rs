@@ -72,6 +72,7 @@ use crate::run::recorder::Recorder;
 use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
+use crate::store::late_replies;
 use crate::store::logs::{first_error, last_lines};
 use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
@@ -351,7 +352,7 @@ impl Machine<'_> {
             let _ = self.setup.folder.forget_data(&self.setup.plan.nodes);
         }
         let traced = self.network.trace_failure();
-        let unmatched = self.unmatched_texts();
+        let unmatched = self.notes_on_logs();
         // Thousands of continued runs hold, so their caller keeps the files of the others.
         let mut unkept = if continuation.is_some() || full.is_some() { Vec::new() } else { self.keep_files() };
         unkept.extend(self.remove_layers());
@@ -376,7 +377,13 @@ impl Machine<'_> {
         facts["drain_worst_lateness_us"] = json!(report.lateness.worst_us());
         let unwritten =
             |name: &str, error: String| anyhow!("failed to write {}: {error}", self.setup.folder.file(name).display());
-        let merged = recorder.finish().and_then(|_| self.collected.merge(self.setup));
+        let has_late_replies = recorder.has_late_replies;
+        let merged = recorder.finish().and_then(|_| {
+            if has_late_replies {
+                late_replies::complete(&self.setup.folder.file("history.jsonl"))?;
+            }
+            self.collected.merge(self.setup)
+        });
         if let Ok(Some(ops)) = merged {
             facts["ops"] = ops.into();
         }

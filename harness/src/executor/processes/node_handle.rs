@@ -35,6 +35,8 @@ pub struct NodeHandle {
     pub logs: Vec<Log>,
     /// Whether this life has answered `init`.
     pub is_introduced: bool,
+    /// Whether it has offered to read its log again.
+    pub can_reread: bool,
     /// Whether it got its neighbours and has not confirmed that yet. If so: whether it reports its syncs.
     pub placing: Option<bool>,
     /// The indications and invalid lines of this life, in bytes.

@@ -41,7 +41,17 @@ impl<'a> Machine<'a> {
             Command::Job { job, node, admin } => self.administer(job, node, admin),
             Command::Reply { connection, line } => self.replies.push((connection, line)),
             Command::Call(id, order) => self.order_call(id, order),
+            Command::Reread(node) => self.reread(node),
             Command::News(text) => news(&text),
+        }
+    }
+
+    fn reread(&mut self, node: usize) {
+        let body = serde_json::json!({ "type": "reread", "msg_id": 0 });
+        let line =
+            serde_json::json!({ "src": envelope::CONTROLLER, "dest": self.setup.plan.nodes[node], "body": body });
+        if !self.node_handles[node].can_reread || !self.node_handles[node].send(format!("{line}\n").into_bytes()) {
+            self.apply(Input::Reread(node));
         }
     }
 

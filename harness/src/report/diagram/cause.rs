@@ -121,10 +121,10 @@ impl Diagram {
             for (fault, node) in &holders.given_up {
                 faults.entry(fault).or_default().push(node);
             }
-            let message = holders.message;
+            let message = self.cluster.ids.name(holders.message);
             let sentence = |(fault, nodes): (&str, Vec<&str>)| {
                 let nodes = and_listed(nodes.into_iter());
-                format!("After the end of {fault}, no node sent m{message} to {nodes} again")
+                format!("After the end of {fault}, no node sent {message} to {nodes} again")
             };
             sentences.extend(faults.into_iter().map(sentence));
         }

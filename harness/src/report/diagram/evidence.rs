@@ -21,6 +21,7 @@ use super::elections::Elections;
 use super::events::Events;
 use super::faults::{FaultSpan, Faults, Kill};
 use super::logs::Logs;
+use super::message_ids::MessageIds;
 use super::orders::Track;
 use super::payments::Payments;
 use super::silence::Silence;
@@ -104,6 +105,15 @@ pub fn read(mut input: impl Read, witness: &Witness) -> Result<Evidence, History
 
 /// Reads the evidence for a witness with these typed steps.
 pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps) -> Result<Evidence, HistoryError> {
+    read_with_ids(input, witness, steps).map(|(evidence, _)| evidence)
+}
+
+/// The same, with the ids of its messages.
+pub(crate) fn read_with_ids(
+    input: impl Read,
+    witness: &Witness,
+    steps: TypedSteps,
+) -> Result<(Evidence, MessageIds), HistoryError> {
     let mut reader = Reader::new(input);
     let mut reading = Reading::of(witness, &steps);
     while let Some(op) = reader.next()? {
@@ -124,7 +134,8 @@ pub(crate) fn read_typed(input: impl Read, witness: &Witness, steps: TypedSteps)
     reading.seen.extend(reading.events.into_ops());
     reading.seen.sort_cold_by_key(|seen| seen.index);
     let (faults, kills) = reading.faults.into_all();
-    Ok(Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion, steps })
+    let ids = MessageIds::of(reader.names().clone(), witness);
+    Ok((Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion, steps }, ids))
 }
 
 impl Evidence {
@@ -314,6 +325,11 @@ impl Reading {
             Event::Other(other) if other.f == "exit" => {
                 OpMeaning::Exits(other.value.get("status").and_then(|s| s.as_str()).unwrap_or_default().to_owned())
             }
+            // It is not tracked: with snapshots and replays, a node's nth delivery is not the nth entry.
+            Event::Other(other) if other.f == "deliver" => match other.value["message"].as_u64() {
+                Some(message) => OpMeaning::Deliver(message),
+                None => OpMeaning::Other(format!("index {}", other.value["index"])),
+            },
             Event::Other(other) => OpMeaning::Other(deed(other)),
             // Only clients send requests.
             Event::Request { .. } | Event::Unavailable { .. } => return,

@@ -29,6 +29,7 @@ pub mod frames;
 mod lanes;
 mod logs;
 mod machines;
+pub(crate) mod message_ids;
 mod orders;
 mod passage;
 mod payments;
@@ -43,6 +44,8 @@ use std::collections::BTreeSet;
 
 use temblor_checkers::steps::{Action, Actor, Subject, TypedSteps};
 use temblor_checkers::verdict::{Step, Witness};
+
+use crate::store::event_logs::quotes::Quote;
 
 #[doc(hidden)]
 #[allow(deprecated, reason = "the old path")]
@@ -99,6 +102,9 @@ pub struct Cluster {
     pub causes: Vec<String>,
     /// The faults that shrinking has left, in a sentence.
     pub(crate) necessary: Option<String>,
+    pub(crate) ids: message_ids::MessageIds,
+    /// The log lines that steps were made from, each with the number of its step.
+    pub(crate) quotes: Vec<(usize, Quote)>,
 }
 
 impl Cluster {

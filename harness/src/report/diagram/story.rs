@@ -31,7 +31,7 @@ pub(crate) fn read_typed(input: impl Read) -> Result<Option<(Witness, TypedSteps
     let mut reader = Reader::new(input);
     let mut telling = Telling::default();
     while let Some(op) = reader.next()? {
-        telling.take(&op, reader.names());
+        telling.take(&op.without_index(), reader.names());
     }
     Ok(telling.into_story())
 }

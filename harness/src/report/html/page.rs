@@ -262,7 +262,7 @@ impl DrawnViolation<'_> {
                 }
             }
             div class="scroll" tabindex="0" role="region" aria-label=(format!("Violation {}: why it is wrong", at + 1)) { (panels::steps(witness, diagram)) }
-            div class="panels" { (panels::orders(diagram)) (panels::holders(diagram)) (panels::tables(diagram)) }
+            div class="panels" { (panels::orders(diagram)) (panels::holders(diagram)) (panels::tables(diagram)) (panels::quotes(diagram)) }
         }
     }
 }

@@ -7,6 +7,7 @@ use temblor_checkers::verdict::Witness;
 
 use super::safe_text;
 use crate::host::text::{counted, listed, time_ms};
+use crate::report::diagram::message_ids::MessageIds;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
@@ -83,13 +84,13 @@ pub fn orders(diagram: &Diagram) -> Markup {
     let lines: Vec<&NodeOrder> =
         diagram.orders.iter().filter(|order| !by_position || order.of == OrderOf::Broadcasts).collect();
     html! {
-        @if !lines.is_empty() { (sequences(&lines)) }
-        @if by_position { (positions(&deliveries)) }
+        @if !lines.is_empty() { (sequences(&lines, &diagram.cluster.ids)) }
+        @if by_position { (positions(&deliveries, &diagram.cluster.ids)) }
     }
 }
 
 /// Each order as a line.
-fn sequences(orders: &[&NodeOrder]) -> Markup {
+fn sequences(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
     html! {
         table class="orders" tabindex="0" {
             caption { "The order of deliveries" }
@@ -97,7 +98,7 @@ fn sequences(orders: &[&NodeOrder]) -> Markup {
                 @for order in orders {
                     tr {
                         th scope="row" { (safe_text(&order.node)) @if order.of == OrderOf::Broadcasts { " broadcast" } @else { " delivered" } }
-                        td { ol class="sequence" { (items(&order.items)) } }
+                        td { ol class="sequence" { (items(&order.items, ids)) } }
                     }
                 }
             }
@@ -105,12 +106,12 @@ fn sequences(orders: &[&NodeOrder]) -> Markup {
     }
 }
 
-fn items(items: &[Item]) -> Markup {
+fn items(items: &[Item], ids: &MessageIds) -> Markup {
     let mut next = 1;
     html! {
         @for item in items {
             @if item.position > next { li class="more" { "… " (item.position - next) " more" } }
-            li class=(if item.named { "named" } else { "" }) { span class="position" { (item.position) } " m" (item.message) }
+            li class=(if item.named { "named" } else { "" }) { span class="position" { (item.position) } " " (ids.name(item.message)) }
             (advance(&mut next, item.position))
         }
     }
@@ -123,7 +124,7 @@ fn advance(next: &mut u64, position: u64) -> &'static str {
 }
 
 /// The deliveries of several nodes, by position, with a mark at the first row that differs.
-fn positions(orders: &[&NodeOrder]) -> Markup {
+fn positions(orders: &[&NodeOrder], ids: &MessageIds) -> Markup {
     let all: BTreeSet<u64> = orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
     let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
     let tells = |position: &u64| {
@@ -146,7 +147,7 @@ fn positions(orders: &[&NodeOrder]) -> Markup {
                         th scope="row" { (position) }
                         @for order in orders {
                             @match at(order, position) {
-                                Some(item) => td class=(if item.named { "named" } else { "" }) { "m" (item.message) },
+                                Some(item) => td class=(if item.named { "named" } else { "" }) { (ids.name(item.message)) },
                                 None => td { "…" },
                             }
                         }
@@ -160,10 +161,10 @@ fn positions(orders: &[&NodeOrder]) -> Markup {
 
 /// Which nodes have each message, and which don't.
 pub fn holders(diagram: &Diagram) -> Markup {
-    html! { @for holders in &diagram.holders { (holders_of(holders)) } }
+    html! { @for holders in &diagram.holders { (holders_of(holders, &diagram.cluster.ids)) } }
 }
 
-fn holders_of(holders: &Holders) -> Markup {
+fn holders_of(holders: &Holders, ids: &MessageIds) -> Markup {
     let rows = [
         ("delivered it", &holders.has, ""),
         ("delivered it, then went down", &holders.had, ""),
@@ -172,7 +173,7 @@ fn holders_of(holders: &Holders) -> Markup {
     ];
     html! {
         table class="holders" tabindex="0" {
-            caption { "Who has m" (holders.message) }
+            caption { "Who has " (ids.name(holders.message)) }
             tbody {
                 @for (title, names, class) in rows.iter().filter(|(_, names, _)| !names.is_empty()) {
                     tr class=(class) {
@@ -208,6 +209,23 @@ pub fn table(table: &Table) -> Markup {
                             @if at == 0 && !cell.is_empty() { th scope="row" { (safe_text(cell)) } } @else { td { (safe_text(cell)) } }
                         }
                         @if remarked { td { (safe_text(&row.remark)) } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The log lines that the steps were made from.
+pub(super) fn quotes(diagram: &Diagram) -> Markup {
+    html! {
+        @if !diagram.cluster.quotes.is_empty() {
+            table tabindex="0" {
+                caption { "The log lines behind these steps" }
+                thead { tr { th scope="col" { "Step" } th scope="col" { "Place" } th scope="col" { "Line" } } }
+                tbody {
+                    @for (step, quote) in &diagram.cluster.quotes {
+                        tr { th scope="row" { (step) } td { (safe_text(&quote.file)) ":" (quote.line) } td { (safe_text(&quote.text)) } }
                     }
                 }
             }

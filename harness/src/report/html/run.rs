@@ -13,7 +13,7 @@ use super::{DrawnViolation, Facts, Invocation, Page, latency};
 use crate::host::files::replace;
 use crate::report::diagram::Diagram;
 use crate::report::violations::{self, diagram, is_broken, violations};
-use crate::report::{log_excerpt, roster, summary};
+use crate::report::{roster, summary};
 use crate::store::history::{History, unpacked};
 
 /// The name of the page in a run folder.
@@ -60,18 +60,17 @@ pub(crate) fn page_for(history: &History, verdict: &Verdict, folder: &Path, invo
     let shown = &all[..all.len().min(in_full)];
     let diagrams = shown.iter().map(|violation| diagram(history, *violation));
     let diagrams: Vec<Diagram> = diagrams.collect::<Result<_>>()?;
-    let drawn = shown.iter().zip(&diagrams);
+    let witnesses: Vec<_> =
+        shown.iter().zip(&diagrams).map(|((_, witness), diagram)| diagram.cluster.ids.witness(witness)).collect();
+    let drawn = shown.iter().zip(&witnesses).zip(&diagrams);
     let drawn: Vec<DrawnViolation<'_>> = drawn
-        .map(|((property, witness), diagram)| DrawnViolation { property: &property.property, witness, diagram })
+        .map(|(((property, _), witness), diagram)| DrawnViolation { property: &property.property, witness, diagram })
         .collect();
     let broken = verdict.properties.iter().filter(|property| is_broken(property));
     let count: u64 = broken.map(|property| property.violations).sum();
     let facts = Facts::with(folder, !all.is_empty(), invocation);
-    let nodes = history.nodes()?;
     let logged = match all.first().zip(diagrams.first()) {
-        Some(((_, witness), diagram)) => {
-            log_excerpt::around_typed(folder, &nodes, witness, &history.steps_of(witness)?, diagram.begin_ns())
-        }
+        Some(((_, witness), diagram)) => violations::selected_lines(folder, history, witness, diagram)?,
         None => Vec::new(),
     };
     let more = count.saturating_sub(drawn.len() as u64);

@@ -19,8 +19,11 @@ impl Conductor<'_> {
     /// Takes a line of a log that is forbidden, or that would be if the description had the key.
     pub(in crate::run) fn logged(&mut self, now_ns: u64, node: usize, hit: Hit) {
         self.set_time(now_ns);
+        if hit.is_of_connection || hit.is_of_thread() && (!hit.is_forbidden || self.stopped_by(node).is_some()) {
+            return self.note_dead_thread(node, &hit);
+        }
         let is_crash = hit.is_crash();
-        let (name, Hit { process, text, lines, is_forbidden }) = (self.name(node), hit);
+        let (name, Hit { process, text, lines, is_forbidden, .. }) = (self.name(node), hit);
         let is_member = self.is_member(node);
         let is_excused = !is_member || self.nodes[node].impaired_by.is_some() || self.stopped_by(node).is_some();
         if is_forbidden && is_crash && self.counts_crashes(node) && self.stopped_by(node).is_none() {
@@ -48,6 +51,20 @@ impl Conductor<'_> {
                 value["crash"] = true.into();
             }
             self.recorder.node(name, "forbidden-line", &value);
+        }
+    }
+
+    /// Notes the first thread of a program whose death is no violation.
+    fn note_dead_thread(&mut self, node: usize, hit: &Hit) {
+        let beginning = format!("a thread of {} died on ", hit.process);
+        let advice = match hit.is_forbidden {
+            _ if hit.is_of_connection => "a connection error is no violation",
+            true => "the node was being stopped",
+            false => r#"forbidden = ["<crashes>"] in the description makes that a violation"#,
+        };
+        if !self.report.notes.iter().any(|note| note.starts_with(&beginning) && note.ends_with(advice)) {
+            let message = &hit.lines[0];
+            self.report.notes.push(format!("{beginning}{}: {message}; {advice}", self.name(node)));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Handles a node's output: first records it, then informs everything that waits for it.
 
 use serde_json::{Value, json};
+use temblor_checkers::applied::{self, INSTALLED};
 use temblor_workloads::plan::{LEADER, WRITE};
 
 use crate::run::conductor::Conductor;
@@ -24,6 +25,12 @@ impl Conductor<'_> {
             NodeOutput::Indication(Indication::Deliver(message, position)) => {
                 self.recorder.delivery(name, message, position);
                 self.delivered(node, message);
+                if let Some(position) = position.filter(|_| self.task.is_real) {
+                    self.obligations.placed(message, position);
+                }
+            }
+            NodeOutput::Indication(Indication::Other(kind, value)) if applied::has_index(&kind, &value) => {
+                self.applied(node, &kind, &value)
             }
             NodeOutput::Indication(Indication::Leader(term)) => {
                 self.recorder.node(name, "leader", &self.claim_of(node, json!({ "term": term })));
@@ -53,6 +60,32 @@ impl Conductor<'_> {
                 }
             }
             NodeOutput::Nonsense { line, why } => self.nonsensical(node, &line, &why),
+        }
+    }
+
+    /// Handles an entry, a snapshot or a hash at an index of a replicated log.
+    fn applied(&mut self, node: usize, kind: &str, value: &Value) {
+        let index = value["index"].as_u64().unwrap_or(0);
+        let is_ahead = if kind == INSTALLED && self.obligations.has_positions() {
+            // An adapter that counts positions means a position here too.
+            self.recorder.node(self.name(node), kind, &json!({ "through": index }));
+            self.obligations.installed_through(node, index)
+        } else {
+            self.recorder.node(self.name(node), kind, value);
+            kind != applied::STATE && self.obligations.reached_index(node, index)
+        };
+        let message = value["message"].as_u64();
+        // A log may go on by itself, so not every entry after the heal can be waited for.
+        if kind == "deliver" && value["script"] != true && (message.is_some() || self.phases.is_before_drain()) {
+            self.obligations.owe_index(index, message);
+            message.into_iter().for_each(|message| self.delivered(node, message));
+        }
+        // A node that loads its own snapshot at a restart has not been sent one.
+        if kind == INSTALLED && is_ahead {
+            self.handle_output(
+                node,
+                NodeOutput::Indication(Indication::Other("event".to_owned(), json!({ "name": INSTALLED }))),
+            );
         }
     }
 

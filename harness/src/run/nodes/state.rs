@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::run::requests::late::TimedOut;
+
 /// One node of the cluster.
 #[derive(Debug, Default)]
 pub struct ClusterNode {
@@ -52,7 +54,7 @@ pub struct ClusterNode {
     /// The requests without any reply whose time-outs passed since the node last replied in time.
     pub ignored: BTreeSet<u64>,
     /// All requests of this life that timed out and still have no reply.
-    pub timed_out: BTreeSet<u64>,
+    pub(in crate::run) timed_out: BTreeMap<u64, TimedOut>,
     /// When it last served one of them, in ns.
     pub served_late_ns: Option<u64>,
     /// The number of the newest request, of any client, when the node last replied.

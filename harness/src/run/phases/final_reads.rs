@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use temblor_checkers::header::Crashes;
 use temblor_workloads::plan::Ask;
 use temblor_workloads::workloads::{FINALS_MAX, Finals};
 
 use super::{Phase, READ_TIMEOUT_NS};
 use crate::run::client_op::Asked;
+use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
 use crate::run::schedule::ScheduleEntry;
 
@@ -34,9 +36,15 @@ pub(in crate::run) struct FinalReads {
     pub answered: BTreeSet<u64>,
     /// The nodes that have answered since they last got some.
     answering: BTreeSet<usize>,
+    /// The nodes whose adapters are reading their logs again.
+    pub rereading: BTreeSet<usize>,
 }
 
 impl FinalReads {
+    pub fn have_begun(&self) -> bool {
+        self.begun_ns > 0
+    }
+
     /// Takes a node's answer to any request.
     pub fn answer(&mut self, node: usize, asked: Asked) {
         self.answered.extend(asked.part_read());
@@ -79,12 +87,27 @@ impl Conductor<'_> {
     /// Sends the workload's final requests.
     pub(super) fn read_in_the_end(&mut self) {
         self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
+        self.reread_logs();
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
             // It has just read them all.
             Finals::Keys(_) if self.phases.is_hasty && self.has_recovered() => {}
             Finals::Keys(read) => self.read_keys(read),
             _ => self.read_contents(),
+        }
+    }
+
+    /// An entry that was replaced after its report only shows if the log is read again.
+    fn reread_logs(&mut self) {
+        // Only then does the judge take a repeated position for no duplicate.
+        if !self.obligations.has_positions() || self.task.header.crashes != Crashes::Recover {
+            return;
+        }
+        for node in 0..self.nodes.len() {
+            if self.takes_requests(node) {
+                self.phases.finals.rereading.insert(node);
+                self.orders.push(Command::Reread(node));
+            }
         }
     }
 

@@ -16,6 +16,7 @@ mod readiness;
 mod recovery;
 mod rewrite;
 mod scenes;
+mod sets;
 pub(super) mod setup;
 mod start;
 pub(super) mod state;
@@ -135,6 +136,7 @@ impl Conductor<'_> {
                 (!self.is_setting_up() && self.nodes.iter().all(|node| !node.is_awaited()), *until_ns)
             }
             Phase::Healing { until_ns, .. } => (self.is_nemesis_idle() && !self.awaits_first_start(), *until_ns),
+            Phase::Reading(until_ns, _) if !self.phases.finals.rereading.is_empty() => return *until_ns,
             // The last attempt to be served gets its time too.
             Phase::Reading(until_ns, _) if self.awaits_recovery() => {
                 (self.requests.clients().unanswered(None).is_empty(), *until_ns)

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use temblor_checkers::header::{Acknowledges, Header};
 
+use super::sets::{NodeSet, RunSet};
+
 /// Open obligations of one run.
 #[derive(Debug, Default)]
 pub struct Obligations {
@@ -26,6 +28,11 @@ pub struct Obligations {
     counter: Counter,
     /// If every node must decide on a value.
     decision: Option<Decision>,
+    /// The index of a replicated log that every node must reach, and the highest one of each node.
+    owed_index: Option<u64>,
+    indexes: BTreeMap<usize, u64>,
+    /// Whether deliveries have positions instead.
+    has_positions: bool,
 }
 
 /// A decision on one of the proposed values.
@@ -53,6 +60,7 @@ struct Open {
     broadcast_by: NodeSet,
     /// Whether it is owed whatever becomes of these nodes.
     is_owed: bool,
+    position: Option<u64>,
 }
 
 impl Obligations {
@@ -169,6 +177,44 @@ impl Obligations {
         }
     }
 
+    /// Records the position of a delivered message.
+    pub fn placed(&mut self, message: u64, position: u64) {
+        self.has_positions = true;
+        if let Some(open) = self.open.get_mut(&message) {
+            open.position = Some(position);
+        }
+    }
+
+    pub fn has_positions(&self) -> bool {
+        self.has_positions
+    }
+
+    /// Records a snapshot through a position. Returns whether it has a message that the node lacked.
+    pub fn installed_through(&mut self, node: usize, through: u64) -> bool {
+        let is_new =
+            |open: &Open| open.position.is_some_and(|position| position <= through) && !open.delivered.contains(node);
+        let new: Vec<u64> = self.open.iter().filter(|(_, open)| is_new(open)).map(|(message, _)| *message).collect();
+        new.iter().for_each(|message| self.delivered(node, *message));
+        !new.is_empty()
+    }
+
+    /// Records that `node` has the state at an index. Returns whether that is its highest so far.
+    pub fn reached_index(&mut self, node: usize, index: u64) -> bool {
+        let is_ahead = self.indexes.get(&node) < Some(&index);
+        if is_ahead {
+            self.indexes.insert(node, index);
+        }
+        is_ahead
+    }
+
+    /// Every node must reach this index. That replaces the delivery of its message, which a snapshot may skip.
+    pub fn owe_index(&mut self, index: u64, message: Option<u64>) {
+        self.owed_index = self.owed_index.max(Some(index));
+        if let Some(message) = message {
+            self.close(message);
+        }
+    }
+
     /// Records that a fault crashed `node`, which ends all its obligations and all others to it.
     pub fn crashed(&mut self, node: usize) {
         self.live.remove(node);
@@ -181,8 +227,11 @@ impl Obligations {
 
     /// Records that `node` begins anew, with an empty disk: it owes all that the others have.
     pub fn joined(&mut self, node: usize) {
-        let closed = std::mem::take(&mut self.closed).runs.into_iter().flat_map(|(first, last)| first..=last);
-        self.open.extend(closed.map(|message| (message, Open { delivered: self.live.clone(), ..Open::default() })));
+        self.indexes.remove(&node);
+        if self.owed_index.is_none() {
+            let closed = std::mem::take(&mut self.closed).runs.into_iter().flat_map(|(first, last)| first..=last);
+            self.open.extend(closed.map(|message| (message, Open { delivered: self.live.clone(), ..Open::default() })));
+        }
         for open in self.open.values_mut() {
             open.is_owed |= !open.delivered.is_empty();
             open.delivered.remove(node);
@@ -193,12 +242,12 @@ impl Obligations {
     /// The number of missing (message, node) pairs, of nodes without a decision, and one for a missing leader.
     pub fn unmet(&self) -> usize {
         let deliveries: usize = self.open.values().map(|open| open.owed(&self.live)).sum();
-        deliveries + usize::from(self.lacks_leader()) + self.miscounting() + self.undecided()
+        deliveries + usize::from(self.lacks_leader()) + self.miscounting() + self.undecided() + self.behind()
     }
 
     /// Whether no obligation is left.
     pub fn met(&self) -> bool {
-        let is_settled = !self.lacks_leader() && self.miscounting() == 0 && self.undecided() == 0;
+        let is_settled = !self.lacks_leader() && self.miscounting() == 0 && self.undecided() == 0 && self.behind() == 0;
         is_settled && self.open.values().all(|open| open.owed(&self.live) == 0)
     }
 
@@ -223,6 +272,12 @@ impl Obligations {
         owed.map(|decision| self.live.without(&decision.decided)).sum()
     }
 
+    /// The number of nodes that have not reached the owed index.
+    fn behind(&self) -> usize {
+        let Some(owed) = &self.owed_index else { return 0 };
+        self.live.iter().filter(|node| self.indexes.get(node) < Some(owed)).count()
+    }
+
     fn lacks_leader(&self) -> bool {
         self.owes_leader && (!self.leaders.contains_key(&0) || self.leaders.values().any(Option::is_none))
     }
@@ -244,78 +299,6 @@ impl Open {
             return 0;
         }
         live.without(&self.delivered)
-    }
-}
-
-/// A set of nodes by position.
-#[derive(Debug, Default, Clone)]
-struct NodeSet {
-    words: Vec<u64>,
-}
-
-impl NodeSet {
-    fn insert(&mut self, node: usize) {
-        let word = node / 64;
-        if self.words.len() <= word {
-            self.words.resize(word + 1, 0);
-        }
-        self.words[word] |= 1 << (node % 64);
-    }
-
-    fn iter(&self) -> impl Iterator<Item = usize> {
-        (0..64 * self.words.len()).filter(|node| self.contains(*node))
-    }
-
-    fn contains(&self, node: usize) -> bool {
-        self.word(node / 64) >> (node % 64) & 1 == 1
-    }
-
-    fn remove(&mut self, node: usize) {
-        if let Some(word) = self.words.get_mut(node / 64) {
-            *word &= !(1 << (node % 64));
-        }
-    }
-
-    fn word(&self, at: usize) -> u64 {
-        self.words.get(at).copied().unwrap_or(0)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.words.iter().all(|word| *word == 0)
-    }
-
-    fn meets(&self, other: &NodeSet) -> bool {
-        self.words.iter().enumerate().any(|(at, word)| word & other.word(at) != 0)
-    }
-
-    fn covers(&self, other: &NodeSet) -> bool {
-        other.without(self) == 0
-    }
-
-    fn without(&self, other: &NodeSet) -> usize {
-        self.words.iter().enumerate().map(|(at, word)| (word & !other.word(at)).count_ones() as usize).sum()
-    }
-}
-
-/// A set of numbers, stored as runs from start to end (inclusive). Message numbers are nearly consecutive, so it stays small.
-#[derive(Debug, Default)]
-struct RunSet {
-    runs: BTreeMap<u64, u64>,
-}
-
-impl RunSet {
-    fn contains(&self, number: u64) -> bool {
-        self.runs.range(..=number).next_back().is_some_and(|(_, end)| number <= *end)
-    }
-
-    fn insert(&mut self, number: u64) {
-        if self.contains(number) {
-            return;
-        }
-        let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
-        let start = before.map_or(number, |(start, _)| *start);
-        let end = self.runs.remove(&(number + 1)).unwrap_or(number);
-        self.runs.insert(start, end);
     }
 }
 
@@ -362,6 +345,20 @@ mod tests {
         owed.exited(0);
         assert_eq!(owed.unmet(), 4);
         owed.crashed(0);
+        assert_eq!(owed.unmet(), 1);
+    }
+
+    #[test]
+    fn a_snapshot_settles_the_messages_in_it() {
+        let mut owed = Obligations::new(2);
+        owed.acknowledged(0, 7);
+        owed.reached_index(0, 4);
+        owed.owe_index(4, Some(7));
+        owed.reached_index(1, 3);
+        assert_eq!(owed.unmet(), 1);
+        owed.reached_index(1, 5);
+        assert!(owed.met());
+        owed.joined(1);
         assert_eq!(owed.unmet(), 1);
     }
 

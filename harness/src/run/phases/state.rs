@@ -90,6 +90,26 @@ impl Phases {
         self.heals
     }
 
+    /// Whether the heal is not complete yet.
+    pub fn is_before_drain(&self) -> bool {
+        !self.heals || matches!(self.current, Phase::Healing { .. } | Phase::ExcusingRestart { .. })
+    }
+
+    /// Whether the system can still be given time to settle before it is read.
+    pub fn is_before_final_reads(&self) -> bool {
+        self.is_before_drain() || matches!(self.current, Phase::Draining(_)) && !self.finals.have_begun()
+    }
+
+    /// Whether the request with this number was sent after the heal was complete.
+    pub fn is_sent_in_drain(&self, msg_id: u64) -> bool {
+        !self.is_before_drain() && msg_id > self.recovery.since
+    }
+
+    /// Notes that an adapter has read its log again, or can't.
+    pub fn note_reread(&mut self, node: usize) {
+        self.finals.rereading.remove(&node);
+    }
+
     pub fn is_interrupted(&self) -> bool {
         self.is_interrupted
     }

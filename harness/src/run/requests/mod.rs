@@ -3,6 +3,7 @@
 pub(super) mod clients;
 mod closed_loop;
 pub(crate) mod large_values;
+pub(super) mod late;
 mod replies;
 mod tasks;
 mod waiting;
@@ -182,7 +183,7 @@ impl Conductor<'_> {
         self.layout.requests.values().filter_map(|request| Some(request.timeout_us? * 1_000)).fold(TIMEOUT_NS, u64::max)
     }
 
-    /// Handles a reply to a client. Only the fact that a late reply came matters, and a duplicate does not matter at all.
+    /// Handles a reply to a client. A duplicate is ignored.
     pub(super) fn answered(&mut self, node: usize, answer: Answer) {
         let Answer { client, in_reply_to, reply } = answer;
         let (server, reply) = match reply {
@@ -192,8 +193,8 @@ impl Conductor<'_> {
         let Some(in_reply_to) = self.requests.clients.replied_to(client, in_reply_to) else { return };
         let Some(pending) = self.requests.clients.open(client, in_reply_to) else {
             self.nodes[node].ignored.remove(&in_reply_to);
-            if self.nodes[node].timed_out.remove(&in_reply_to) && !matches!(reply, Reply::Refused(..)) {
-                self.nodes[node].served_late_ns = Some(self.now_ns);
+            if let Some(request) = self.nodes[node].timed_out.remove(&in_reply_to) {
+                self.answered_late(request, reply);
             }
             return;
         };
@@ -243,7 +244,9 @@ impl Conductor<'_> {
     pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
         if let Some(pending) = self.requests.clients.open(client, msg_id) {
             if self.task.is_real {
-                self.nodes[pending.node].timed_out.insert(msg_id);
+                self.nodes[pending.node]
+                    .timed_out
+                    .insert(msg_id, late::TimedOut { client, pending, op: self.recorder.ops() });
             }
             if self.is_missed(&pending) {
                 self.nodes[pending.node].ignored.insert(msg_id);

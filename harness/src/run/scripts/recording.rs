@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use temblor_checkers::applied::{INSTALLED, START, STATE};
 use temblor_checkers::isolation::is_level;
 use temblor_checkers::table::find;
 
@@ -113,6 +114,8 @@ impl Conductor<'_> {
         let (example, reports): (_, &[&str]) = match f {
             "txn" => ("serializable", &[]),
             "broadcast" | "deliver" => ("fifo-order", &["deliver"]),
+            INSTALLED | STATE => ("gap-free-order", &["deliver"]),
+            START => ("gap-free-order", &["deliver", "leader"]),
             "leader" | "follows" | "steps-down" | "term" | "vote" => {
                 ("one-leader-per-term", &["leader", "term", "vote"])
             }
@@ -120,6 +123,7 @@ impl Conductor<'_> {
         };
         let judges = |name: &String| {
             name == example
+                || name == "state-machine-safety" && reports.contains(&"deliver")
                 || f == "txn" && is_level(name)
                 || find(name).and_then(|it| it.report()).is_some_and(|it| reports.contains(&it))
         };

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
+use temblor_checkers::applied::{INSTALLED, START, STATE, has_index};
 use temblor_checkers::op::MAX_MESSAGE;
 
 use crate::run::conductor::Conductor;
-use crate::run::node_output::{Indication, NodeOutput};
+use crate::run::node_output::{Indication, NodeOutput, applied_value};
 
 /// The longest id of a message or name of a group, in bytes.
 const TEXT_MAX: usize = 200;
+const OF_MESSAGES: [&str; 5] = ["broadcast", "deliver", INSTALLED, STATE, START];
 /// The reports about elections, each with the keys that it needs.
 const OF_ELECTIONS: [(&str, &[&str]); 5] = [
     ("leader", &[]),
@@ -45,14 +47,22 @@ impl Messages {
 impl Conductor<'_> {
     pub(super) fn record_report(&mut self, Report { node, f, value }: Report) -> Result<Value, String> {
         let (node, election) = (self.node_named(&node, 0)?, OF_ELECTIONS.iter().find(|(name, _)| *name == f));
-        if election.is_none() && f != "broadcast" && f != "deliver" {
+        if election.is_none() && !OF_MESSAGES.contains(&&*f) {
             return Err(format!(
-                "unknown f {f} (known: broadcast, deliver, {})",
+                "unknown f {f} (known: {}, {})",
+                OF_MESSAGES.join(", "),
                 OF_ELECTIONS.map(|(name, _)| name).join(", ")
             ));
         }
         self.check_recordable(&f)?;
         self.scripts.recording.count(&value);
+        if f == START {
+            self.recorder.node(self.name(node), START, &json!({}));
+            return Ok(json!({}));
+        }
+        if f == INSTALLED || f == STATE || has_index(&f, &value) {
+            return self.record_applied(node, f, &value);
+        }
         let Some((_, keys)) = election else {
             let id = value.get("message").unwrap_or(&value);
             self.check_message(self.name(node), id, f == "broadcast")?;
@@ -66,11 +76,32 @@ impl Conductor<'_> {
         Ok(json!({}))
     }
 
-    /// Checks a message that this node broadcasts or delivers.
-    pub(super) fn check_message(&mut self, node: &str, id: &Value, is_sent: bool) -> Result<(), String> {
+    fn record_applied(&mut self, node: usize, f: String, report: &Value) -> Result<Value, String> {
+        let mut value = applied_value(&f, report)?;
+        let mut fields = report.as_object().into_iter().flatten();
+        if let Some((key, _)) = fields.find(|(key, field)| !field.is_null() && value.get(key).is_none()) {
+            return Err(format!("the value of {f} does not take `{key}`"));
+        }
+        match value.get("message") {
+            Some(id) => self.check_message(self.name(node), id, false)?,
+            None => self.check_replica(self.name(node))?,
+        }
+        // A script may report an entry long after it was applied, even after a restart of its node.
+        value["script"] = true.into();
+        self.handle_output(node, NodeOutput::Indication(Indication::Other(f, value)));
+        Ok(json!({}))
+    }
+
+    fn check_replica(&self, node: &str) -> Result<(), String> {
         if self.task.header.roles.iter().any(|role| !role.serves && role.nodes.iter().any(|name| name == node)) {
             return Err(format!("{node} is not a replica; specify the node that the client is connected to"));
         }
+        Ok(())
+    }
+
+    /// Checks a message that this node broadcasts or delivers.
+    pub(super) fn check_message(&mut self, node: &str, id: &Value, is_sent: bool) -> Result<(), String> {
+        self.check_replica(node)?;
         if id.as_u64().is_none_or(|id| id > MAX_MESSAGE) && id.as_str().is_none_or(|id| id.len() > TEXT_MAX) {
             return Err(format!(
                 "a message must be a whole number up to 2^53 - 1, or a string of at most {TEXT_MAX} bytes"

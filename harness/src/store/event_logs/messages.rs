@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use serde_json::json;
+use temblor_checkers::applied::START;
 use temblor_checkers::logs::{AMBIGUOUS, NEW_SEQUENCE};
 
 use super::senders::Sender;
@@ -165,6 +166,11 @@ impl Resolver<'_> {
             for Event { at, what, .. } in std::mem::take(&mut segment.events) {
                 let op = match what {
                     What::Broadcast { key } => Some(Op::Broadcast(key as u32)),
+                    What::Start => Some(Op::other(START, json!({}))),
+                    What::Applied(applied) => {
+                        let name = applied.id.and_then(|id| self.meant(applied.sender, id.into(), at, &mut refuted));
+                        Some(Op::Applied(name.map(|name| self.delivered(name, at)), applied))
+                    }
                     What::Election(fact) => self.logs.election_op(node, &fact),
                     What::Deliver { sender, key } => match self.meant(sender, key, at, &mut refuted) {
                         Some(name) => Some(Op::Deliver(self.delivered(name, at))),
@@ -274,7 +280,7 @@ impl Resolver<'_> {
             let unlogged = self.unlogged.remove(&(node, nth)).unwrap_or_default();
             draft.extend(unlogged.into_values().map(|position| (segment.ended, Op::Broadcast(position))));
             let broadcast = |(at, op): &(Arrival, Op)| {
-                if let Op::Broadcast(position) = op { Some((at.line, *position)) } else { None }
+                if let Op::Broadcast(position) = op { Some((at.quote, *position)) } else { None }
             };
             let mut pending = VecDeque::from_iter(draft.iter().filter_map(broadcast));
             pending.iter().for_each(|(_, position)| is_pending[*position as usize] = true);
@@ -285,12 +291,12 @@ impl Resolver<'_> {
             }
             for (at, op) in draft {
                 // A program may log the delivery of its own message before the broadcast.
-                while let Op::Broadcast(position) | Op::Deliver(position) = op
+                while let Op::Broadcast(position) | Op::Deliver(position) | Op::Applied(Some(position), _) = op
                     && is_pending[position as usize]
                 {
-                    let (line, next) = pending.pop_front().expect("this one is among them");
+                    let (quote, next) = pending.pop_front().expect("this one is among them");
                     ops.extend(sequence.take().map(|op| (at, op)));
-                    ops.push_back((Arrival { line, ..at }, Op::Broadcast(next)));
+                    ops.push_back((Arrival { quote, ..at }, Op::Broadcast(next)));
                     is_pending[next as usize] = false;
                 }
                 ops.extend((!matches!(op, Op::Broadcast(_))).then_some((at, op)));

@@ -5,7 +5,13 @@
 
 mod elections;
 pub(crate) mod files;
+mod json;
+pub(crate) mod matches;
 mod messages;
+mod numbers;
+mod pattern;
+pub(crate) mod quotes;
+pub(crate) mod reader;
 mod senders;
 mod streams;
 pub(crate) mod texts;
@@ -21,7 +27,7 @@ use temblor_checkers::options::FifoGaps;
 use texts::{Fact, Key, Naming};
 
 /// The most events of all logs together.
-const EVENTS_MAX: usize = 30_000_000;
+const EVENTS_MAX: usize = if cfg!(test) { 20_000 } else { 30_000_000 };
 
 /// The events in the logs of all nodes.
 #[derive(Debug)]
@@ -68,8 +74,8 @@ pub(crate) enum Ending {
 pub(crate) struct Arrival {
     /// The number of ops in the history by then.
     pub ops: u32,
-    /// The line in its file, from 1; 0 if that is unknown.
-    pub line: u32,
+    /// Its number among the [`quotes::Quotes`]; 0 for an event without a line.
+    pub quote: u32,
     pub ns: u64,
 }
 
@@ -85,7 +91,20 @@ struct Event {
 enum What {
     Broadcast { key: u64 },
     Deliver { sender: Option<u32>, key: u64 },
+    Applied(Box<Applied>),
     Election(Box<Fact>),
+    Start,
+}
+
+/// An entry, a snapshot or a state at an index of a replicated log. Its texts are words of the logs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Applied {
+    key: Key,
+    index: u64,
+    sender: Option<u32>,
+    id: Option<u32>,
+    entry: Option<u32>,
+    hash: Option<u32>,
 }
 
 /// A node's op. Messages are positions in a list of names.
@@ -93,6 +112,7 @@ enum What {
 enum Op {
     Broadcast(u32),
     Deliver(u32),
+    Applied(Option<u32>, Box<Applied>),
     Other(Box<(&'static str, Value)>),
 }
 
@@ -117,12 +137,26 @@ impl Arrival {
 impl EventLogs {
     /// `is_settled` says that every message has had its time, and that the programs which ran until the end logged everything.
     pub fn new(names: &[String], naming: Naming, is_settled: bool) -> Self {
-        let nodes = names.iter().map(|name| NodeLog { name: name.clone(), segments: Vec::new() }).collect();
-        let (words, aliases, summary) = Default::default();
+        let (nodes, words, aliases, summary) = Default::default();
         let mut logs = Self { nodes, naming, words, aliases, count: 0, summary };
         logs.summary.settled = is_settled;
-        names.iter().enumerate().for_each(|(node, name)| logs.alias(node, name));
+        names.iter().for_each(|name| logs.add_node(name));
         logs
+    }
+
+    fn add_node(&mut self, name: &str) {
+        self.alias(self.nodes.len(), name);
+        self.nodes.push(NodeLog { name: name.to_owned(), segments: Vec::new() });
+    }
+
+    /// Whether it takes no more events.
+    pub fn is_full(&self) -> bool {
+        self.summary.truncated
+    }
+
+    /// A line that matches this key can't be used, so what rests on the key is unknown.
+    pub fn skip(&mut self, key: Key, why: String) {
+        self.summary.skipped.entry(key.name().to_owned()).or_insert(why);
     }
 
     /// Logs may call a node by this name. It no longer means another one.
@@ -157,11 +191,22 @@ impl EventLogs {
         if let (Key::Identity | Key::Broadcast, Some(name)) = (fact.key, &fact.node) {
             self.alias(node, name);
         }
-        let key = fact.id.as_ref().map(|id| self.words.intern(id).into()).or(fact.number).unwrap_or_default();
-        let what = match fact.key {
-            Key::Identity => return,
-            Key::Broadcast => What::Broadcast { key },
-            Key::Deliver => What::Deliver { sender: fact.node.map(|name| self.words.intern(&name)), key },
+        let mut word = |text: &Option<String>| text.as_ref().map(|text| self.words.intern(text));
+        let id = word(&fact.id);
+        let key = id.map(u64::from).or(fact.number).unwrap_or_default();
+        let what = match (fact.key, fact.index) {
+            (key, Some(index)) => What::Applied(Box::new(Applied {
+                key,
+                index,
+                id,
+                sender: word(&fact.node),
+                entry: word(&fact.entry),
+                hash: word(&fact.hash),
+            })),
+            (Key::Identity | Key::Term, _) => return,
+            (Key::Start, _) => What::Start,
+            (Key::Broadcast, _) => What::Broadcast { key },
+            (Key::Deliver, _) => What::Deliver { sender: word(&fact.node), key },
             _ => What::Election(Box::new(fact)),
         };
         let segment = self.nodes[node].segments.last_mut().expect("a program starts before it logs");
@@ -193,6 +238,15 @@ impl Segment {
 }
 
 impl Op {
+    /// The message that it delivers.
+    fn delivered(&self) -> Option<u32> {
+        match self {
+            Self::Deliver(message) => Some(*message),
+            Self::Applied(message, _) => *message,
+            Self::Broadcast(_) | Self::Other(_) => None,
+        }
+    }
+
     fn other(f: &'static str, value: Value) -> Self {
         Self::Other(Box::new((f, value)))
     }

@@ -13,6 +13,8 @@ impl Event {
         match &self.what {
             What::Broadcast { .. } => Key::Broadcast,
             What::Deliver { .. } => Key::Deliver,
+            What::Applied(applied) => applied.key,
+            What::Start => Key::Start,
             What::Election(fact) if fact.key == Key::Vote => Key::Vote,
             What::Election(_) => Key::Leader,
         }

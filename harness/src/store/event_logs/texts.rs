@@ -1,19 +1,30 @@
-//! The texts that show events in a log, with placeholders such as `<term>`.
+//! The kinds of patterns that show events in a log, and the placeholders that each needs.
 
-use regex_lite::Regex;
-
-/// The longest name or id that is kept, in characters.
-const WORD_MAX: usize = 1_000;
+/// The longest pattern, in bytes.
+const TEXT_MAX: usize = 1_000;
 /// The placeholder for any text.
-const ANY: &str = "<*>";
-const PLACEHOLDERS: [&str; 6] = ["<id>", "<sender>", "<number>", "<term>", "<node>", "<group>"];
+pub(super) const ANY: &str = "<*>";
+/// The placeholder for the node that wrote the line.
+pub(super) const SELF: &str = "<self>";
+pub(super) const PLACEHOLDERS: [&str; 10] =
+    ["<id>", "<sender>", "<number>", "<term>", "<node>", "<group>", "<pos>", "<entry>", "<hash>", SELF];
 
-/// A kind of text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A kind of pattern. A line is matched against them in this order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
+    /// The next test run begins.
+    Run,
+    /// Whose line it is.
+    Node,
+    Start,
     Identity,
+    /// The term of later lines that name none.
+    Term,
+    Installed,
+    #[default]
     Deliver,
     Broadcast,
+    State,
     Vote,
     Follows,
     StepsDown,
@@ -21,50 +32,70 @@ pub(crate) enum Key {
 }
 
 /// What a line says.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fact {
     pub key: Key,
+    /// The position of its pattern among all.
+    pub pattern: usize,
     pub id: Option<String>,
     /// A message's number, or a term.
     pub number: Option<u64>,
     /// A sender, a candidate or a leader.
     pub node: Option<String>,
     pub group: Option<String>,
+    /// The node that wrote the line.
+    pub owner: Option<String>,
+    /// An index of a replicated log, the command there, and the hash of the state after it.
+    pub index: Option<u64>,
+    pub entry: Option<String>,
+    pub hash: Option<String>,
+    /// Whether a placeholder reaches the end of the line.
+    pub is_open_ended: bool,
+    /// Why the line can't be used.
+    pub flaw: Option<String>,
 }
 
-/// How the texts of a system name its messages.
+/// How the patterns of a system name its messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Naming {
     pub has_numbers: bool,
     pub has_senders: bool,
+    pub has_indexes: bool,
     /// Whether logs show these events at all.
     pub has_broadcasts: bool,
     pub has_deliveries: bool,
 }
 
-/// One text, on one node.
-#[derive(Debug)]
-struct Pattern {
-    key: Key,
-    /// Its longest plain part, which rules out most lines quickly.
-    literal: String,
-    regex: Regex,
-}
-
-/// All texts of a log.
-#[derive(Debug, Default)]
-pub(crate) struct Matcher(Vec<Pattern>);
-
 impl Key {
-    pub const ALL: [Self; 7] =
-        [Self::Broadcast, Self::Deliver, Self::Leader, Self::Vote, Self::Follows, Self::StepsDown, Self::Identity];
+    /// The keys of a description.
+    pub const ALL: [Self; 11] = [
+        Self::Broadcast,
+        Self::Deliver,
+        Self::Leader,
+        Self::Vote,
+        Self::Follows,
+        Self::StepsDown,
+        Self::Identity,
+        Self::Installed,
+        Self::State,
+        Self::Start,
+        Self::Term,
+    ];
+    /// The keys that only log files need.
+    pub const OF_FILES: [Self; 2] = [Self::Node, Self::Run];
 
-    /// Its name in descriptions, which is also the `f` of its ops.
+    /// Its name in descriptions and for `--text`.
     pub fn name(self) -> &'static str {
         match self {
+            Self::Run => "run",
+            Self::Node => "node",
+            Self::Start => "start",
             Self::Identity => "identity",
+            Self::Term => "term",
+            Self::Installed => "installed",
             Self::Deliver => "deliver",
             Self::Broadcast => "broadcast",
+            Self::State => "state",
             Self::Vote => "vote",
             Self::Follows => "follows",
             Self::StepsDown => "steps-down",
@@ -76,137 +107,99 @@ impl Key {
         matches!(self, Self::Broadcast | Self::Deliver)
     }
 
-    fn placeholders(self) -> &'static [&'static str] {
+    pub(super) fn placeholders(self) -> &'static [&'static str] {
         match self {
-            Self::Identity => &["<node>"],
-            Self::Deliver | Self::Broadcast => &["<id>", "<sender>", "<number>"],
-            Self::Vote | Self::Follows => &["<term>", "<node>", "<group>"],
-            Self::StepsDown | Self::Leader => &["<term>", "<group>"],
+            Self::Run => &[],
+            Self::Node | Self::Start => &[SELF],
+            Self::Identity => &["<node>", SELF],
+            Self::Broadcast => &["<id>", "<sender>", "<number>", SELF],
+            Self::Deliver => &["<id>", "<sender>", "<number>", "<pos>", "<entry>", "<hash>", SELF],
+            Self::Installed | Self::State => &["<pos>", "<hash>", SELF],
+            Self::Vote | Self::Follows => &["<term>", "<node>", "<group>", SELF],
+            Self::Term | Self::StepsDown | Self::Leader => &["<term>", "<group>", SELF],
         }
     }
 
-    /// Checks that a text of this kind says all that is needed.
-    fn check(self, text: &str) -> Result<(), String> {
+    /// A pattern for log files, in which `<node>` is the node that wrote the line unless it has another meaning.
+    pub fn with_owner(self, text: &str) -> String {
+        if self.placeholders().contains(&"<node>") { text.to_owned() } else { text.replacen("<node>", SELF, 1) }
+    }
+
+    /// Checks that a pattern of this kind says all that is needed. `has_terms`: a `term` pattern can supply the term.
+    fn check(self, text: &str, has_terms: bool) -> Result<(), String> {
         let has = |placeholder: &str| text.contains(placeholder);
         let foreign = PLACEHOLDERS.into_iter().find(|it| has(it) && !self.placeholders().contains(it));
         let repeated = PLACEHOLDERS.into_iter().find(|it| text.matches(it).count() > 1);
         let why = match (self, foreign, repeated) {
             // Released descriptions may have any text there.
             (Self::Leader, ..) => return Ok(()),
-            _ if text.trim().is_empty() || text.contains('\n') || text.len() > WORD_MAX => {
-                format!("must be one line of 1 to {WORD_MAX} bytes")
+            _ if text.trim().is_empty() || text.contains('\n') || text.len() > TEXT_MAX => {
+                &format!("must be one line of 1 to {TEXT_MAX} bytes")
             }
-            (_, Some(it), _) => format!("can't contain {it}, only {} and {ANY}", self.placeholders().join(", ")),
-            (.., Some(it)) => format!("contains {it} twice; write {ANY} for the second one"),
-            (Self::Broadcast, ..) if has("<id>") == has("<number>") => "needs either <id> or <number>".to_owned(),
+            (Self::Run, Some(it), _) => &format!("can't contain {it}, only {ANY}"),
+            (_, Some(it), _) => &format!("can't contain {it}, only {} and {ANY}", self.placeholders().join(", ")),
+            (.., Some(it)) => &format!("contains {it} twice; write {ANY} for the second one"),
+            (Self::Broadcast, ..) if has("<id>") == has("<number>") => "needs either <id> or <number>",
+            (Self::Deliver, ..) if has("<pos>") && (has("<number>") || has("<id>") && has("<entry>")) => {
+                "with <pos> names its entry by either <id> or <entry>"
+            }
+            (Self::Deliver, ..) if has("<pos>") => return Ok(()),
+            (Self::Deliver, ..) if has("<entry>") || has("<hash>") => "with <entry> or <hash> needs <pos>",
             (Self::Deliver, ..) if has("<id>") == has("<number>") || has("<number>") && !has("<sender>") => {
-                "needs either <id>, or <sender> and <number>".to_owned()
+                "needs either <id>, or <sender> and <number>, or <pos>"
             }
-            (Self::Vote, ..) if !has("<term>") || !has("<node>") => {
-                "needs <term>, and <node> for the candidate".to_owned()
+            (Self::Installed, ..) if !has("<pos>") => "needs <pos>, the last index in the snapshot",
+            (Self::State, ..) if !has("<pos>") || !has("<hash>") => "needs <pos> and <hash>",
+            (Self::Term, ..) if !has("<term>") => "needs <term>",
+            (Self::Vote, ..) if !has("<term>") && !has_terms || !has("<node>") => {
+                "needs <term>, and <node> for the candidate"
             }
-            (Self::Follows | Self::Identity, ..) if !has("<node>") => "needs <node>".to_owned(),
+            (Self::Follows | Self::Identity, ..) if !has("<node>") => "needs <node>",
+            (Self::Node, ..) if !has(SELF) => "needs <node>",
             _ => return Ok(()),
         };
-        Err(format!("a `{}` pattern {why}", self.name()))
+        let article = if self.name().starts_with('i') { "an" } else { "a" };
+        Err(format!("{article} `{}` pattern {why}", self.name()))
     }
 }
 
 impl Naming {
-    /// Checks all texts of a system. An error has the position of the wrong one.
+    /// Checks all patterns of a system. An error has the position of the wrong one.
     pub fn of(texts: &[(Key, &str)]) -> Result<Self, (usize, String)> {
-        let first = texts.iter().find(|(key, _)| *key == Key::Deliver).map(|(_, text)| *text);
-        let has = |placeholder| first.is_some_and(|text| text.contains(placeholder));
-        let has_broadcasts = texts.iter().any(|(key, _)| *key == Key::Broadcast);
+        let texts: Vec<(Key, String)> = texts.iter().map(|(key, text)| (*key, text.replace(":hex>", ">"))).collect();
+        let of_key = |wanted: Key| texts.iter().filter(move |(key, _)| *key == wanted).map(|(_, text)| text.as_str());
+        let has_key = |key: Key| of_key(key).next().is_some();
+        for (at, (key, text)) in texts.iter().enumerate() {
+            key.check(text, has_key(Key::Term)).map_err(|why| (at, why))?;
+        }
+        let names_message = |text: &&str| text.contains("<id>") || text.contains("<number>");
+        let first = of_key(Key::Deliver).find(names_message).unwrap_or_default();
         let naming = Self {
-            has_numbers: has("<number>"),
-            has_senders: has("<sender>"),
-            has_broadcasts,
-            has_deliveries: first.is_some(),
+            has_numbers: first.contains("<number>"),
+            has_senders: first.contains("<sender>"),
+            has_indexes: of_key(Key::Deliver).any(|text| text.contains("<pos>")),
+            has_broadcasts: has_key(Key::Broadcast),
+            has_deliveries: has_key(Key::Deliver),
         };
-        texts.iter().enumerate().try_for_each(|(at, (key, text))| key.check(text).map_err(|why| (at, why)))?;
-        for (at, (key, text)) in texts.iter().enumerate().filter(|(_, (key, _))| key.is_of_messages()) {
-            let first = first.ok_or((at, "a `broadcast` pattern also needs a `deliver` pattern".to_owned()))?;
-            if text.contains("<number>") != naming.has_numbers
-                || *key == Key::Deliver && text.contains("<sender>") != naming.has_senders
-            {
-                return Err((at, format!("this pattern must identify messages in the same way as {first:?}")));
-            }
+        for (at, (key, text)) in texts.iter().enumerate() {
+            let differs = text.contains("<number>") != naming.has_numbers
+                || *key == Key::Deliver && text.contains("<sender>") != naming.has_senders;
+            let why = match key {
+                Key::Broadcast if !naming.has_deliveries => "a `broadcast` pattern also needs a `deliver` pattern",
+                Key::Broadcast if first.is_empty() => "a `broadcast` pattern needs <id> in a `deliver` pattern",
+                Key::Deliver if naming.has_indexes && !text.contains("<pos>") => {
+                    "this pattern needs <pos>, as the other `deliver` patterns have it"
+                }
+                Key::Installed | Key::State if naming.has_deliveries && !naming.has_indexes => {
+                    "this pattern needs <pos> in the `deliver` patterns too"
+                }
+                Key::Broadcast | Key::Deliver if names_message(&text.as_str()) && differs => {
+                    &format!("this pattern must identify messages in the same way as {first:?}")
+                }
+                _ => continue,
+            };
+            return Err((at, why.to_owned()));
         }
         Ok(naming)
-    }
-}
-
-impl Pattern {
-    /// `text` is the written one, with the values of its words in braces.
-    pub fn new(key: Key, written: &str, text: &str) -> Option<Self> {
-        let parts = split(text, key.placeholders());
-        let is_plain = |(_, placeholder): &&(&str, &str)| placeholder.is_empty();
-        // n1 is not n10, and `d 2 7` is not in `send 2 7`.
-        let is_word =
-            (written.starts_with('{') || key != Key::Leader) && text.starts_with(|c: char| c.is_ascii_alphanumeric());
-        // Between two texts a group's name may have spaces; the match then begins as late as it can, after any time stamp.
-        let is_enclosed = text.contains("<group>") && !parts[0].0.is_empty() && !text.ends_with("<group>");
-        let mut regex =
-            [("^.*", is_enclosed), (r"\b", is_word)].map(|(it, is_used)| if is_used { it } else { "" }).concat();
-        for (at, (plain, placeholder)) in parts.iter().enumerate() {
-            let is_last = parts.get(at + 1).filter(is_plain).is_some_and(|(rest, _)| rest.is_empty());
-            let word = if is_last { r"\S+" } else { r"\S+?" };
-            regex += &regex_lite::escape(plain);
-            regex += &match *placeholder {
-                "" => String::new(),
-                ANY => ".*?".to_owned(),
-                "<term>" | "<number>" => r"(?<number>\d+)".to_owned(),
-                "<group>" => format!("(?<group>{})", if is_enclosed { ".+?" } else { r"\S+" }),
-                "<id>" => format!("(?<id>{word})"),
-                _ => format!("(?<node>{word})"),
-            };
-        }
-        if written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()) {
-            regex += r"(?:\D|$)";
-        }
-        let literal = parts.iter().map(|(plain, _)| *plain).max_by_key(|plain| plain.len())?;
-        Some(Self { key, literal: literal.to_owned(), regex: Regex::new(&regex).ok()? })
-    }
-
-    pub fn fact(&self, line: &str) -> Option<Fact> {
-        let found = line.contains(&self.literal).then(|| self.regex.captures(line))??;
-        let word = |name| found.name(name).map(|word| word.as_str().chars().take(WORD_MAX).collect());
-        // No program counts that far, so the line is garbled. It must not vanish.
-        let garbled = self.key.is_of_messages().then_some(u64::MAX);
-        let number = found.name("number").and_then(|number| number.as_str().parse().ok().or(garbled));
-        Some(Fact { key: self.key, id: word("id"), number, node: word("node"), group: word("group") })
-    }
-}
-
-/// The plain parts of a text, each with the placeholder after it. A repeated one is plain text.
-fn split<'t>(mut text: &'t str, placeholders: &[&'static str]) -> Vec<(&'t str, &'static str)> {
-    let mut parts: Vec<(&str, &str)> = Vec::new();
-    loop {
-        let unused = placeholders.iter().filter(|it| parts.iter().all(|(_, used)| used != *it)).chain([&ANY]);
-        let Some((at, placeholder)) = unused.filter_map(|it| Some((text.find(it)?, *it))).min() else { break };
-        parts.push((&text[..at], placeholder));
-        text = &text[at + placeholder.len()..];
-    }
-    parts.push((text, ""));
-    parts
-}
-
-impl Matcher {
-    /// `fill` replaces the words in braces.
-    pub fn new(texts: &[(Key, &str)], fill: impl Fn(&str) -> String) -> Self {
-        let mut texts = texts.to_vec();
-        texts.sort_by_key(|(key, _)| *key);
-        Self(texts.into_iter().filter_map(|(key, text)| Pattern::new(key, text, &fill(text))).collect())
-    }
-
-    /// What a line says, once for each key. The line of a delivery is no broadcast.
-    pub fn facts(&self, line: &str) -> impl Iterator<Item = Fact> {
-        let mut last = None;
-        self.0.iter().filter_map(move |pattern| {
-            let is_known =
-                last.is_some_and(|key: Key| key == pattern.key || key.is_of_messages() && pattern.key.is_of_messages());
-            (!is_known).then(|| pattern.fact(line))?.inspect(|fact| last = Some(fact.key))
-        })
     }
 }

@@ -1,17 +1,19 @@
 //! Writes the ops from logs, each where its line arrived among the other ops of a run.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write};
 use std::path::Path;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use temblor_checkers::applied::STATE;
 use temblor_checkers::header::Header;
 use temblor_checkers::logs::{STOP, SUMMARY};
 
 use super::messages::Resolved;
-use super::{Arrival, EventLogs, Op, Promised};
+use super::texts::Key;
+use super::{Applied, Arrival, EventLogs, Op, Promised};
 use crate::host::files::{Draft, open_regular};
 use crate::host::text::write_number;
 
@@ -23,8 +25,9 @@ pub(super) struct Writer<'a> {
     out: BufWriter<&'a mut dyn Write>,
     line: Vec<u8>,
     time_ns: u64,
-    /// By op: its line in a log, or 0.
-    lines: Vec<u32>,
+    /// By op: the number of its quote, or 0.
+    quotes: Vec<u32>,
+    words: &'a [String],
     /// The names of nodes and the ids of messages, as JSON.
     nodes: Vec<String>,
     ids: Vec<String>,
@@ -45,8 +48,9 @@ struct Recorded<'a> {
 }
 
 impl EventLogs {
-    /// Adds the events to the history of their run, in one step. Returns its new number of ops.
-    pub fn merge_into(mut self, path: &Path, header: &Header) -> io::Result<usize> {
+    /// Adds the events to the history of their run, in one step. `recorded` has the quotes of the ops that it already has.
+    /// Returns the quote of each op.
+    pub fn merge_into(mut self, path: &Path, header: &Header, recorded: &BTreeMap<u64, u32>) -> io::Result<Vec<u32>> {
         let lines = || open_regular(path).map(|file| BufReader::new(file).lines());
         let (mut has_requests, mut has_numbers) = (false, false);
         for line in lines()? {
@@ -75,22 +79,22 @@ impl EventLogs {
                 writer.op("nemesis", "info", SUMMARY, &summary)?;
             }
             let (_, rest) = line.split_once(r#""process":"#).expect("it was parsed");
-            writer.begin(op.time, 0);
+            writer.begin(op.time, recorded.get(&index.into()).copied().unwrap_or(0));
             writer.end(rest)?;
         }
         if let Some(summary) = summary {
             writer.events_until(Arrival::AFTER_STOP, u64::MAX)?;
             writer.op("nemesis", "info", SUMMARY, &summary)?;
         }
-        let count = writer.finish()?.len();
-        draft.keep().map(|()| count)
+        let quotes = writer.finish()?;
+        draft.keep().map(|()| quotes)
     }
 }
 
 impl<'a> Writer<'a> {
     pub fn new(
         out: &'a mut dyn Write,
-        logs: &EventLogs,
+        logs: &'a EventLogs,
         Resolved { ops, messages }: Resolved,
         has_numbers: bool,
     ) -> Self {
@@ -111,7 +115,8 @@ impl<'a> Writer<'a> {
             out,
             line: Vec::new(),
             time_ns: 0,
-            lines: Vec::new(),
+            quotes: Vec::new(),
+            words: &logs.words.texts,
             nodes: nodes.collect(),
             ids: ids.collect(),
             ops,
@@ -135,7 +140,8 @@ impl<'a> Writer<'a> {
                 .enumerate()
                 .filter_map(|(node, of)| Some((node, of.front()?)))
                 .filter(|(_, (at, _))| at.ops <= ops);
-            let waits = |op: &Op| matches!(op, Op::Deliver(message) if self.due[*message as usize].is_some_and(|due| due <= ops));
+            let waits =
+                |op: &Op| op.delivered().and_then(|message| self.due[message as usize]).is_some_and(|due| due <= ops);
             // If all wait, their logs contradict each other, and the judge will say so.
             let turn = |(node, (at, op)): &(usize, &(Arrival, Op))| {
                 (waits(op), at.ns.min(latest_ns), Some(*node) <= previous, *node)
@@ -148,13 +154,15 @@ impl<'a> Writer<'a> {
 
     fn write_next(&mut self, node: usize, latest_ns: u64) -> io::Result<()> {
         let (at, op) = self.ops[node].pop_front().expect("it is this node's turn");
-        self.begin(at.ns.min(latest_ns), at.line);
+        self.begin(at.ns.min(latest_ns), at.quote);
         let (f, value) = match op {
             Op::Broadcast(message) => {
                 self.due[message as usize] = None;
                 ("broadcast", &self.ids[message as usize])
             }
             Op::Deliver(message) => ("deliver", &self.ids[message as usize]),
+            Op::Applied(message, applied) if applied.key == Key::State => (STATE, &self.value_of(message, &applied)),
+            Op::Applied(message, applied) => (applied.key.name(), &self.value_of(message, &applied)),
             Op::Other(other) => (other.0, &other.1.to_string()),
         };
         for part in [&self.nodes[node], r#","type":"info","f":""#, f, r#"","value":"#, value] {
@@ -163,15 +171,28 @@ impl<'a> Writer<'a> {
         self.end("}")
     }
 
-    fn begin(&mut self, time_ns: u64, line: u32) {
+    fn value_of(&self, message: Option<u32>, applied: &Applied) -> String {
+        let mut value = match message {
+            Some(message) => format!(r#"{{"message":{},"index":{}"#, self.ids[message as usize], applied.index),
+            None => format!(r#"{{"index":{}"#, applied.index),
+        };
+        for (key, word) in [("entry", applied.entry), ("state", applied.hash)] {
+            if let Some(word) = word {
+                value += &format!(r#","{key}":{}"#, json!(self.words[word as usize]));
+            }
+        }
+        value + "}"
+    }
+
+    fn begin(&mut self, time_ns: u64, quote: u32) {
         self.time_ns = self.time_ns.max(time_ns);
         self.line.clear();
         self.line.extend_from_slice(br#"{"index":"#);
-        write_number(&mut self.line, self.lines.len() as u64);
+        write_number(&mut self.line, self.quotes.len() as u64);
         self.line.extend_from_slice(br#","time":"#);
         write_number(&mut self.line, self.time_ns);
         self.line.extend_from_slice(br#","process":"#);
-        self.lines.push(line);
+        self.quotes.push(quote);
     }
 
     fn end(&mut self, rest: &str) -> io::Result<()> {
@@ -180,8 +201,8 @@ impl<'a> Writer<'a> {
         self.out.write_all(&self.line)
     }
 
-    /// Returns the line of each op in its log.
+    /// Returns the number of each op's quote.
     pub fn finish(mut self) -> io::Result<Vec<u32>> {
-        self.out.flush().map(|()| self.lines)
+        self.out.flush().map(|()| self.quotes)
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer};
+use temblor_checkers::applied::INSTALLED;
 use temblor_workloads::faults::FAULTS;
 use temblor_workloads::plan::{EVENTS, Profile};
 use temblor_workloads::setting::{Action, Features, Role};
@@ -50,6 +51,10 @@ pub(crate) enum Support {
     LargeValues,
     Renew,
     Update,
+    /// It reports leaders.
+    Leader,
+    /// It reports installed snapshots.
+    Installed,
 }
 
 /// The requests a second for a slow store.
@@ -68,18 +73,40 @@ impl Description {
     /// What the planner may use.
     pub(crate) fn features(&self) -> Features {
         let supports = |ability| self.adapters().all(|adapter| adapter.supports.contains(&ability));
-        let events: BTreeSet<&String> = self.events().map(|(name, _)| name.get_ref()).collect();
+        let events: BTreeSet<String> = self.roles.iter().flat_map(|role| self.events_of(role)).collect();
         let mut features = Features::default();
         (features.deletes, features.large_values) = (supports(Support::Delete), supports(Support::LargeValues));
         (features.renewals, features.updates) = (supports(Support::Renew), supports(Support::Update));
         for action in self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)) {
             features.actions.extend((!features.actions.contains(&action)).then_some(action));
         }
-        features.events = events.into_iter().cloned().collect();
+        features.events = events.into_iter().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
         features.downgrades = self.upgrade.downgrade != Downgrade::Never;
         features.lease_ms = self.lock.map(|lock| lock.lease);
         features
+    }
+
+    /// Whether a run learns who leads the nodes of a role, from their logs or from their adapter.
+    pub(super) fn knows_leader(&self, role: &super::Role) -> bool {
+        // Without a pattern, only an adapter can keep such a promise.
+        let is_promised = !self.has_text("leader") && self.promises_about("leader");
+        let is_reported =
+            role.adapter.as_ref().is_some_and(|adapter| is_promised || adapter.supports.contains(&Support::Leader));
+        is_reported || self.processes_of(role).any(|(_, process)| !process.leader.is_empty())
+    }
+
+    /// The events of a role that faults can wait for.
+    pub(super) fn events_of(&self, role: &super::Role) -> BTreeSet<String> {
+        let processes = || self.processes_of(role).map(|(_, process)| process);
+        let mut events: BTreeSet<String> =
+            processes().flat_map(|process| process.events.keys()).map(|name| name.get_ref().clone()).collect();
+        if processes().any(|process| !process.installed.is_empty())
+            || role.adapter.iter().any(|adapter| adapter.supports.contains(&Support::Installed))
+        {
+            events.insert(INSTALLED.to_owned());
+        }
+        events
     }
 
     fn check_claims(&self) -> Result<(), Mistake> {
@@ -114,7 +141,9 @@ impl Description {
             if taken.contains(name) || !of_roles.insert((&action.role, name)) {
                 return Err(Mistake::at(&action.name, format!("{name} is already the name of a fault or an action")));
             }
-            if action.on != Role::Any && self.process.iter().all(|of| of.role != action.role || of.leader.is_empty()) {
+            if action.on != Role::Any
+                && !self.roles.iter().any(|role| role.name == action.role && self.knows_leader(role))
+            {
                 let message = format!("{name} needs to know the leader, but no process has a `leader` pattern");
                 return Err(Mistake::at(&action.name, message));
             }

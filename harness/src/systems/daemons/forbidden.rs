@@ -2,13 +2,15 @@
 
 use toml::Spanned;
 
+use super::dead_threads::{HEADING, Trace};
 use super::words::Words;
 use crate::config::diagnostic::Mistake;
 
 /// The word that stands for [`CRASHES`].
 const WORD: &str = "<crashes>";
 /// What runtimes write when a thread or a child crashes; `descriptions.md` lists them. With `true`, a line has to begin with it.
-const CRASHES: [(&str, bool); 19] = [
+const CRASHES: [(&str, bool); 20] = [
+    (HEADING, true),
     ("' panicked at ", false),
     (") panicked at ", false),
     ("panic: ", true),
@@ -52,9 +54,16 @@ pub(crate) struct Hit {
     pub lines: Vec<String>,
     /// Whether the description forbids it. Otherwise it only looks like a crash.
     pub is_forbidden: bool,
+    /// Whether it shows a thread that ended with its connection, which is no crash.
+    pub is_of_connection: bool,
 }
 
 impl Hit {
+    /// Whether a thread has died of an exception.
+    pub fn is_of_thread(&self) -> bool {
+        self.text == HEADING
+    }
+
     /// Whether its text is one of `<crashes>`.
     pub fn is_crash(&self) -> bool {
         CRASHES.iter().any(|(text, _)| *text == self.text)
@@ -101,16 +110,29 @@ impl Forbidden {
     /// The hit in the first of these lines. A line that ends with a colon, as that of a Rust panic does, has its message in the next.
     pub(super) fn hit(&self, lines: &[&str]) -> Option<Hit> {
         let line = lines.first()?;
-        let (text, _, is_forbidden) = self
+        let (text, is_first, is_forbidden) = self
             .texts
             .iter()
             .find(|(text, is_first, _)| if *is_first { line.starts_with(text) } else { line.contains(text) })?;
+        let trace = (*is_first && text == HEADING).then(|| Trace::of(lines));
+        let mut lines: Vec<&str> = lines.iter().copied().take(LINES).collect();
+        // Python names the exception last.
+        let exception = trace.as_ref().and_then(Trace::exception).filter(|_| line.ends_with(':'));
+        let heading = exception.map(|exception| format!("{line} {exception}"));
+        lines[0] = heading.as_deref().unwrap_or(line);
+        let is_of_connection = trace.is_some_and(|trace| trace.may_be_of_connection());
         let mut message = lines.iter().take(if line.ends_with(':') { 2 } else { 1 });
         if message.any(|line| self.allowed.iter().any(|text| line.contains(text))) {
             return None;
         }
         let shown = |line: &&str| line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect();
-        let lines = lines.iter().take(LINES).map(shown).collect();
-        Some(Hit { process: self.process.clone(), text: text.clone(), lines, is_forbidden: *is_forbidden })
+        let lines = lines.iter().map(shown).collect();
+        Some(Hit {
+            process: self.process.clone(),
+            text: text.clone(),
+            lines,
+            is_forbidden: *is_forbidden,
+            is_of_connection,
+        })
     }
 }

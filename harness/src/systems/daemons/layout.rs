@@ -138,14 +138,12 @@ impl Description {
             setting.processes = processes().map(|process| process.name.clone()).collect();
             // Without an adapter, tests send their requests to the main role.
             setting.serves = role.adapter.is_some() || at == 0 && !self.adapter.is_given;
-            setting.leader = processes().any(|of| !of.leader.is_empty());
+            setting.leader = self.knows_leader(role);
             setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
             let actions = self.action.iter().filter(|action| action.role == role.name);
             setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
             setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
-            let events: BTreeSet<&String> =
-                processes().flat_map(|of| of.events.keys()).map(|name| name.get_ref()).collect();
-            setting.events = events.into_iter().cloned().collect();
+            setting.events = self.events_of(role).into_iter().collect();
             setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
             setting
         };

@@ -2,12 +2,15 @@
 //! some daemons return an older term.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use super::dead_threads::{HEADING, Trace};
 use super::forbidden::{Forbidden, Hit};
 use super::process::Process;
 use super::tail::Tail;
 use super::words::Words;
-use crate::store::event_logs::texts::{Fact, Key, Matcher};
+use crate::store::event_logs::reader::{LineReader, without_colours};
+use crate::store::event_logs::texts::{Fact, Key};
 use crate::testbed::disk::served::ServedDisk;
 
 /// How much of a line a fault can wait for, in characters.
@@ -16,19 +19,25 @@ const LINE_MAX: usize = 2_000;
 const PIECE: u64 = 1 << 20;
 /// No buffer of a runtime is this small, in bytes.
 const BUFFER_MIN: usize = 1_000;
+/// How long the causes of an exception may take to follow it.
+const TRACE_WAIT: Duration = Duration::from_millis(100);
 
 /// A daemon's log that shows when it leads, and its named events.
 #[derive(Debug)]
 pub struct Claims {
     tail: Tail,
-    matcher: Matcher,
+    reader: LineReader,
     /// The name of each event, with its texts.
-    events: Vec<(String, Matcher)>,
+    events: Vec<(String, LineReader)>,
     forbidden: Option<Forbidden>,
     /// A text from whose line on nothing is forbidden.
     last: Option<&'static str>,
     /// Whether it is stderr alone, which runtimes don't buffer.
     is_unbuffered: bool,
+    /// The number of lines before the position of the reading.
+    lines: u64,
+    /// Since when the reading has waited for the rest of a stack trace.
+    waiting_since: Option<Instant>,
 }
 
 /// A claim to lead, with the term if known.
@@ -37,8 +46,8 @@ pub type Claim = Option<u64>;
 /// What a line of a log shows.
 #[derive(Debug)]
 pub(crate) enum Sign {
-    /// A text of the description, and whether the line came in a way that shows that the program flushes such lines at once.
-    Fact(Fact, bool),
+    /// A pattern of the description.
+    Fact(Box<Match>),
     /// The event with this name.
     Event(String),
     /// A text that is forbidden, or that looks like a crash.
@@ -47,6 +56,17 @@ pub(crate) enum Sign {
     Line(String),
     /// The file was replaced, perhaps before all of it was read.
     Rotated,
+}
+
+/// A line that matches a pattern.
+#[derive(Debug)]
+pub(crate) struct Match {
+    pub fact: Fact,
+    /// Its number in its file, and its text.
+    pub line: u64,
+    pub text: String,
+    /// Whether it came in a way that shows that the program flushes such lines at once.
+    pub is_flushed: bool,
 }
 
 /// How much of a log to read.
@@ -65,14 +85,23 @@ pub(crate) enum Extent {
 impl Claims {
     /// Begins at the current end of the log.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
-        let (tail, matcher) = (Tail::new(path), like_leader(&patterns, &Words::default()));
-        Self { tail, matcher, events: Vec::new(), forbidden: None, last: None, is_unbuffered: false }
+        let (tail, reader) = (Tail::new(path), like_leader(&patterns, &Words::default()));
+        Self {
+            tail,
+            reader,
+            events: Vec::new(),
+            forbidden: None,
+            last: None,
+            is_unbuffered: false,
+            lines: 0,
+            waiting_since: None,
+        }
     }
 
     /// The same with all texts of a daemon, and the values of its node's words.
     pub(super) fn of_daemon(path: PathBuf, daemon: &Process, words: &Words) -> Self {
         Self {
-            matcher: Matcher::new(&daemon.texts(), |text| words.fill(text)),
+            reader: LineReader::new(&daemon.texts(), |text| words.fill(text)),
             events: daemon
                 .events
                 .iter()
@@ -110,18 +139,27 @@ impl Claims {
     /// Goes to the present end, because the program is about to start.
     pub(crate) fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.tail.skip(disk);
+        self.reader.reset();
+        if !self.reader.is_empty() {
+            self.lines = self.tail.count_lines(disk);
+        }
     }
 
     /// The terms of the new claims since the last call.
     pub fn read(&mut self) -> Vec<Claim> {
-        let term =
-            |sign| if let Sign::Fact(Fact { key: Key::Leader, number, .. }, _) = sign { Some(number) } else { None };
+        let term = |sign| match sign {
+            Sign::Fact(found) if found.fact.key == Key::Leader => Some(found.fact.number),
+            _ => None,
+        };
         self.signs(Extent::Piece, None).into_iter().filter_map(term).collect()
     }
 
     /// What the new lines show.
     pub(crate) fn signs(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<Sign> {
         let mut signs = Vec::from_iter(self.tail.follow_replacement(disk).then_some(Sign::Rotated));
+        if self.tail.at == 0 {
+            self.lines = 0;
+        }
         let length = self.tail.length(disk);
         while self.tail.at < length
             && let Some(text) = self.next_piece(extent, disk)
@@ -145,6 +183,9 @@ impl Claims {
         if announces && self.forbidden.as_ref().is_some_and(may_match) {
             whole = last_line;
         }
+        if extent == Extent::Piece && !is_full && self.forbidden.is_some() {
+            whole = self.unfinished_trace(&bytes[..whole]).unwrap_or(whole);
+        }
         // A line that is longer than one read is taken in parts.
         if if is_full { whole == 0 } else { extent >= Extent::All } {
             whole = bytes.len();
@@ -153,32 +194,56 @@ impl Claims {
         (whole > 0).then(|| String::from_utf8_lossy(&bytes[..whole]).into_owned())
     }
 
+    /// Where a stack trace begins that may still be growing. Runtimes write one in many pieces.
+    fn unfinished_trace(&mut self, bytes: &[u8]) -> Option<usize> {
+        let mut begins = memchr::memmem::rfind_iter(bytes, HEADING).filter(|at| *at == 0 || bytes[at - 1] == b'\n');
+        let since = self.waiting_since.take();
+        let begin = begins.next()?;
+        let since = since.unwrap_or_else(Instant::now);
+        let text = String::from_utf8_lossy(&bytes[begin..]);
+        let is_unfinished = Trace::of(&Vec::from_iter(text.lines())).is_unfinished;
+        if since.elapsed() >= if is_unfinished { 20 * TRACE_WAIT } else { TRACE_WAIT } {
+            return None;
+        }
+        self.waiting_since = Some(since);
+        // The traces of two threads may be mixed.
+        Some(begins.last().unwrap_or(begin))
+    }
+
     fn search(&mut self, text: &str, extent: Extent, signs: &mut Vec<Sign>) {
+        let raw = Vec::from_iter(text.lines());
+        let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
         let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
-        let whole = lines.len() - usize::from(extent == Extent::All && !text.ends_with('\n'));
+        let whole = raw.len() - usize::from(extent != Extent::Finished && !text.ends_with('\n'));
         // A program may flush after every few deliveries.
         let is_alone = |key: Key| text.len() < BUFFER_MIN && (lines.len() == 1 || !key.is_of_messages());
         for (at, line) in lines.iter().enumerate() {
             let mut is_message = false;
-            for fact in self.matcher.facts(line).filter(|_| at < whole) {
+            let facts = line.split('\r').flat_map(|part| self.reader.read(part));
+            for fact in facts.filter(|fact| at < whole || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
                 let is_flushed = extent < Extent::All && (self.is_unbuffered || is_alone(fact.key));
-                signs.push(Sign::Fact(fact, is_flushed));
+                let text = line.chars().take(LINE_MAX).collect();
+                signs.push(Sign::Fact(Box::new(Match { fact, line: self.lines + at as u64 + 1, text, is_flushed })));
             }
-            let shown = self.events.iter().filter(|(_, texts)| texts.facts(line).next().is_some());
-            signs.extend(shown.map(|(name, _)| Sign::Event(name.clone())));
+            for (name, reader) in &mut self.events {
+                if !reader.read(line).is_empty() {
+                    signs.push(Sign::Event(name.clone()));
+                }
+            }
             self.forbidden.take_if(|_| self.last.is_some_and(|last| line.contains(last)));
             let forbidden = self.forbidden.as_ref().filter(|_| may_match);
             signs.extend(forbidden.and_then(|forbidden| forbidden.hit(&lines[at..])).map(Sign::Hit));
-            signs.extend((!is_message).then(|| Sign::Line(line.chars().take(LINE_MAX).collect())));
+            signs.extend((!is_message).then(|| Sign::Line(raw[at].chars().take(LINE_MAX).collect())));
         }
+        self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
     }
 }
 
 /// Texts with the placeholders of `leader`.
-fn like_leader(texts: &[String], words: &Words) -> Matcher {
-    Matcher::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| words.fill(text))
+fn like_leader(texts: &[String], words: &Words) -> LineReader {
+    LineReader::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| words.fill(text))
 }
 
 #[cfg(test)]
@@ -202,7 +267,7 @@ mod tests {
             ("{name} leads <term>", "standby-of-an1 leads 3", "null"),
         ] {
             let words = Words::default().with("name", "n1");
-            let claim = like_leader(&[text.to_owned()], &words).facts(line).next().map(|fact| fact.claim());
+            let claim = like_leader(&[text.to_owned()], &words).read(line).first().map(|fact| fact.claim());
             assert_eq!(serde_json::to_string(&claim).unwrap(), expected);
         }
     }

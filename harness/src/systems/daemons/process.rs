@@ -61,6 +61,14 @@ pub struct Process {
     pub(super) follows: Vec<String>,
     #[serde(default, rename = "steps-down")]
     pub(super) steps_down: Vec<String>,
+    #[serde(default)]
+    pub(super) installed: Vec<String>,
+    #[serde(default)]
+    pub(super) state: Vec<String>,
+    #[serde(default)]
+    pub(super) start: Vec<String>,
+    #[serde(default)]
+    pub(super) term: Vec<String>,
     /// Texts in which it says what logs call this node.
     #[serde(default)]
     pub(super) identity: Vec<String>,
@@ -90,8 +98,19 @@ pub struct Process {
 
 impl Process {
     pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
-        let lists =
-            [&self.broadcast, &self.deliver, &self.leader, &self.vote, &self.follows, &self.steps_down, &self.identity];
+        let lists = [
+            &self.broadcast,
+            &self.deliver,
+            &self.leader,
+            &self.vote,
+            &self.follows,
+            &self.steps_down,
+            &self.identity,
+            &self.installed,
+            &self.state,
+            &self.start,
+            &self.term,
+        ];
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
     }
 

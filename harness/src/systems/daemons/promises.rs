@@ -65,11 +65,17 @@ impl Description {
         format!("{key} = {:?}", Vec::from_iter(self.promised(key).chain(more.iter().copied())))
     }
 
+    /// Whether some promise rests on this kind of report.
+    pub(super) fn promises_about(&self, report: &str) -> bool {
+        self.all_promises().any(|name| report_of(name) == Some(report))
+    }
+
     fn all_promises(&self) -> impl Iterator<Item = &str> {
         self.promises.values().flatten().map(|name| name.get_ref().as_str()).filter(|name| find(name).is_some())
     }
 }
 
 fn report_of(property: &str) -> Option<&'static str> {
-    find(property)?.report()
+    // A real system shows its committed entries by applying them.
+    if property == "state-machine-safety" { Some("deliver") } else { find(property)?.report() }
 }

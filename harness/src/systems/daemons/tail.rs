@@ -36,6 +36,13 @@ impl Tail {
         (self.mark, self.head) = (self.read(from, self.at - from, disk), Vec::new());
     }
 
+    /// The number of lines before the position of the reading.
+    pub fn count_lines(&self, disk: Option<&ServedDisk>) -> u64 {
+        const PIECE: u64 = 1 << 20;
+        let pieces = (0..self.at).step_by(PIECE as usize).map(|from| self.read(from, PIECE.min(self.at - from), disk));
+        pieces.map(|piece| memchr::memchr_iter(b'\n', &piece).count() as u64).sum()
+    }
+
     pub fn length(&self, disk: Option<&ServedDisk>) -> u64 {
         match disk.zip(self.on_disk.as_ref()) {
             Some((disk, path)) => disk.read(path, 0, 0).map_or(0, |(length, _)| length),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::roles::{Role, TOP};
-use super::words::Words;
+use super::words::{OTHERS, Words};
 use super::{MemberView, Membership, Real};
 use crate::host::sort::SortCold;
 use crate::testbed::machines::{address, address6};
@@ -73,21 +73,28 @@ impl Real {
             nodes.sort_unstable();
             Vec::from_iter(nodes.into_iter().map(|at| of_node(at).fill(text)))
         };
+        // A role may have that name.
+        let has_others = description.roles.iter().all(|role| role.name != OTHERS);
+        let with_own_list = |words: Words, key: &str, text: &str, mut nodes: Vec<usize>| {
+            let words = words.with_list(key, &list(text, nodes.clone()));
+            nodes.retain(|other| *other != node);
+            if has_others { words.with_list(&format!("{OTHERS}.{key}"), &list(text, nodes)) } else { words }
+        };
         let mut words = of_node(node).with("data", data.to_string_lossy()).with("here", here.to_string_lossy());
         for (key, text) in &description.each {
             let nodes = (0..names.len()).filter(|at| !view.absent.contains(at) && !self.role(&names[*at]).is_added);
-            words = words.with_list(key, &list(text, nodes.collect()));
+            words = with_own_list(words, key, text, nodes.collect());
         }
         // A role's own list hides one of the top level.
         let own = self.role(&names[node]);
         for role in description.roles.iter().filter(|role| role.name != own.name).chain([own]) {
             for (key, text) in &role.each {
-                let list = list(text, self.members(role, names, view, node));
+                let members = self.members(role, names, view, node);
                 if description.has_roles() {
-                    words = words.with_list(&format!("{}.{key}", role.name), &list);
+                    words = words.with_list(&format!("{}.{key}", role.name), &list(text, members.clone()));
                 }
                 if role.name == own.name || role.name == TOP {
-                    words = words.with_list(key, &list);
+                    words = with_own_list(words, key, text, members);
                 }
             }
         }

@@ -30,6 +30,9 @@ const KNOWN: [&str; 13] = [
 /// After the name of a list, this makes separate arguments of its entries: `{peers...}`.
 const SPREAD: &str = "...";
 
+/// Before the name of a list, this leaves out the node's own entry: `{others.peers}`.
+pub(super) const OTHERS: &str = "others";
+
 /// The words of a role that other roles can use too, beside its lists: `{db.majority}`.
 const OF_ROLES: [&str; 3] = ["first.address", "first.name", "majority"];
 
@@ -53,6 +56,7 @@ impl Description {
         let both = |list: String| [format!("{list}{SPREAD}"), list];
         let mut known: Vec<String> =
             lists.iter().flat_map(|(_, key)| both((*key).to_owned())).chain(KNOWN.map(str::to_owned)).collect();
+        known.extend(lists.iter().flat_map(|(_, key)| both(format!("{OTHERS}.{key}"))));
         // Older descriptions may have such texts for their own purposes.
         roles.retain({
             let has_roles = roles.len() > 1 || self.has_roles();

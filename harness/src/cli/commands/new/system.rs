@@ -283,7 +283,7 @@ pub(super) fn argument(path: &Path) -> String {
 }
 
 /// The command as a node has to start it, in a folder of its own, and the programs and scripts in it.
-fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, Vec<String>)> {
+pub(super) fn placed(command: &[String], folder: &Path) -> Result<(Vec<String>, Vec<String>)> {
     let mut command = command.to_vec();
     let mut programs = Vec::new();
     if let Some(program) = command.first_mut() {
@@ -314,11 +314,11 @@ fn placed_in(folder: &Path, path: &str) -> Result<String> {
 
 /// Servers that don't know each other are no cluster.
 fn is_cluster(command: &[String]) -> bool {
-    command.iter().any(|word| word.contains("{peers") || word.contains("{first."))
+    command.iter().any(|word| ["{peers", "{others.", "{first."].iter().any(|list| word.contains(list)))
 }
 
 /// The first number in the command that can be a port.
-fn port(command: &[String]) -> Option<u16> {
+pub(super) fn port(command: &[String]) -> Option<u16> {
     let words = command.iter().flat_map(|word| word.split([':', '=']));
     words.filter_map(|word| word.parse::<u16>().ok()).find(|port| *port >= 1024)
 }

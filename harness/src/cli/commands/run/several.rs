@@ -9,12 +9,14 @@ use super::output::{advise, announce, brief, note_reached, report};
 use super::{FinishedRun, Plans, finish};
 use crate::campaign::reached::{self, Reached};
 use crate::cli::RunArgs;
+use crate::cli::args::search::SearchArgs;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 use crate::host::terminal::{answer, complain, note};
 use crate::host::text::{counted, wrap};
+use crate::report::summary::fail_if_untested;
 use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::runner::engine::pool::{self, Job, Source};
 use crate::runner::engine::settings::{Finished, Runner};
@@ -33,6 +35,7 @@ struct Runs<'a> {
     plans: &'a Plans<'a>,
     interrupts: Interrupts,
     tally: Tally,
+    fails_untested: bool,
     /// The first violation, or else the last run.
     shown: Option<FinishedRun>,
     reached: Option<Reached>,
@@ -45,8 +48,8 @@ struct Runs<'a> {
 }
 
 /// Makes all runs, so many at a time, and reports them.
-pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, jobs: usize) -> Result<Exit> {
-    let jobs = if args.runs > 1 { jobs } else { 1 };
+pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, many: &SearchArgs) -> Result<Exit> {
+    let jobs = if args.runs > 1 { many.jobs.unwrap_or(1) as usize } else { 1 };
     let mut runs = Runs {
         args,
         runner,
@@ -55,6 +58,7 @@ pub(super) fn run_all(args: &RunArgs, runner: &Runner, plans: &Plans<'_>, jobs: 
         plans,
         interrupts: Interrupts::listen().context("failed to listen for signals")?,
         tally: Tally::new(Tolerance::RUNS),
+        fails_untested: many.fail_untested,
         shown: None,
         reached: None,
         is_over: false,
@@ -105,6 +109,10 @@ impl<'a> Runs<'a> {
     /// Reports a run, and counts it.
     fn add(&mut self, plan: &Plan, mut run: FinishedRun) -> Result<()> {
         let args = self.args;
+        if self.fails_untested && run.exit == Exit::Clean {
+            fail_if_untested(&mut run.verdict);
+            run.exit = Exit::from(&run.verdict);
+        }
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
         let sorted = sort(&expected, &run.verdict, run.folder.path());
         let undecided = sorted

@@ -70,6 +70,6 @@ impl Scene<'_> {
         faults.truncate(NAMED);
         faults.sort_cold_by_key(|(_, fault)| fault.began);
         let causes = faults.iter().filter_map(|(_, fault)| fault.as_cause(&self.evidence.nodes)).collect();
-        Cluster { roles: self.roster.roles(self.lanes.iter().copied()), causes, necessary: None }
+        Cluster { roles: self.roster.roles(self.lanes.iter().copied()), causes, ..Cluster::default() }
     }
 }

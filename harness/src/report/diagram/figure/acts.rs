@@ -153,6 +153,7 @@ impl ActKind {
 pub fn read(input: impl Read) -> Result<Option<Acts>, HistoryError> {
     let (mut reader, mut acts) = (Reader::new(input), Acts::default());
     while let Some(op) = reader.next()? {
+        let op = op.without_index();
         if matches!(&op.event, Event::Other(other) if other.f == "drained") {
             acts.drained = Some((op.index, op.time));
             break;

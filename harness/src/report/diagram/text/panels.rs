@@ -6,6 +6,7 @@ use super::super::{Arrangement, Diagram, Fate, Holders, Item, Lasts, NodeOrder, 
 use super::glyphs::Glyph;
 use super::{Paint, Style, WIDTH};
 use crate::host::text::{clipped, columns, counted, folded, harmless, listed};
+use crate::report::diagram::message_ids::MessageIds;
 
 /// The orders in which nodes broadcast and delivered. Deliveries of several nodes are a table by position, which shows where
 /// they differ; otherwise each order is a line. Empty if there are none.
@@ -14,13 +15,13 @@ pub fn orders(diagram: &Diagram, style: Style) -> String {
     let (mut text, mut lines) = (String::new(), diagram.orders.iter().collect::<Vec<_>>());
     if diagram.arrangement == Arrangement::Positions && deliveries.len() > 1 {
         lines.retain(|order| order.of == OrderOf::Broadcasts);
-        text.push_str(&table(&deliveries, style));
+        text.push_str(&table(&deliveries, &diagram.cluster.ids, style));
     }
     let names: Vec<String> = lines.iter().map(|order| title(order)).collect();
     let width = names.iter().map(|name| columns(name)).max().unwrap_or(0);
     for (order, name) in lines.iter().zip(&names) {
         let pad = " ".repeat(width - columns(name));
-        let items = row_of(&order.items);
+        let items = row_of(&order.items, &diagram.cluster.ids);
         for (at, line) in folded(&items, WIDTH - width - 6).iter().enumerate() {
             let name = if at == 0 { format!("{name}{pad}") } else { " ".repeat(width) };
             text.push_str(style.charset.text(&format!("    {name}  {line}")).trim_end());
@@ -39,7 +40,7 @@ fn title(order: &NodeOrder) -> String {
 }
 
 /// An order in one row. Brackets mark the messages of the witness, unless all of them are.
-fn row_of(items: &[Item]) -> String {
+fn row_of(items: &[Item], ids: &MessageIds) -> String {
     let all = items.iter().all(|item| item.named);
     let mut words = Vec::new();
     let mut next = 1;
@@ -48,13 +49,13 @@ fn row_of(items: &[Item]) -> String {
             words.push(format!("({} more)", item.position - next));
         }
         next = item.position + 1;
-        words.push(if item.named && !all { format!("[m{}]", item.message) } else { format!("m{}", item.message) });
+        words.push(if item.named && !all { format!("[{}]", ids.name(item.message)) } else { ids.name(item.message) });
     }
     words.join(" ")
 }
 
 /// The deliveries of several nodes, by position.
-fn table(orders: &[&NodeOrder], style: Style) -> String {
+fn table(orders: &[&NodeOrder], ids: &MessageIds, style: Style) -> String {
     let positions: BTreeSet<u64> =
         orders.iter().flat_map(|order| order.items.iter().map(|item| item.position)).collect();
     let at = |order: &NodeOrder, position: u64| order.items.iter().find(|item| item.position == position).copied();
@@ -79,8 +80,8 @@ fn table(orders: &[&NodeOrder], style: Style) -> String {
         last = position;
         let items: Vec<Option<Item>> = orders.iter().map(|order| at(order, position)).collect();
         let shown = |item: &Option<Item>| match item {
-            Some(item) if item.named => format!("[m{}]", item.message),
-            Some(item) => format!(" m{}", item.message),
+            Some(item) if item.named => format!("[{}]", ids.name(item.message)),
+            Some(item) => format!(" {}", ids.name(item.message)),
             None => " …".to_owned(),
         };
         let cells: String = items.iter().map(|item| cell(&shown(item))).collect();
@@ -100,11 +101,11 @@ fn table(orders: &[&NodeOrder], style: Style) -> String {
 
 /// Which nodes have each message, and which don't. Empty if the violation is not about that.
 pub fn holders(diagram: &Diagram, style: Style) -> String {
-    diagram.holders.iter().map(|holders| holders_of(holders, style)).collect()
+    diagram.holders.iter().map(|holders| holders_of(holders, &diagram.cluster.ids, style)).collect()
 }
 
-fn holders_of(holders: &Holders, style: Style) -> String {
-    let message = format!("m{}", holders.message);
+fn holders_of(holders: &Holders, ids: &MessageIds, style: Style) -> String {
+    let message = style.charset.text(&clipped(&ids.name(holders.message), 20));
     let mut rows = vec![
         (format!("{message} delivered at"), &holders.has, Paint::Plain),
         (format!("{message} delivered, then crashed"), &holders.had, Paint::Fault),

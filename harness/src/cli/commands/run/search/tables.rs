@@ -57,6 +57,8 @@ impl Tables {
             jobs: _,
             shard: _,
             verbose: _,
+            // A search never passes on untested runs.
+            fail_untested: _,
             typed: _,
         } = search;
         let conflicts = [plan.is_some(), *verify, *log_stderr, *runs > 1, resume.is_some()];

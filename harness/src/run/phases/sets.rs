@@ -1,0 +1,75 @@
+//! Compact sets of nodes and of message numbers.
+
+use std::collections::BTreeMap;
+
+/// A set of nodes by position.
+#[derive(Debug, Default, Clone)]
+pub(super) struct NodeSet {
+    words: Vec<u64>,
+}
+
+impl NodeSet {
+    pub fn insert(&mut self, node: usize) {
+        let word = node / 64;
+        if self.words.len() <= word {
+            self.words.resize(word + 1, 0);
+        }
+        self.words[word] |= 1 << (node % 64);
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = usize> {
+        (0..64 * self.words.len()).filter(|node| self.contains(*node))
+    }
+
+    pub fn contains(&self, node: usize) -> bool {
+        self.word(node / 64) >> (node % 64) & 1 == 1
+    }
+
+    pub fn remove(&mut self, node: usize) {
+        if let Some(word) = self.words.get_mut(node / 64) {
+            *word &= !(1 << (node % 64));
+        }
+    }
+
+    fn word(&self, at: usize) -> u64 {
+        self.words.get(at).copied().unwrap_or(0)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.words.iter().all(|word| *word == 0)
+    }
+
+    pub fn meets(&self, other: &NodeSet) -> bool {
+        self.words.iter().enumerate().any(|(at, word)| word & other.word(at) != 0)
+    }
+
+    pub fn covers(&self, other: &NodeSet) -> bool {
+        other.without(self) == 0
+    }
+
+    pub fn without(&self, other: &NodeSet) -> usize {
+        self.words.iter().enumerate().map(|(at, word)| (word & !other.word(at)).count_ones() as usize).sum()
+    }
+}
+
+/// A set of numbers, stored as runs from start to end (inclusive). Message numbers are nearly consecutive, so it stays small.
+#[derive(Debug, Default)]
+pub(super) struct RunSet {
+    pub runs: BTreeMap<u64, u64>,
+}
+
+impl RunSet {
+    pub fn contains(&self, number: u64) -> bool {
+        self.runs.range(..=number).next_back().is_some_and(|(_, end)| number <= *end)
+    }
+
+    pub fn insert(&mut self, number: u64) {
+        if self.contains(number) {
+            return;
+        }
+        let before = self.runs.range(..number).next_back().filter(|(_, end)| **end + 1 == number);
+        let start = before.map_or(number, |(start, _)| *start);
+        let end = self.runs.remove(&(number + 1)).unwrap_or(number);
+        self.runs.insert(start, end);
+    }
+}

@@ -1,0 +1,165 @@
+//! From the arguments of `check` to logs: which files are read, under which names, and which are left out.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+
+use super::NODES_MAX;
+use super::lines::is_pipe;
+use crate::host::exit::usage;
+
+/// The endings of compressed files.
+const COMPRESSED: [&str; 2] = [".gz", ".zst"];
+
+#[derive(Default)]
+pub(super) struct Inputs {
+    pub logs: Vec<Log>,
+    /// What a directory has beside them.
+    pub left_out: Vec<PathBuf>,
+}
+
+/// Files that are read as one, in this order.
+#[derive(Default)]
+pub(super) struct Log {
+    /// Empty until it is named.
+    pub name: String,
+    pub paths: Vec<PathBuf>,
+    /// Whether it was found in a directory, and nothing in its name says that it is a log.
+    pub is_guessed: bool,
+}
+
+impl Inputs {
+    /// Each argument is `FILE`, `NAME=FILE`, `-` or a directory.
+    pub fn of(arguments: &[PathBuf]) -> Result<Self> {
+        let mut inputs = Self::default();
+        for argument in arguments {
+            if argument.join(crate::store::logs::TIMES).exists() {
+                let advice = "check the run's directory instead, or list one log per node";
+                return Err(usage(format!("{} has several logs for each node; {advice}", argument.display())));
+            }
+            inputs.add(argument).map_err(|error| usage(format!("failed to open {}: {error}", argument.display())))?;
+        }
+        if !(1..=NODES_MAX).contains(&inputs.logs.len()) {
+            return Err(usage(format!("found {} log files, but temblor needs 1 to {NODES_MAX}", inputs.logs.len())));
+        }
+        let all = || inputs.logs.iter().flat_map(|log| &log.paths);
+        inputs.left_out.retain(|path| !all().any(|read| read == path));
+        if distinct(all().filter(|path| is_pipe(path)).map(Some)).is_none() {
+            return Err(usage(
+                "a pipe can be read only once; if nodes share it, add --text 'node=PATTERN' with <node>".to_owned(),
+            ));
+        }
+        let unnamed: Vec<PathBuf> =
+            inputs.logs.iter().filter(|log| log.name.is_empty()).map(|log| log.paths[0].clone()).collect();
+        if let Some((old, new)) =
+            unnamed.iter().find_map(|old| Some((old.display(), rotated_from(old, &unnamed)?.display())))
+        {
+            return Err(usage(format!(
+                "{old} looks like a rotated part of {new}; to join them, write NAME={old} NAME={new}"
+            )));
+        }
+        inputs.name()?;
+        Ok(inputs)
+    }
+
+    pub fn add(&mut self, argument: &Path) -> io::Result<()> {
+        let (name, path) = match argument.to_str().and_then(|text| text.split_once('=')) {
+            Some((name, path)) if !argument.exists() => (name, Path::new(path)),
+            _ => ("", argument),
+        };
+        if path != Path::new("-") && path.metadata()?.is_dir() {
+            return self.add_directory(path);
+        }
+        match self.logs.iter_mut().find(|log| !name.is_empty() && log.name == name) {
+            Some(log) => log.paths.push(path.to_owned()),
+            None => self.logs.push(Log { name: name.to_owned(), paths: vec![path.to_owned()], is_guessed: false }),
+        }
+        Ok(())
+    }
+
+    /// Courses keep other files beside their `.output`.
+    fn add_directory(&mut self, directory: &Path) -> io::Result<()> {
+        let entries =
+            directory.read_dir()?.flatten().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+        paths.sort();
+        let has = |path: &Path, ending: &str| uncompressed(path).ends_with(ending) && path.is_file();
+        let ending = [".output", ".log"].into_iter().find(|ending| paths.iter().any(|path| has(path, ending)));
+        let (candidates, others): (Vec<_>, Vec<_>) =
+            paths.into_iter().partition(|path| has(path, ending.unwrap_or_default()));
+        self.left_out.extend(others);
+        for path in &candidates {
+            if candidates.len() <= NODES_MAX && rotated_from(path, &candidates).is_some() {
+                self.left_out.push(path.clone());
+            } else {
+                self.logs.push(Log { name: String::new(), paths: vec![path.clone()], is_guessed: ending.is_none() });
+            }
+        }
+        Ok(())
+    }
+
+    /// Names each log after its file or its directory.
+    fn name(&mut self) -> Result<()> {
+        for (position, log) in (1..).zip(&mut self.logs) {
+            let path = &log.paths[0];
+            if log.name.is_empty()
+                && (path == Path::new("-")
+                    || path.starts_with("/dev") && is_pipe(path)
+                    || path.starts_with("/proc/self/fd"))
+            {
+                log.name = format!("pipe{position}");
+            }
+        }
+        let ways: [fn(&Path) -> Option<&str>; 4] = [
+            |path| path.file_name()?.to_str()?.split('.').next(),
+            |path| path.file_stem()?.to_str(),
+            |path| path.file_name()?.to_str(),
+            |path| path.parent()?.file_name()?.to_str(),
+        ];
+        let by = |way: fn(&Path) -> Option<&str>| {
+            let names =
+                self.logs.iter().map(|log| if log.name.is_empty() { way(&log.paths[0]) } else { Some(&*log.name) });
+            distinct(names.map(|name| name.filter(|name| is_valid_name(name)).map(str::to_owned)))
+        };
+        let names = ways.into_iter().find_map(by);
+        let names = names.ok_or_else(|| usage("each log needs a unique name; write NAME=FILE".to_owned()))?;
+        self.logs.iter_mut().zip(names).for_each(|(log, name)| log.name = name);
+        Ok(())
+    }
+}
+
+pub(super) fn is_valid_name(name: &str) -> bool {
+    (1..=255).contains(&name.len()) && name != "nemesis"
+}
+
+/// The last number in a name.
+pub(super) fn number_in(name: &str) -> Option<u64> {
+    name.rsplit(|c: char| !c.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
+}
+
+/// All values, if none is missing or repeated.
+pub(super) fn distinct<T: Ord>(values: impl Iterator<Item = Option<T>>) -> Option<Vec<T>> {
+    values.collect::<Option<Vec<T>>>().filter(|all| BTreeSet::from_iter(all).len() == all.len())
+}
+
+/// The file of which this one is an older part: `n1.log` for `n1.log.1`, `n1.log.gz`, `n1.log-20261229` or `n1-2026-12-29.log`.
+fn rotated_from<'a>(path: &Path, others: &'a [PathBuf]) -> Option<&'a PathBuf> {
+    let name = uncompressed(path);
+    let is_stamp = |text: &str| {
+        text.starts_with(['.', '-', '_']) && text.chars().all(|c| c.is_ascii_digit() || ".-_:TZ".contains(c))
+    };
+    others.iter().filter(|other| *other != path).find(|other| {
+        let other = other.to_string_lossy();
+        let appended = name.strip_prefix(&*other);
+        let inserted = other.strip_suffix(".log").and_then(|stem| name.strip_prefix(stem)?.strip_suffix(".log"));
+        appended.is_some_and(|text| text.is_empty() || is_stamp(text))
+            || inserted.is_some_and(|text| text.len() > 8 && is_stamp(text))
+    })
+}
+
+fn uncompressed(path: &Path) -> String {
+    let name = path.to_string_lossy();
+    COMPRESSED.iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(&name).to_owned()
+}

@@ -1,0 +1,312 @@
+//! Makes a history from the log files of a run that temblor did not make.
+
+mod inputs;
+mod lines;
+mod reading;
+mod test_runs;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use serde_json::{Map, Value, json};
+use temblor_checkers::check::check;
+use temblor_checkers::foreign::Utf8;
+use temblor_checkers::guarantees::Guarantees;
+use temblor_checkers::header::{FORMAT, Header};
+use temblor_checkers::logs::SUMMARY;
+use temblor_checkers::options::Options;
+use temblor_checkers::table::{PropertyKind, find};
+
+use self::inputs::Inputs;
+use self::reading::{LogNode, Reading, TestRun};
+use self::test_runs::TestRuns;
+use super::quotes::{Quote, Quotes};
+use super::texts::{Fact, Key, Naming, SELF};
+use super::writer::Writer;
+use super::{Arrival, Ending, EventLogs, Promised};
+use crate::host::exit::usage;
+use crate::host::files::open_regular;
+use crate::host::text::listed;
+use crate::store::decompression::{FromStart, unpacked_from};
+
+/// The form of university courses.
+const COURSE: [(Key, &str); 2] = [(Key::Broadcast, "b <number>"), (Key::Deliver, "d <sender> <number>")];
+/// As many as the judge supports.
+const NODES_MAX: usize = 1_024;
+/// What is judged by default, if there are patterns with this key.
+const USUAL: [(&str, Key); 6] = [
+    ("no-duplication", Key::Deliver),
+    ("no-creation", Key::Broadcast),
+    ("validity", Key::Broadcast),
+    ("agreement", Key::Deliver),
+    ("one-leader-per-term", Key::Leader),
+    ("one-vote-per-term", Key::Vote),
+];
+
+/// What the user knows about the files.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    /// Without any, the files have the form of courses.
+    pub texts: Vec<(Key, String)>,
+    /// Without any, the usual ones.
+    pub promises: Vec<String>,
+    pub crashed: Vec<String>,
+    pub is_settled: bool,
+    pub options: Options,
+}
+
+/// Where the ops of such a history come from.
+pub(crate) struct Source {
+    quotes: Quotes,
+    /// The number of each op's quote.
+    numbers: Vec<u32>,
+    /// What was read, assumed and skipped.
+    pub sentences: Vec<String>,
+}
+
+/// Writes the histories of the test runs that were read.
+struct Conversion<'a> {
+    settings: &'a Settings,
+    texts: &'a [(Key, &'a str)],
+    reading: &'a Reading<'a>,
+    /// The nodes of the system. A shared file may also have the lines of clients and other services.
+    members: BTreeSet<usize>,
+    crashed: BTreeSet<usize>,
+    is_truncated: bool,
+}
+
+impl Settings {
+    /// Whether patterns say whose line each is. Otherwise each file is a node.
+    fn has_shared_files(&self) -> bool {
+        self.texts.iter().any(|(_, text)| text.contains(SELF))
+    }
+
+    fn check_owners(&self) -> Result<()> {
+        let needs_owners = self.has_shared_files() && self.texts.iter().all(|(key, _)| *key != Key::Node);
+        match self.texts.iter().find(|(key, text)| *key != Key::Run && !text.contains(SELF)) {
+            Some((_, text)) if needs_owners => Err(usage(format!(
+                "{text:?} does not say whose line it is, but another pattern does; add <self> to it, or add --text 'node=PATTERN' with <node>"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Source {
+    /// The line that the op with this index was made from.
+    pub fn quote(&self, index: u64) -> Option<Quote> {
+        self.quotes.get(*self.numbers.get(index as usize)?)
+    }
+}
+
+/// Whether these are logs in the form of courses. A node may have logged nothing.
+pub(crate) fn are_of_course(paths: &[PathBuf]) -> bool {
+    let mut inputs = Inputs::default();
+    for path in paths.iter().filter(|path| !path.join("history.jsonl").exists()) {
+        // Whoever reads the path reports what is wrong with it.
+        let _ = inputs.add(path);
+    }
+    let first_line = |path: &PathBuf| {
+        let file = unpacked_from(open_regular(path).ok()?).ok()?;
+        BufReader::new(Utf8::new(file).take(100)).lines().next()?.ok()
+    };
+    let files = inputs.logs.iter().flat_map(|log| &log.paths).filter(|path| path.is_file());
+    files.filter_map(first_line).any(|line| line.split('\r').next().and_then(of_course).is_some())
+}
+
+/// Writes the history to a file without a name. Of several test runs, it is that of the one which decides the result.
+pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, Source)> {
+    let own: Vec<(Key, &str)> = settings.texts.iter().map(|(key, text)| (*key, &**text)).collect();
+    let texts = if own.is_empty() { &COURSE[..] } else { &own };
+    settings.check_owners()?;
+    let inputs = Inputs::of(paths)?;
+    let mut reading = Reading::of(&inputs, texts, settings)?;
+    let is_truncated = reading.is_full();
+    let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
+    let members =
+        if settings.has_shared_files() { members(&reading.nodes, &runs) } else { (0..reading.nodes.len()).collect() };
+    let crashed = crashed(&settings.crashed, &reading.nodes, &inputs)?;
+    let conversion = Conversion { settings, texts, reading: &reading, members, crashed, is_truncated };
+    let mut sentences = conversion.sentences(&inputs);
+    let write = |run| conversion.write(run).context("failed to write a temporary file");
+    let (file, numbers) = if runs.len() == 1 {
+        write(runs.remove(0))?
+    } else {
+        let mut results = TestRuns::new();
+        for run in runs {
+            let title = run.title.clone();
+            let history = write(run)?;
+            let verdict = check(|| Ok(FromStart { file: &history.0, at: 0 }), &settings.options)?;
+            results.add(title, history, &verdict);
+        }
+        let (history, about_all) = results.finish();
+        sentences.extend(about_all);
+        history
+    };
+    Ok((file, Source { quotes: reading.quotes, numbers, sentences }))
+}
+
+/// The names that have events, and those that differ from such a name only in their digits.
+fn members(nodes: &[LogNode], runs: &[TestRun]) -> BTreeSet<usize> {
+    let stem = |node: usize| nodes[node].name.replace(|c: char| c.is_ascii_digit(), "");
+    let stems: BTreeSet<String> = runs.iter().flat_map(|run| &run.active).map(|node| stem(*node)).collect();
+    (0..nodes.len()).filter(|node| stems.contains(&stem(*node))).collect()
+}
+
+fn crashed(names: &[String], nodes: &[LogNode], inputs: &Inputs) -> Result<BTreeSet<usize>> {
+    let find = |name: &String| {
+        let is_meant = |node: &LogNode| inputs.logs[node.log].paths.iter().any(|path| node.is_called(name, path));
+        let known = || listed(nodes.iter().map(|node| node.name.as_str()));
+        let node = nodes.iter().position(|node| node.name == *name).or_else(|| nodes.iter().position(is_meant));
+        node.ok_or_else(|| usage(format!("--crashed {name}: no such node; the nodes are {}", known())))
+    };
+    names.iter().map(find).collect()
+}
+
+impl Conversion<'_> {
+    /// What was read, assumed and skipped.
+    fn sentences(&self, inputs: &Inputs) -> Vec<String> {
+        let Reading { nodes, matches, notes, unused, .. } = self.reading;
+        let joined =
+            |paths: &[PathBuf]| paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
+        let mut sentences = Vec::new();
+        for (at, node) in nodes.iter().enumerate() {
+            let remark = match self.number_of(at) {
+                _ if !self.members.contains(&at) => " (no events, so not taken for a node)".to_owned(),
+                Some(number) => format!(" (number {number})"),
+                None => String::new(),
+            };
+            sentences.push(format!(
+                "{}{remark}: {}, {}",
+                node.name,
+                joined(&inputs.logs[node.log].paths),
+                matches.of_node(at)
+            ));
+        }
+        sentences.extend(matches.unmatched().map(|(_, hint)| hint));
+        if !inputs.left_out.is_empty() {
+            sentences.push(format!("left out: {}", joined(&inputs.left_out)));
+        }
+        if self.members.len() == 1 && !self.settings.has_shared_files() {
+            sentences.push(
+                "assumed: all lines are of one node (if nodes share the file, add --text 'node=PATTERN' with <node>)"
+                    .to_owned(),
+            );
+        }
+        if self.crashed.is_empty() {
+            sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
+        }
+        if !self.settings.is_settled {
+            sentences.push("not checked: liveness (add --settled if all messages had time to arrive)".to_owned());
+        }
+        sentences.extend(notes.iter().chain(unused.values()).map(|note| format!("skipped: {note}")));
+        sentences
+    }
+
+    /// The number by which logs may call a member, unless another one has it too.
+    fn number_of(&self, node: usize) -> Option<u64> {
+        let nodes = &self.reading.nodes;
+        let is_shared = self.members.iter().any(|other| *other != node && nodes[*other].number == nodes[node].number);
+        if is_shared { None } else { nodes[node].number }
+    }
+
+    /// The history of a test run, and the number of each op's quote.
+    fn write(&self, mut run: TestRun) -> io::Result<(File, Vec<u32>)> {
+        run.add_nodes(&self.reading.nodes);
+        let TestRun { mut events, present, .. } = run;
+        self.finish(&mut events);
+        let names: Vec<String> = events.nodes.iter().map(|node| node.name.clone()).collect();
+        let taking_part =
+            self.members.iter().filter(|node| present.contains(node) || !self.settings.has_shared_files());
+        let taking_part: Vec<String> = taking_part.map(|node| names[*node].clone()).collect();
+        let mut guarantees = Guarantees::default();
+        guarantees.logs = self.texts.iter().map(|(key, _)| (key.name().to_owned(), taking_part.clone())).collect();
+        let header = self.header(&names, events.naming);
+
+        let mut file = tempfile::tempfile()?;
+        let resolved = events.resolve(Promised::of(&header), false, false);
+        let mut writer = Writer::new(&mut file, &events, resolved, false);
+        writer.op("nemesis", "info", "run", &guarantees.header_with_checksum(&header))?;
+        writer.events_until(0, 0)?;
+        for name in self.crashed.iter().map(|node| &names[*node]) {
+            writer.op("nemesis", "invoke", "kill", &json!({ "node": name }))?;
+            writer.op(name, "info", "exit", &json!({ "status": "signal 9" }))?;
+        }
+        writer.op("nemesis", "info", SUMMARY, &json!(events.summary))?;
+        let unsettled =
+            (!self.settings.is_settled).then_some("the run may not have settled (if it had, add --settled)");
+        writer.op("nemesis", "ok", "drained", &json!({ "unsettled": unsettled }))?;
+        let numbers = writer.finish()?;
+        Ok((file, numbers))
+    }
+
+    /// Adds what is known only once all files are read.
+    fn finish(&self, events: &mut EventLogs) {
+        events.summary.truncated = self.is_truncated;
+        events.summary.single_node = self.members.len() == 1;
+        for (key, why) in &self.reading.unused {
+            events.skip(*key, why.clone());
+        }
+        for (at, node) in self.reading.nodes.iter().enumerate() {
+            // An `identity` line knows better.
+            if let Some(number) = self.number_of(at).map(|number| number.to_string())
+                && events.node_called(&number).is_none()
+            {
+                events.alias(at, &number);
+            }
+            let ending = match node.is_unfinished {
+                _ if self.crashed.contains(&at) => Ending::Killed,
+                true => Ending::Unflushed,
+                false => Ending::Complete,
+            };
+            events.end(at, Arrival::default(), ending);
+        }
+        // A history needs a node, even if no pattern has named one.
+        if events.nodes.is_empty() {
+            events.add_node("unknown");
+        }
+    }
+
+    fn header(&self, names: &[String], naming: Naming) -> Header {
+        let mut promised: Vec<&str> = self.settings.promises.iter().map(String::as_str).collect();
+        if promised.is_empty() {
+            let usual = USUAL.iter().filter(|(_, key)| self.texts.iter().any(|(its, _)| its == key));
+            promised = usual.map(|(name, _)| *name).collect();
+            if naming.has_indexes {
+                // A correct log may hold a command twice, and drop what a deposed leader proposed.
+                promised.retain(|name| !["no-duplication", "validity"].contains(name));
+                promised.push("gap-free-order");
+            }
+        }
+        promised
+            .retain(|name| self.settings.is_settled || find(name).is_some_and(|it| it.kind != PropertyKind::Liveness));
+        let promises: Map<String, Value> =
+            promised.into_iter().map(|name| (name.to_owned(), "always".into())).collect();
+        let header = json!({ "format": FORMAT, "system": "", "nodes": names, "crashes": "recover", "faulty_max": names.len(),
+            "ok": "taken", "promises": promises });
+        serde_json::from_value::<Header>(header).expect("it has all keys").judged_by(&self.settings.options)
+    }
+}
+
+/// `b 7` or `d 2 7`.
+fn of_course(line: &str) -> Option<Fact> {
+    let mut words = line.split_ascii_whitespace();
+    let (pattern, node) = match words.next()? {
+        "b" => (0, None),
+        "d" => (1, Some(words.next()?.to_owned())),
+        _ => return None,
+    };
+    let number = Some(words.next()?.parse().ok()?);
+    let is_open_ended = !line.ends_with(' ');
+    words.next().is_none().then(|| Fact {
+        key: COURSE[pattern].0,
+        pattern,
+        number,
+        node,
+        is_open_ended,
+        ..Fact::default()
+    })
+}

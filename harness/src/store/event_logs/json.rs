@@ -1,0 +1,84 @@
+//! Patterns for JSON lines, such as `{"msg":"won","term":<term>}`. A line matches if it has these fields, in any order.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
+use serde_json::value::RawValue;
+use serde_json::{Deserializer, Value};
+
+use super::pattern::Pattern;
+use super::texts::{Fact, Key};
+
+/// The fields of a line. They stay as they are written, so that no long number is rounded.
+pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
+#[derive(Debug)]
+pub(super) struct ObjectPattern(Vec<(String, FieldPattern)>);
+
+#[derive(Debug)]
+enum FieldPattern {
+    Object(ObjectPattern),
+    Text(Pattern),
+}
+
+impl ObjectPattern {
+    /// The pattern in a text that is a JSON object, with or without its braces.
+    pub fn new(key: Key, text: &str) -> Option<Self> {
+        static TOKEN: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*"|<[a-z:*]+>"#).expect("it is valid"));
+        if !text.starts_with(['{', '"']) {
+            return None;
+        }
+        let quoted = TOKEN.replace_all(text, |token: &Captures<'_>| {
+            if token[0].starts_with('<') { format!("\"{}\"", &token[0]) } else { token[0].to_owned() }
+        });
+        let object = if text.starts_with('{') { quoted.into_owned() } else { format!("{{{quoted}}}") };
+        Self::of(key, &serde_json::from_str(&object).ok()?)
+    }
+
+    fn of(key: Key, object: &Value) -> Option<Self> {
+        let field = |value: &Value| match (Self::of(key, value), value) {
+            (Some(object), _) => FieldPattern::Object(object),
+            (None, Value::String(text)) => FieldPattern::Text(Pattern::new(key, "", text)),
+            (None, other) => FieldPattern::Text(Pattern::new(key, "", &other.to_string())),
+        };
+        let fields = object.as_object().filter(|fields| !fields.is_empty())?;
+        Some(Self(fields.iter().map(|(name, value)| (name.clone(), field(value))).collect()))
+    }
+
+    pub fn matches(&self, fields: &Fields<'_>, fact: &mut Fact) -> bool {
+        self.0.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
+            (None, _) => false,
+            (Some(value), FieldPattern::Text(pattern)) => {
+                pattern.cover(text_of(value).trim_end_matches(['\r', '\n']), fact)
+            }
+            (Some(value), FieldPattern::Object(pattern)) => {
+                serde_json::from_str(value.get()).is_ok_and(|inner| pattern.matches(&inner, fact))
+            }
+        })
+    }
+}
+
+/// The first object in a line, which may follow a prefix.
+pub(super) fn fields_in(line: &str) -> Option<Fields<'_>> {
+    let (start, _) = line.match_indices('{').find(|(at, _)| line[at + 1..].trim_start().starts_with('"'))?;
+    Deserializer::from_str(&line[start..]).into_iter().next()?.ok()
+}
+
+/// The strings with escapes among these fields. Docker and journald wrap a program's whole line in one.
+pub(super) fn escaped_strings(fields: &Fields<'_>) -> Vec<String> {
+    let escaped = fields.values().filter(|value| value.get().starts_with('"') && value.get().contains('\\'));
+    escaped.map(|value| text_of(value)).collect()
+}
+
+fn text_of(value: &RawValue) -> String {
+    match serde_json::from_str(value.get()) {
+        Ok(Value::String(text)) => text,
+        Ok(mut nested @ (Value::Object(_) | Value::Array(_))) => {
+            nested.sort_all_objects();
+            nested.to_string()
+        }
+        _ => value.get().to_owned(),
+    }
+}

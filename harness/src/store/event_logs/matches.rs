@@ -1,0 +1,114 @@
+//! How often each pattern has matched, and the closest line for one that never has.
+
+use std::collections::BTreeMap;
+
+use super::texts::{ANY, Key};
+use crate::host::text::{clipped, counted};
+
+/// The closest line is looked for among so many, and in so many of their characters.
+const LINES_MAX: u64 = 500_000;
+const WIDTH: usize = 500;
+
+#[derive(Debug, Default)]
+pub(crate) struct Matches {
+    patterns: Vec<PatternMatches>,
+    lines_by_node: BTreeMap<usize, u64>,
+    compared: u64,
+}
+
+#[derive(Debug)]
+struct PatternMatches {
+    key: Key,
+    text: String,
+    by_node: BTreeMap<usize, u64>,
+    /// Its plain words, in lower case.
+    words: Vec<String>,
+    /// The line that has most of them, with their total length.
+    closest: (usize, String),
+}
+
+impl Matches {
+    pub fn new(texts: &[(Key, &str)]) -> Self {
+        let pattern = |&(key, text): &(Key, &str)| {
+            let plain = tags(text).fold(text.to_owned(), |plain, tag| plain.replace(tag, " ")).to_lowercase();
+            let words = plain
+                .split(|c: char| !c.is_alphanumeric())
+                .filter(|word| !word.is_empty())
+                .map(str::to_owned)
+                .collect();
+            PatternMatches { key, text: text.to_owned(), by_node: BTreeMap::new(), words, closest: Default::default() }
+        };
+        Self { patterns: texts.iter().map(pattern).collect(), ..Self::default() }
+    }
+
+    /// Counts a match of the pattern at this position.
+    pub fn count(&mut self, node: usize, pattern: usize) {
+        *self.patterns[pattern].by_node.entry(node).or_default() += 1;
+    }
+
+    /// Takes a line, with its node if that is known.
+    pub fn take_line(&mut self, node: Option<usize>, line: &str) {
+        if let Some(node) = node {
+            *self.lines_by_node.entry(node).or_default() += 1;
+        }
+        let mut unmatched = self.patterns.iter_mut().filter(|pattern| pattern.by_node.is_empty()).peekable();
+        if self.compared == LINES_MAX || unmatched.peek().is_none() {
+            return;
+        }
+        self.compared += 1;
+        let line = line.char_indices().nth(WIDTH).map_or(line, |(end, _)| &line[..end]);
+        let lower = line.to_lowercase();
+        for pattern in unmatched {
+            let length = pattern.words.iter().filter(|word| lower.contains(*word)).map(String::len).sum();
+            if length > pattern.closest.0 || pattern.closest.1.is_empty() {
+                pattern.closest = (length, line.trim().to_owned());
+            }
+        }
+    }
+
+    pub fn has(&self, key: Key) -> bool {
+        self.patterns.iter().any(|pattern| pattern.key == key && !pattern.by_node.is_empty())
+    }
+
+    /// `120 lines; matches: leader 2, deliver 40+3`, where `deliver` has two patterns.
+    pub fn of_node(&self, node: usize) -> String {
+        let mut each = Vec::new();
+        for key in Key::ALL {
+            let patterns = self.patterns.iter().filter(|pattern| pattern.key == key);
+            let counts: Vec<String> =
+                patterns.map(|pattern| pattern.by_node.get(&node).unwrap_or(&0).to_string()).collect();
+            if !counts.is_empty() {
+                each.push(format!("{} {}", key.name(), counts.join("+")));
+            }
+        }
+        let lines = self.lines_by_node.get(&node).copied().unwrap_or(0);
+        format!("{}; matches: {}", counted(lines, "line", "lines"), each.join(", "))
+    }
+
+    /// A sentence for each pattern that has matched no line, with its key.
+    pub fn unmatched(&self) -> impl Iterator<Item = (Key, String)> {
+        self.patterns.iter().filter(|pattern| pattern.by_node.is_empty()).map(|pattern| (pattern.key, pattern.hint()))
+    }
+}
+
+impl PatternMatches {
+    fn hint(&self) -> String {
+        let name = self.key.name();
+        let mut text = format!("no log line matched `{name}` = [{:?}]", self.text);
+        let known = [self.key.placeholders(), &[ANY]].concat();
+        if let Some(tag) = tags(&self.text).find(|tag| !known.contains(&&*tag.replace(":hex", ""))) {
+            text += &format!("; {tag} is not a placeholder (`{name}` has {})", known.join(", "));
+        }
+        match &self.closest {
+            (_, line) if line.is_empty() => text,
+            (0, line) => format!("{text}; no line is close, and the first is: {}", clipped(line, 200)),
+            (_, line) => format!("{text}; the closest line is: {}", clipped(line, 200)),
+        }
+    }
+}
+
+/// The words in angle brackets.
+fn tags(text: &str) -> impl Iterator<Item = &str> {
+    let candidates = text.match_indices('<').filter_map(|(at, _)| Some(&text[at..=at + text[at..].find('>')?]));
+    candidates.filter(|tag| !tag[1..].contains([' ', '<']))
+}

@@ -1,0 +1,295 @@
+//! Matches one pattern against a line of text.
+//!
+//! This is no regular expression, because where a word or a number ends depends on what precedes and follows it. Each part remembers
+//! where it has failed, so a line takes linear time.
+
+use std::cell::OnceCell;
+use std::ops::Range;
+
+use super::numbers;
+use super::texts::{ANY, Fact, Key, SELF};
+use crate::host::info;
+
+/// The longest name, id or entry that is kept whole, in characters.
+const WORD_MAX: usize = 1_000;
+
+#[derive(Debug)]
+pub(super) struct Pattern {
+    parts: Vec<Part>,
+    /// Its longest plain word, which rules out most lines quickly.
+    pub keyword: String,
+    /// `d 2 7` is not in `send 2 7`.
+    begins_word: bool,
+    /// `n1` is not in `n10`.
+    ends_number: bool,
+    /// A group's name between two texts may have spaces. The match then begins as late as it can, after any timestamp.
+    begins_late: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Part {
+    Literal(String),
+    /// One or more spaces or tabs, since programs pad their columns.
+    Space,
+    Any,
+    Word(&'static str),
+    /// A placeholder that may contain spaces.
+    Phrase(&'static str),
+    Number {
+        placeholder: &'static str,
+        is_hex: bool,
+    },
+}
+
+/// One attempt to match a line.
+struct Search<'a> {
+    pattern: &'a Pattern,
+    line: &'a str,
+    /// Whether the pattern has to cover all of it.
+    is_whole: bool,
+    fact: &'a mut Fact,
+    /// For each part, starts that are known to fail.
+    failed: Vec<Range<usize>>,
+    /// The positions of the quotes that open or close a string.
+    quotes: OnceCell<Vec<usize>>,
+}
+
+impl Pattern {
+    /// `text` is the `written` pattern with its words in braces replaced.
+    pub fn new(key: Key, written: &str, text: &str) -> Self {
+        let mut parts = parse(text, key);
+        let group = parts.iter().position(|part| *part == Part::Word("<group>"));
+        let enclosed = group.filter(|at| matches!(parts[0], Part::Literal(_) | Part::Space) && at + 1 < parts.len());
+        if let Some(at) = enclosed {
+            parts[at] = Part::Phrase("<group>");
+        }
+        let literals = parts.iter().filter_map(|part| if let Part::Literal(text) = part { Some(text) } else { None });
+        Self {
+            keyword: literals.max_by_key(|text| text.len()).cloned().unwrap_or_default(),
+            begins_word: (written.starts_with('{') || key != Key::Leader)
+                && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
+            ends_number: written.ends_with('}') && text.ends_with(|c: char| c.is_ascii_digit()),
+            begins_late: enclosed.is_some(),
+            parts,
+        }
+    }
+
+    /// Looks for the pattern anywhere in a line, and puts its placeholders into `fact`.
+    pub fn find(&self, line: &str, fact: &mut Fact) -> bool {
+        if !line.contains(&self.keyword) {
+            return false;
+        }
+        let mut search = Search::new(self, line, false, fact);
+        let is_in_word = |at: usize| line[..at].ends_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
+        let first_byte = match self.parts.first() {
+            Some(Part::Literal(text)) => text.bytes().next(),
+            _ => None,
+        };
+        let mut starts = (0..line.len())
+            .filter(|at| first_byte.is_none_or(|byte| line.as_bytes()[*at] == byte) && line.is_char_boundary(*at));
+        let matches = |at: usize| !(self.begins_word && is_in_word(at)) && search.matches(0, at);
+        if self.begins_late { starts.rev().any(matches) } else { starts.any(matches) }
+    }
+
+    /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it.
+    pub fn cover(&self, value: &str, fact: &mut Fact) -> bool {
+        if let [Part::Word(placeholder) | Part::Phrase(placeholder)] = self.parts[..]
+            && (!value.is_empty() || placeholder == "<entry>")
+        {
+            fact.set_word(placeholder, value);
+            return true;
+        }
+        Search::new(self, value, true, fact).matches(0, 0)
+    }
+}
+
+/// The parts of a pattern. A placeholder that is repeated, or that its key lacks, is plain text.
+fn parse(mut text: &str, key: Key) -> Vec<Part> {
+    let mut parts = Vec::new();
+    let mut unused = key.placeholders().to_vec();
+    while let Some(first) = text.chars().next() {
+        let tag = if first == '<' { text.split_inclusive('>').next().unwrap_or_default() } else { "" };
+        let is_hex = ["<term:hex>", "<pos:hex>"].contains(&tag);
+        let name = if is_hex { &tag.replace(":hex", "") } else { tag };
+        let mut length = tag.len();
+        if let Some(at) = unused.iter().position(|placeholder| *placeholder == name) {
+            parts.push(match unused.remove(at) {
+                placeholder @ ("<term>" | "<number>" | "<pos>") => Part::Number { placeholder, is_hex },
+                placeholder @ "<entry>" => Part::Phrase(placeholder),
+                placeholder => Part::Word(placeholder),
+            });
+        } else if tag == ANY {
+            parts.push(Part::Any);
+        } else {
+            length = first.len_utf8();
+            match (first, parts.last_mut()) {
+                (' ' | '\t', Some(Part::Space)) => {}
+                (' ' | '\t', _) => parts.push(Part::Space),
+                (_, Some(Part::Literal(literal))) => literal.push(first),
+                _ => parts.push(Part::Literal(first.into())),
+            }
+        }
+        text = &text[length..];
+    }
+    parts
+}
+
+impl<'a> Search<'a> {
+    fn new(pattern: &'a Pattern, line: &'a str, is_whole: bool, fact: &'a mut Fact) -> Self {
+        Self { pattern, line, is_whole, fact, failed: vec![0..0; pattern.parts.len()], quotes: OnceCell::new() }
+    }
+
+    /// Whether the parts from `part` on match the line from the byte `at` on.
+    fn matches(&mut self, part: usize, at: usize) -> bool {
+        let rest = &self.line[at..];
+        let Some(wanted) = self.pattern.parts.get(part) else {
+            self.fact.is_open_ended |= self.pattern.ends_number && rest.is_empty();
+            let is_longer_number = self.pattern.ends_number && rest.starts_with(|c: char| c.is_ascii_digit());
+            return rest.is_empty() || !self.is_whole && !is_longer_number;
+        };
+        if self.failed[part].contains(&at) {
+            return false;
+        }
+        match *wanted {
+            Part::Literal(ref text) => rest.starts_with(text) && self.matches(part + 1, at + text.len()),
+            Part::Space => {
+                let end = self.line.len() - rest.trim_start_matches([' ', '\t']).len();
+                self.failed[part] = at..end;
+                (at + 1..=end).rev().any(|end| self.matches(part + 1, end))
+            }
+            Part::Any => self.first_end(part, at, at..self.line.len()).is_some(),
+            Part::Word(placeholder) => self.take(placeholder, part, at..self.end_of_word(part, at)),
+            Part::Phrase(placeholder) if self.is_last(part) => {
+                let end = self.end_of_string(at).unwrap_or(self.line.trim_end().len());
+                self.take(placeholder, part, at..end)
+            }
+            Part::Phrase(placeholder) => self.take(placeholder, part, at..self.line.len()),
+            Part::Number { placeholder, is_hex } => self.number(placeholder, is_hex, part, at),
+        }
+    }
+
+    /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
+    fn take(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
+        if room.is_empty() {
+            return false;
+        }
+        let shortest = if self.is_last(part) { room.end } else { room.start + 1 };
+        let Some(end) = self.first_end(part, room.start, shortest..room.end) else { return false };
+        self.fact.set_word(placeholder, &self.line[room.start..end]);
+        self.fact.is_open_ended |= end == self.line.len();
+        true
+    }
+
+    /// The first end, up to and including `ends.end`, after which the other parts match.
+    fn first_end(&mut self, part: usize, at: usize, ends: Range<usize>) -> Option<usize> {
+        let tried = &self.failed[part];
+        let last = if tried.end == ends.end && at < tried.start { tried.start } else { ends.end };
+        let found = (ends.start..=last).find(|end| self.line.is_char_boundary(*end) && self.matches(part + 1, *end));
+        self.failed[part] = at..ends.end;
+        found
+    }
+
+    fn number(&mut self, placeholder: &str, is_hex: bool, part: usize, at: usize) -> bool {
+        let parts = &self.pattern.parts;
+        let has_fixed_start = part > 0 && matches!(parts[part - 1], Part::Literal(_) | Part::Space);
+        let is_in_word = is_hex && self.line[..at].ends_with(|c: char| c.is_ascii_alphanumeric());
+        if !has_fixed_start && (is_in_word || numbers::is_tail(self.line, at)) {
+            return false;
+        }
+        let next = if let Some(Part::Literal(text)) = parts.get(part + 1) { text.as_str() } else { "" };
+        // In `1,001, done`, the comma of the pattern `<term>, done` is the second one.
+        for next in [next, ""] {
+            let Some(number) = numbers::read(self.line, at, is_hex, next) else { return false };
+            if self.matches(part + 1, number.end) {
+                self.fact.set_number(placeholder, number.value, &self.line[at..number.end]);
+                self.fact.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The latest end of a word that begins here.
+    fn end_of_word(&self, part: usize, at: usize) -> usize {
+        let rest = &self.line[at..];
+        let before = &self.line[..at];
+        let closing_quote = self.end_of_string(at);
+        if self.is_last(part)
+            && rest.starts_with('"')
+            && closing_quote.is_none()
+            && let Some(end) = self.end_of_string(at + 1)
+        {
+            return end + 1;
+        }
+        if let Some(end) = closing_quote.filter(|end| *end > at) {
+            return self.line[at..end].find(char::is_whitespace).map_or(end, |length| at + length);
+        }
+        let is_json_value = before.trim_end_matches(' ').ends_with("\":");
+        let has_free_start = part == 0 || self.pattern.parts[part - 1] == Part::Any;
+        let ends_word = |c: char| {
+            c.is_whitespace() || is_json_value && self.is_last(part) && ",}".contains(c) || has_free_start && c == '"'
+        };
+        // A quoted name such as `"n1"` keeps its quotes.
+        if has_free_start
+            && rest.starts_with('"')
+            && let Some(end) = self.end_of_string(at + 1)
+            && self.line[end + 1..].starts_with(' ')
+            && !self.line[at..end].contains(' ')
+        {
+            return end + 1;
+        }
+        at + rest.find(ends_word).unwrap_or(rest.len())
+    }
+
+    /// The closing quote of the string that this byte is in.
+    fn end_of_string(&self, at: usize) -> Option<usize> {
+        let bytes = self.line.as_bytes();
+        let is_escaped = |quote: usize| bytes[..quote].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
+        let quotes =
+            self.quotes.get_or_init(|| memchr::memchr_iter(b'"', bytes).filter(|quote| !is_escaped(*quote)).collect());
+        let earlier = quotes.partition_point(|quote| *quote < at);
+        if earlier % 2 == 1 { quotes.get(earlier).copied() } else { None }
+    }
+
+    fn is_last(&self, part: usize) -> bool {
+        part + 1 == self.pattern.parts.len()
+    }
+}
+
+impl Fact {
+    fn set_word(&mut self, placeholder: &str, word: &str) {
+        let field = match placeholder {
+            "<id>" => &mut self.id,
+            "<group>" => &mut self.group,
+            "<entry>" => &mut self.entry,
+            "<hash>" => &mut self.hash,
+            SELF => &mut self.owner,
+            _ => &mut self.node,
+        };
+        *field = Some(match word.char_indices().nth(WORD_MAX) {
+            // Long words may differ only at their ends.
+            Some((end, _)) => format!("{}...{}", &word[..end], info::hash(word.as_bytes())),
+            None => word.to_owned(),
+        });
+    }
+
+    fn set_number(&mut self, placeholder: &str, value: Option<u64>, text: &str) {
+        match (placeholder, value) {
+            ("<pos>", Some(_)) => self.index = value,
+            (_, Some(_)) => self.number = value,
+            // No program counts that far, so the line is garbled. It must not vanish.
+            ("<number>", None) if text.bytes().all(|byte| byte.is_ascii_digit()) => self.number = Some(u64::MAX),
+            (_, None) => {
+                let is_hex =
+                    text.len() <= 16 && placeholder != "<number>" && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+                let advice = if is_hex {
+                    format!("; if it is hexadecimal, write {}", placeholder.replace('>', ":hex>"))
+                } else {
+                    String::new()
+                };
+                self.flaw =
+                    Some(format!("{placeholder} is {text:.40}, which is not a whole number of 64 bits{advice}"));
+            }
+        }
+    }
+}

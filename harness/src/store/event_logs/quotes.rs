@@ -1,0 +1,99 @@
+//! The log lines that ops were made from, so that `explain` can quote them. A pipe or a rotated file can't be read again.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
+use std::path::Path;
+
+use crate::host::files::{Draft, open_within};
+use crate::store::decompression::FromStart;
+
+/// The file in a run's `nodes/`. Each line has an op's index, a file, a line number and the text, separated by tabs.
+pub(crate) const FILE: &str = "log-lines.txt";
+/// How much of a line is kept, in characters.
+const WIDTH: usize = 400;
+
+/// A line of a log. It is a stranger's text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Quote {
+    pub file: String,
+    /// From 1.
+    pub line: u64,
+    pub text: String,
+}
+
+/// The matching lines so far, in a file without a name. They are numbered from 1.
+#[derive(Debug, Default)]
+pub(crate) struct Quotes {
+    spool: Option<BufWriter<File>>,
+    /// Where each begins, in bytes.
+    offsets: Vec<u64>,
+    length: u64,
+}
+
+impl Quotes {
+    /// Keeps a line, and returns its number.
+    pub fn add(&mut self, file: &str, line: u64, text: &str) -> io::Result<u32> {
+        let spool = match &mut self.spool {
+            Some(spool) => spool,
+            none => none.insert(BufWriter::with_capacity(1 << 16, tempfile::tempfile()?)),
+        };
+        let text = text.char_indices().nth(WIDTH).map_or(text, |(end, _)| &text[..end]);
+        let record = format!("{}\t{line}\t{text}\n", file.replace(['\t', '\n'], " "));
+        spool.write_all(record.as_bytes())?;
+        self.offsets.push(self.length);
+        self.length += record.len() as u64;
+        Ok(self.offsets.len() as u32)
+    }
+
+    /// Makes all lines so far readable.
+    pub fn flush(&mut self) -> io::Result<()> {
+        self.spool.as_mut().map_or(Ok(()), BufWriter::flush)
+    }
+
+    pub fn get(&self, number: u32) -> Option<Quote> {
+        Quote::parse(&self.record(number)?)
+    }
+
+    /// Writes a run's file. Each pair has the index of an op, and the number of its line.
+    pub fn save(&mut self, folder: &Path, ops: impl Iterator<Item = (u64, u32)>) -> io::Result<()> {
+        if self.offsets.is_empty() {
+            return Ok(());
+        }
+        self.flush()?;
+        let path = folder.join(FILE);
+        let mut draft = Draft::of(&path)?;
+        let mut out = BufWriter::new(draft.file());
+        for (index, number) in ops {
+            if let Some(record) = self.record(number) {
+                writeln!(out, "{index}\t{record}")?;
+            }
+        }
+        out.flush()?;
+        drop(out);
+        draft.keep()
+    }
+
+    fn record(&self, number: u32) -> Option<String> {
+        let at = *self.offsets.get(number.checked_sub(1)? as usize)?;
+        BufReader::with_capacity(512, FromStart { file: self.spool.as_ref()?.get_ref(), at }).lines().next()?.ok()
+    }
+}
+
+impl Quote {
+    fn parse(record: &str) -> Option<Self> {
+        let (file, rest) = record.split_once('\t')?;
+        let (line, text) = rest.split_once('\t')?;
+        Some(Self { file: file.to_owned(), line: line.parse().ok()?, text: text.to_owned() })
+    }
+}
+
+/// The lines of the ops with these indices, from the `nodes/` of a run.
+pub(crate) fn saved(folder: &Path, indices: &[u64]) -> BTreeMap<u64, Quote> {
+    let Ok(file) = open_within(folder, FILE) else { return BTreeMap::new() };
+    let wanted = |line: String| {
+        let (index, record) = line.split_once('\t')?;
+        Some((index.parse().ok().filter(|index| indices.contains(index))?, Quote::parse(record)?))
+    };
+    BufReader::new(file).lines().map_while(Result::ok).filter_map(wanted).collect()
+}

@@ -1,0 +1,159 @@
+//! Finds the events in the lines of one stream. `temblor check` and `temblor run` both read logs through this.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
+use super::json::{self, Fields, ObjectPattern};
+use super::pattern::Pattern;
+use super::texts::{Fact, Key};
+
+#[derive(Debug, Default)]
+pub(crate) struct LineReader {
+    /// In the order of their keys.
+    rules: Vec<Rule>,
+    /// The latest term that a `term` pattern has shown, by owner and group.
+    terms: BTreeMap<(Option<String>, Option<String>), u64>,
+}
+
+#[derive(Debug)]
+struct Rule {
+    key: Key,
+    /// Its position among the user's patterns.
+    position: usize,
+    text: Pattern,
+    object: Option<ObjectPattern>,
+}
+
+/// A line, or a line that was wrapped in one, with its JSON fields once a rule needs them.
+struct Line<'a> {
+    text: &'a str,
+    fields: OnceCell<Option<Fields<'a>>>,
+}
+
+impl LineReader {
+    /// `fill` replaces the words in braces.
+    pub fn new(texts: &[(Key, &str)], fill: impl Fn(&str) -> String) -> Self {
+        let rule = |(position, &(key, written)): (usize, &(Key, &str))| {
+            let text = without_colours(&fill(written)).into_owned();
+            Rule { key, position, text: Pattern::new(key, written, &text), object: ObjectPattern::new(key, &text) }
+        };
+        let mut rules: Vec<Rule> = texts.iter().enumerate().map(rule).collect();
+        rules.sort_by_key(|rule| rule.key);
+        Self { rules, terms: BTreeMap::new() }
+    }
+
+    /// Drops the patterns of other keys.
+    pub fn only(mut self, is_wanted: impl Fn(Key) -> bool) -> Self {
+        self.rules.retain(|rule| is_wanted(rule.key));
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Forgets what earlier lines have said, because the next ones are of another life or test run.
+    pub fn reset(&mut self) {
+        self.terms.clear();
+    }
+
+    /// What the next line says, once for each key. It must be [`without_colours`].
+    pub fn read(&mut self, line: &str) -> Vec<Fact> {
+        if self.rules.is_empty() {
+            return Vec::new();
+        }
+        let mut facts = self.facts_in(line);
+        // A kill may have cut off a line, to which the next life has appended its first.
+        if facts.iter().any(|fact| fact.key == Key::Start) {
+            facts.retain(|fact| fact.key <= Key::Installed);
+        }
+        for fact in &mut facts {
+            self.follow_terms(fact);
+        }
+        facts
+    }
+
+    fn facts_in(&self, text: &str) -> Vec<Fact> {
+        let line = Line::new(text);
+        let mut strings = Vec::new();
+        if text.contains('\\')
+            && let Some(fields) = line.fields()
+        {
+            strings = json::escaped_strings(fields)
+                .iter()
+                .map(|string| without_colours(string.trim_end()).into_owned())
+                .collect();
+        }
+        let wrapped: Vec<Line<'_>> = strings.iter().map(|string| Line::new(string)).collect();
+        // "applied snapshot at 7" is no delivery, and the line of a delivery is no broadcast.
+        let is_exclusive = |key: Key| key.is_of_messages() || key == Key::Installed;
+        let mut facts: Vec<Fact> = Vec::new();
+        for rule in &self.rules {
+            if facts.last().is_some_and(|last| last.key == rule.key || is_exclusive(last.key) && is_exclusive(rule.key))
+            {
+                continue;
+            }
+            let within = wrapped.iter().find_map(|line| rule.fact_in(line));
+            facts.extend(within.map(|fact| Fact { is_open_ended: false, ..fact }).or_else(|| rule.fact_in(&line)));
+        }
+        facts
+    }
+
+    /// Remembers the term of a `term` line, and gives it to a claim or a vote that names none.
+    fn follow_terms(&mut self, fact: &mut Fact) {
+        let of_fact = || (fact.owner.clone(), fact.group.clone());
+        match (fact.key, fact.number) {
+            (Key::Start, _) => self.terms.retain(|(owner, _), _| *owner != fact.owner),
+            (Key::Term, Some(term)) => drop(self.terms.insert(of_fact(), term)),
+            (Key::Term, None) => drop(self.terms.remove(&of_fact())),
+            (Key::Leader | Key::Vote, None)
+                if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
+            {
+                fact.number = self.terms.get(&of_fact()).copied();
+                if fact.number.is_none() {
+                    fact.flaw = Some("no `term` line of its node precedes it".to_owned());
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Rule {
+    fn fact_in(&self, line: &Line<'_>) -> Option<Fact> {
+        let new = || Fact { key: self.key, pattern: self.position, ..Fact::default() };
+        if let Some(object) = &self.object
+            && let Some(fields) = line.fields()
+        {
+            let mut fact = new();
+            if object.matches(fields, &mut fact) {
+                return Some(Fact { is_open_ended: false, ..fact });
+            }
+        }
+        let mut fact = new();
+        self.text.find(line.text, &mut fact).then_some(fact)
+    }
+}
+
+impl<'a> Line<'a> {
+    fn new(text: &'a str) -> Self {
+        Self { text, fields: OnceCell::new() }
+    }
+
+    fn fields(&self) -> Option<&Fields<'a>> {
+        self.fields.get_or_init(|| json::fields_in(self.text)).as_ref()
+    }
+}
+
+/// A text without the escape sequences that set colours or move the cursor (ECMA-48).
+pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
+    let Some((first, rest)) = text.split_once('\x1b') else { return text.into() };
+    let mut plain = first.to_owned();
+    for sequence in rest.split('\x1b') {
+        let parameters =
+            sequence.strip_prefix(['[', '(']).map(|rest| rest.trim_start_matches(|c| (' '..='?').contains(&c)));
+        plain += parameters.map_or(sequence, |rest| rest.strip_prefix(|c| ('@'..='~').contains(&c)).unwrap_or(rest));
+    }
+    plain.into()
+}

@@ -1,0 +1,94 @@
+//! What Python and Java log when a thread dies of an exception.
+
+use crate::store::test_output::FailureKind;
+
+/// How the first line begins.
+pub(super) const HEADING: &str = "Exception in thread ";
+/// The most lines of one trace.
+const LINES_MAX: usize = 500;
+/// Exceptions of a socket whose texts don't say so.
+const OF_SOCKETS: [&str; 5] =
+    ["EOFError", "EOFException", "ClosedChannelException", "IncompleteRead", "socket.gaierror"];
+
+/// The exceptions in such a trace.
+pub(super) struct Trace<'a> {
+    /// The one that ended the thread, and then its causes.
+    exceptions: Vec<&'a str>,
+    /// Whether a Python traceback has not reached its exception yet.
+    pub is_unfinished: bool,
+}
+
+impl<'a> Trace<'a> {
+    /// The trace that begins with the first of these lines. Other threads may have logged in between.
+    pub fn of(lines: &[&'a str]) -> Self {
+        let rest = lines.iter().copied().skip(1).take(LINES_MAX);
+        if let Some((_, exception)) = lines[0].split_once("\" ").filter(|_| lines[0][HEADING.len()..].starts_with('"'))
+        {
+            let frames = rest.take_while(|line| line.starts_with(['\t', ' ']) || line.starts_with("Caused by: "));
+            let causes = frames.filter_map(|line| line.strip_prefix("Caused by: "));
+            return Self { exceptions: [exception].into_iter().chain(causes).collect(), is_unfinished: false };
+        }
+        let mut trace = Self { exceptions: Vec::new(), is_unfinished: false };
+        for line in rest.filter(|line| !line.is_empty()) {
+            let is_chained = line.starts_with("During handling of ") || line.starts_with("The above exception ");
+            if is_chained || line.starts_with("Traceback ") && trace.exceptions.is_empty() {
+                trace.is_unfinished = true;
+            } else if trace.is_unfinished && is_python_exception(line) {
+                trace.exceptions.insert(0, line);
+                trace.is_unfinished = false;
+            } else if !trace.is_unfinished && !trace.exceptions.is_empty() {
+                break;
+            }
+        }
+        trace
+    }
+
+    pub fn exception(&self) -> Option<&'a str> {
+        self.exceptions.first().copied()
+    }
+
+    /// Whether a broken connection may have ended the thread. Many programs let a thread end with its connection.
+    pub fn may_be_of_connection(&self) -> bool {
+        let kind = |text: &&str| {
+            if OF_SOCKETS.iter().any(|name| text.contains(name)) {
+                FailureKind::Connection
+            } else {
+                FailureKind::of(text, "", false)
+            }
+        };
+        self.is_unfinished
+            || self.exceptions.iter().map(kind).find(|kind| *kind != FailureKind::Error)
+                == Some(FailureKind::Connection)
+    }
+}
+
+/// `KeyError: 3` or `queue.Empty`, but not `INFO: ready` or `n1: ready`.
+fn is_python_exception(line: &str) -> bool {
+    let name = line.split(": ").next().unwrap_or_default();
+    let is_class = name.contains('.') || name.starts_with(char::is_uppercase);
+    is_class && name.contains(char::is_lowercase) && name.chars().all(|c| c.is_alphanumeric() || "._<>".contains(c))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Trace;
+
+    #[test]
+    fn the_exception_and_its_causes_decide() {
+        let python =
+            "Exception in thread T:|Traceback (most recent call last):|  File \"a.py\", line 1|    connect(timeout)";
+        let chained = "||During handling of the above exception, another exception occurred:||Traceback (most recent call last):|  File";
+        let java = "Exception in thread \"connection-closed\" java.lang";
+        for (text, is_of_connection) in [
+            (format!("{python}|INFO: connection refused|KeyError: 3|ConnectionResetError: x"), false),
+            (format!("{python}|BrokenPipeError: [Errno 32] Broken pipe"), true),
+            (format!("{python}|TimeoutError: timed out{chained}|rpc.Failed"), true),
+            (format!("{python}|TimeoutError: timed out{chained}|AssertionError"), false),
+            (python.to_owned(), true),
+            (format!("{java}.NullPointerException|\tat A.b|WARN Connection reset"), false),
+            (format!("{java}.RuntimeException|\tat A.b|Caused by: java.io.EOFException"), true),
+        ] {
+            assert_eq!(Trace::of(&Vec::from_iter(text.split('|'))).may_be_of_connection(), is_of_connection, "{text}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Log files as people have them, and replicated logs in them.
+
+use super::assert_says;
+use crate::command::{Ended, Temblor};
+
+/// The logs of n1, n2, ..., with `;` for the end of a line; the arguments of `check`; the exit code; and a part of the output.
+type Case = (&'static str, &'static str, i32, &'static str);
+
+const FORMS: &[Case] = &[
+    // Whose line it is.
+    ("S1 won term 2;S2 won term 2;", "n1.log LEADER", 3, "add --text 'node=PATTERN'"),
+    ("S1 won term 2;S2 won term 2;", "n1.log --text 'leader=<node> won term <term>'", 1, "S1 and S2 both led term 2"),
+    ("a: won term 2;won term 2;b: won term 3;", "n1.log LEADER --text 'node=<node>: '", 3, "n1.log:2 matches"),
+    ("a: sent x;a: got x;b: got x;", "n1.log MESSAGES", 1, "add --text 'node=PATTERN'"),
+    (
+        "a: sent x;a: got x;b: got x;",
+        "n1.log MESSAGES --text 'node=<node>: '",
+        0,
+        "a: n1.log, 2 lines; matches: broadcast 1, deliver 1",
+    ),
+    (
+        "RUN;a won term 1;b won term 2;RUN;b won term 1;a won term 2;",
+        "n1.log --text 'leader=<node> won term <term>' --text run=RUN",
+        0,
+        "2 test runs",
+    ),
+    // Numbers and words.
+    ("won term 0x1;|won term 0x2;", ". LEADER", 0, "OK: every"),
+    ("won term 1,001;|won term 1,002;", ". LEADER", 0, "OK: every"),
+    ("won term 12.;|won term 12, at last;", ". LEADER", 1, "term 12"),
+    ("won term 3.1;|won term 3.2;", ". LEADER", 3, "not a whole number"),
+    ("won term 1a;|won term 1b;", ". LEADER", 3, "<term:hex>"),
+    ("won term 2;|won term 2 at last", ". LEADER", 1, "term 2"),
+    ("won term 2;won term 3;|won term 2", ". LEADER", 0, "unfinished last line"),
+    (r#"{"msg":"sent x","ts":1};|{"msg":"got x","ts":3};"#, ". MESSAGES", 0, "OK: every"),
+    (
+        "won the election;|term 2;won the election;",
+        ". --text leader=won --text 'term=term <term>'",
+        3,
+        "no `term` line",
+    ),
+    ("up;won term 2;up;won term 2;|up;", ". LEADER --text start=up", 1, "term 2"),
+    ("idle;won the term 2;|idle;", ". LEADER", 3, "the closest line is: won the term 2"),
+    ("got x at 1;|", ". --text 'deliver=got <id> at <offset>'", 3, "<offset> is not a placeholder"),
+    // What was tested.
+    ("got a;got b;|got a;got b;", ". --text 'deliver=got <id>' --require total-order --fail-untested", 0, "OK: every"),
+    ("won term 2;won term 2;|idle;", ". LEADER", 0, "OK, but untested"),
+    ("won term 2;won term 2;|idle;", ". LEADER --fail-untested", 4, "NOTHING TO JUDGE"),
+];
+
+const INDEXES: &[Case] = &[
+    ("a@0;a@2;b@2;c@5;|a@0;a@2;b@2;c@5;", ". ENTRIES --settled", 0, "OK: every"),
+    ("a@1;b@2;|a@1;c@2;", ". ENTRIES", 1, "n1 and n2 applied different entries at index 2"),
+    ("a@1;b@2;c@3;|a@1;c@3;", ". ENTRIES", 1, "n2 went from index 1 to 3"),
+    ("a@1;b@2;c@3;|a@1;snapshot 2;c@3;", ". ENTRIES --settled", 0, "content was not checked"),
+    ("a@1;b@2;c@3;|snapshot 1;c@3;", ". ENTRIES", 1, "n2 went from index 1 to 3"),
+    ("a@1;b@2;c@3;|up;a@1;up;c@3;", ". ENTRIES --settled", 0, "OK: every"),
+    ("a@1;b@2;c@2;d@3;|a@1;b@2;d@3;", ". ENTRIES", 1, "out of the batch"),
+    ("a@1;b@2;c@2;d@3;|up;a@1;b@2;up;a@1;b@2;c@2;", ". ENTRIES", 0, "OK: every"),
+    ("a@1;hash x 1;|snapshot 1;hash y 1;", ". ENTRIES", 1, "different states at index 1"),
+    ("a@1;b@2;|a@1;", ". ENTRIES --settled", 1, "but n2 never did"),
+    ("a@1;a@2;|a@1;a@2;", ". ENTRIES --require no-duplication", 0, "OK"),
+    (
+        "a@1;a@2;|a@1;a@2;",
+        ". --text 'deliver=<id>@<pos>' --require no-duplication",
+        1,
+        "at index 1, and again at index 2",
+    ),
+    ("a@18446744073709551615;|b@18446744073709551615;", ". ENTRIES", 1, "index 18446744073709551615"),
+];
+
+fn shell(logs: &str, line: &str) -> Ended {
+    let temblor = Temblor::new();
+    std::fs::create_dir(temblor.file("logs")).unwrap();
+    for (number, log) in (1..).zip(logs.split('|')) {
+        temblor.write(&format!("logs/n{number}.log"), log.replace(';', "\n"));
+    }
+    let line = line
+        .replace("LEADER", "--text 'leader=won term <term>'")
+        .replace("MESSAGES", "--text 'broadcast=sent <id>' --text 'deliver=got <id>'")
+        .replace("ENTRIES", "--text 'deliver=<entry>@<pos>' --text 'installed=snapshot <pos>' --text 'state=hash <hash> <pos>' --text start=up");
+    temblor.shell(&format!("cd logs && {line}"))
+}
+
+#[apply(trial!)]
+fn each_set_of_logs_has_its_verdict() {
+    for (logs, arguments, code, text) in FORMS.iter().chain(INDEXES) {
+        let ended = shell(logs, &format!("temblor check {arguments}"));
+        assert_eq!(ended.code, Some(*code), "{logs} {arguments}: {}", ended.said());
+        assert_says(&ended, text);
+    }
+}
+
+#[apply(trial!)]
+fn no_file_is_left_out_in_silence() {
+    let logs = "won term 1;|won term 2;";
+    let rotated = "echo won term 1 | gzip >n2.log.1.gz && temblor check LEADER";
+    assert_says(&shell(logs, &format!("{rotated} .")).expect(3), "left out: ./n2.log.1.gz");
+    assert_says(&shell(logs, &format!("{rotated} *")).expect(2), "looks like a rotated part");
+    shell(logs, &format!("{rotated} n1.log n2=n2.log.1.gz n2=n2.log")).expect(1);
+    let stray = "mv n1.log p1.out && mv n2.log peers && temblor check . --settled";
+    assert_says(&shell("b 1;d 1 1;|localhost;", stray).expect(2), "list the log files");
+}
+
+#[apply(trial!)]
+fn a_long_line_is_read() {
+    shell(&format!("won term 1;|{} won term 1;", "x".repeat(2 << 20)), "temblor check . LEADER").expect(1);
+}
+
+#[apply(trial!)]
+fn explain_quotes_the_lines_and_uses_the_ids_of_the_program() {
+    let logs = "sent tx-7;sent tx-9;got tx-7;|idle;9:01 got tx-9;9:02 got tx-7;";
+    let explained = shell(logs, "temblor explain n1.log n2=- MESSAGES --require fifo-order <n2.log").expect(0);
+    assert_says(&explained, "n1.log:2 | sent tx-9");
+    assert_says(&explained, ":3 | 9:02 got tx-7");
+    assert!(!explained.out.contains("m1") && !explained.out.contains("m2"), "{}", explained.out);
+}
