@@ -484,6 +484,7 @@ class Observer:
         """Reports an entry of a replicated log, at the log's own index. It counts as a "deliver".
 
         Pass either the `message` of a broadcast, or any other command as `entry`. `state` is a hash of the state after it."""
+        entry = json.loads(json.dumps(entry, default=repr))  # bytes and dataclasses are not JSON
         self._report("deliver", index=index, message=message, entry=entry, state=None if state is None else str(state))
 
     def installed(self, index: int, state: object = None) -> None:
@@ -638,6 +639,9 @@ def reread(request: dict[str, Any], log: Callable[[], Iterator[Any]]) -> None:
     reader.start()
     reader.join(TIMEOUT)
     pairs = list(zip(expected, found))
+    shift = expected.index(found[0]) if pairs and found[0] in expected else 0
+    if shift and all(before == message for before, message in zip(expected[shift:], found)):
+        pairs = []  # the log has only dropped its oldest messages
     for position, (before, message) in enumerate(pairs, 1):
         if message != before or position == len(pairs):
             observer.deliver(message, position)

@@ -262,7 +262,7 @@ impl Evidence<'_> {
                 "one-leader-in-the-end",
             ]
             .contains(&checker.name);
-        let why = "it compares nodes, but all lines are of one node (if nodes share a file, add --text 'node=PATTERN' with <node>)";
+        let why = "it compares nodes, but the logs show only one (if nodes share a file, add --text 'node=PATTERN' with <node>)";
         (compares_nodes && self.end.ledger.logs.summary.single_node).then(|| why.to_owned())
     }
 

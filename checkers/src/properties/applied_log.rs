@@ -75,18 +75,20 @@ impl Comparison {
             "stable-log" | "no-duplication" => self.batches.entries.len().saturating_sub(1) as u64,
             _ => self.compared,
         };
-        let note = match (property, self.batches.assumed_restarts, self.unchecked_snapshots) {
-            ("no-duplication", 0, _) => None,
-            ("no-duplication", count, _) => {
-                Some(format!("indexes applied again, taken for replay because no start is reported: {count}"))
-            }
-            (_, _, 0) => None,
-            (_, _, count) => {
-                Some(format!("snapshots whose content was not checked, for lack of a state hash to compare: {count}"))
-            }
-        };
+        let notes = [
+            ("indexes applied again, taken for replay because no start is reported", self.batches.assumed_restarts),
+            ("snapshots whose content was not checked, for lack of a state hash to compare", self.unchecked_snapshots),
+            (
+                "snapshots out of order with their node's entries, which only a later hash can prove wrong",
+                self.batches.misplaced_snapshots,
+            ),
+        ];
+        let mut notes = notes.map(|(what, count)| (count > 0).then(|| format!("{what}: {count}")));
+        if property == "no-duplication" {
+            notes[1..].fill(None);
+        }
         let wording = Wording::new(end);
-        Finding::of_safety(tally.map(|anomaly| wording.proof(anomaly)), exercised).noting([note])
+        Finding::of_safety(tally.map(|anomaly| wording.proof(anomaly)), exercised).noting(notes)
     }
 
     /// Agreement by indexes, which also covers entries without a sender or a unique id.
@@ -138,6 +140,7 @@ impl Anomaly {
         let is_of_one_node = self.other.node == self.wrong.node;
         let are_correct = !end.ledger.faulty(self.other.node) && !end.ledger.faulty(self.wrong.node);
         match (self.kind, property) {
+            (AnomalyKind::Repeated, "gap-free-order") => end.ledger.logs.skipped("deliver").is_none(),
             (AnomalyKind::Repeated | AnomalyKind::Duplicate, _) => property == "no-duplication",
             (_, "no-duplication") => false,
             (AnomalyKind::Gap(_) | AnomalyKind::ShortBatch, _) if end.ledger.logs.skipped("deliver").is_some() => false,
@@ -192,12 +195,15 @@ impl<'a> Wording<'a> {
                 format!("{both} applied different entries at index {index}: {first_entry} and {second_entry}")
             }
             AnomalyKind::ShortBatch => format!(
-                "{both} applied different entries at index {index}: {second} left {first_entry} out of the batch"
+                "{both} applied different entries at index {index}: the batch of {first} has an extra {first_entry}"
             ),
             AnomalyKind::State => format!(
                 "{both} had different states at index {index}: {} and {}",
                 self.state(&other.step),
                 self.state(&wrong.step)
+            ),
+            AnomalyKind::Gap(_) if self.is_skipped_by_most(first_index) => format!(
+                "{both} applied different entries at index {first_index}: {first_entry}, and nothing (a no-op or a gap)"
             ),
             AnomalyKind::Gap(from) => format!(
                 "{second} went from index {} to {index}, but {first} applied {first_entry} at index {first_index}",
@@ -214,6 +220,10 @@ impl<'a> Wording<'a> {
                 format!("{second_entry} was applied at index {first_index}, and again at index {index}")
             }
         }
+    }
+
+    fn is_skipped_by_most(&self, index: u64) -> bool {
+        self.end.ledger.comparison.as_ref().is_some_and(|comparison| comparison.skipped_by_most.contains_key(&index))
     }
 
     fn lacking(&self, node: Node, entry: NodeStep) -> Proof {

@@ -130,11 +130,10 @@ pub fn diagram(history: &History, (property, witness): Violation<'_>) -> Result<
     served::add(&mut diagram, witness, BufReader::new(history.bytes()?)).with_context(|| history.failed())?;
     diagram.file_lines = history.lines(&witness.steps.iter().map(|step| step.index).collect::<Vec<_>>())?;
     diagram.use_ids(ids);
-    let quotes = history.quotes(witness);
-    diagram.cluster.quotes = (1..)
-        .zip(&witness.steps)
-        .filter_map(|(number, step)| Some((number, quotes.get(&step.index)?.clone())))
-        .collect();
+    let step_of = |index: u64| witness.steps.iter().position(|step| step.index == index).unwrap_or(0) + 1;
+    diagram.cluster.quotes =
+        history.quotes(witness).into_iter().map(|(index, quote)| (step_of(index), quote)).collect();
+    diagram.cluster.quotes.sort_by_key(|(step, _)| *step);
     Ok(diagram)
 }
 

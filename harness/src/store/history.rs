@@ -1,6 +1,5 @@
 //! From a path to a verdict: opens a history, decompresses and converts it if necessary, and judges it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -167,19 +166,25 @@ impl History {
     }
 
     /// The log lines that the steps of a witness were made from, by the index of each op.
-    pub(crate) fn quotes(&self, witness: &Witness) -> BTreeMap<u64, Quote> {
+    pub(crate) fn quotes(&self, witness: &Witness) -> Vec<(u64, Quote)> {
         let indices: Vec<u64> = witness.steps.iter().map(|step| step.index).collect();
         match (&self.source, &self.logs) {
-            (Some(source), _) => indices.iter().filter_map(|index| Some((*index, source.quote(*index)?))).collect(),
+            (Some(source), _) => indices
+                .iter()
+                .flat_map(|index| source.quotes(*index).into_iter().map(|quote| (*index, quote)))
+                .collect(),
             (None, Some(folder)) => quotes::saved(folder, &indices),
-            (None, None) => BTreeMap::new(),
+            (None, None) => Vec::new(),
         }
     }
 
     /// The lines in its file, from 1, of the ops with these indices.
     pub(crate) fn lines(&self, indices: &[u64]) -> Result<Vec<u64>> {
         if let Some(source) = &self.source {
-            return Ok(indices.iter().map(|index| source.quote(*index).map_or(0, |quote| quote.line)).collect());
+            return Ok(indices
+                .iter()
+                .map(|index| source.quotes(*index).last().map_or(0, |quote| quote.line))
+                .collect());
         }
         let mut found: Vec<u64> = indices.iter().map(|index| index + 1).collect();
         if let Some(Converted { imported, .. }) = &self.converted {

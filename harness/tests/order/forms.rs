@@ -42,6 +42,16 @@ const FORMS: &[Case] = &[
     ("up;won term 2;up;won term 2;|up;", ". LEADER --text start=up", 1, "term 2"),
     ("idle;won the term 2;|idle;", ". LEADER", 3, "the closest line is: won the term 2"),
     ("got x at 1;|", ". --text 'deliver=got <id> at <offset>'", 3, "<offset> is not a placeholder"),
+    ("won term 9;won term a;|won term 8;won term a;", ". LEADER", 3, "<term:hex>"),
+    ("won term 2,5 votes;|won term 2,4 votes;", ". LEADER", 1, "term 2"),
+    ("won term 1 won term 2;|won term 2;", ". LEADER", 3, "twice"),
+    ("won term 1;won term 2, up;|won term 2;", ". LEADER --text start=up", 3, "matches `start` too"),
+    (
+        "t1: a won 2;t1: b won 2;t2: c won 3;",
+        "n1.log --text 'node=<node>: ' --text 'leader=<self> won <term>'",
+        3,
+        "both a and b",
+    ),
     // What was tested.
     ("got a;got b;|got a;got b;", ". --text 'deliver=got <id>' --require total-order --fail-untested", 0, "OK: every"),
     ("won term 2;won term 2;|idle;", ". LEADER", 0, "OK, but untested"),
@@ -49,13 +59,31 @@ const FORMS: &[Case] = &[
 ];
 
 const INDEXES: &[Case] = &[
+    ("a@1;b@1;c@2;|a@1;b@1;up;x@2;", ". ENTRIES --settled", 1, "different entries at index 2"),
+    ("a@1;b@2;b@2;c@3;up;|a@1;b@2;b@2;c@3;", ". ENTRIES", 0, "OK: every"),
+    ("up;a@1;b@2;a@1;|up;a@1;", ". ENTRIES", 1, "applied index 1 twice"),
+    ("a@1;b@2;snapshot 1;c@3;|a@1;", ". ENTRIES", 0, "snapshots out of order"),
+    ("a@1;x@2;snapshot 3;|a@1;c@3;snapshot 3;|a@1;c@3;", ". ENTRIES --settled", 1, "at index 2, but n2 never did"),
+    (
+        "a@1 1;b@1 2;c@2 3;|a@1 1;b@1 2,;c@2 4;",
+        ". --text 'deliver=<id>@<pos> <hash>'",
+        1,
+        "different states at index 2",
+    ),
+    (
+        "at 1 seserver up;at 1 set;|at 1 set;",
+        ". --text 'deliver=at <pos> <entry>' --text 'start=server up'",
+        3,
+        "cut it short",
+    ),
+    (r#"m="at 1 {"k":"a"}";|m="at 1 {"k":"b"}";"#, ". --text 'deliver=at <pos> <entry>'", 1, "different entries"),
     ("a@0;a@2;b@2;c@5;|a@0;a@2;b@2;c@5;", ". ENTRIES --settled", 0, "OK: every"),
     ("a@1;b@2;|a@1;c@2;", ". ENTRIES", 1, "n1 and n2 applied different entries at index 2"),
     ("a@1;b@2;c@3;|a@1;c@3;", ". ENTRIES", 1, "n2 went from index 1 to 3"),
     ("a@1;b@2;c@3;|a@1;snapshot 2;c@3;", ". ENTRIES --settled", 0, "content was not checked"),
     ("a@1;b@2;c@3;|snapshot 1;c@3;", ". ENTRIES", 1, "n2 went from index 1 to 3"),
     ("a@1;b@2;c@3;|up;a@1;up;c@3;", ". ENTRIES --settled", 0, "OK: every"),
-    ("a@1;b@2;c@2;d@3;|a@1;b@2;d@3;", ". ENTRIES", 1, "out of the batch"),
+    ("a@1;b@2;c@2;d@3;|a@1;b@2;d@3;", ". ENTRIES", 1, "has an extra"),
     ("a@1;b@2;c@2;d@3;|up;a@1;b@2;up;a@1;b@2;c@2;", ". ENTRIES", 0, "OK: every"),
     ("a@1;hash x 1;|snapshot 1;hash y 1;", ". ENTRIES", 1, "different states at index 1"),
     ("a@1;b@2;|a@1;", ". ENTRIES --settled", 1, "but n2 never did"),
@@ -98,6 +126,8 @@ fn no_file_is_left_out_in_silence() {
     assert_says(&shell(logs, &format!("{rotated} .")).expect(3), "left out: ./n2.log.1.gz");
     assert_says(&shell(logs, &format!("{rotated} *")).expect(2), "looks like a rotated part");
     shell(logs, &format!("{rotated} n1.log n2=n2.log.1.gz n2=n2.log")).expect(1);
+    shell(logs, "cp n1.log n1.1.log && temblor check . LEADER").expect(3);
+    shell(logs, "mv n1.log node && mv n2.log node-2 && temblor check * LEADER").expect(0);
     let stray = "mv n1.log p1.out && mv n2.log peers && temblor check . --settled";
     assert_says(&shell("b 1;d 1 1;|localhost;", stray).expect(2), "list the log files");
 }
@@ -114,4 +144,15 @@ fn explain_quotes_the_lines_and_uses_the_ids_of_the_program() {
     assert_says(&explained, "n1.log:2 | sent tx-9");
     assert_says(&explained, ":3 | 9:02 got tx-7");
     assert!(!explained.out.contains("m1") && !explained.out.contains("m2"), "{}", explained.out);
+}
+
+#[apply(trial!)]
+fn explain_quotes_the_earlier_line_with_the_term() {
+    let command = "temblor explain n1.log n2.log --text leader=won --text 'term=term <term>'";
+    assert_says(&shell("term 1;term 2;won;|term 2;won;", command).expect(0), "n1.log:2 | term 2");
+}
+
+#[apply(trial!)]
+fn entries_that_are_not_utf_8_stay_different() {
+    shell("a@1;|a@1;", r"printf 'b\376@2\n' >>n1.log; printf 'b\377@2\n' >>n2.log; temblor check . ENTRIES").expect(1);
 }

@@ -58,6 +58,8 @@ pub struct Batches {
     pub repeated: Vec<[NodeStep; 2]>,
     /// How often a node went back, where the history can't show a restart.
     pub assumed_restarts: u64,
+    /// Snapshots that were older than the state of their node, or newer than its next entry.
+    pub misplaced_snapshots: u64,
     /// Whether any batch has several entries.
     pub has_long_ones: bool,
 }
@@ -71,8 +73,8 @@ struct Pass {
     highest: Option<Step>,
     /// The batch of the latest entry, unless a snapshot has followed.
     open: Option<usize>,
-    /// The contents of that batch, once it has several and restarts are unseen.
-    contents: BTreeSet<Content>,
+    /// The contents and hashes in that batch, once it has several and restarts are unseen.
+    contents: BTreeSet<(Content, Option<Text>)>,
 }
 
 impl Batches {
@@ -88,6 +90,8 @@ impl Batches {
                     }
                     StepKind::Snapshot => {
                         pass.open = None;
+                        self.misplaced_snapshots +=
+                            u64::from(pass.highest.is_some_and(|highest| step.index < highest.index));
                         pass.advance(*step);
                     }
                     StepKind::State | StepKind::Start => {}
@@ -147,10 +151,10 @@ impl Batches {
     /// Adds an entry to the open batch.
     fn extend(&mut self, pass: &mut Pass, open: usize, step: Step, content: Content, sees_restarts: bool) {
         let batch = &mut self.all[open];
-        batch.state = step.state;
+        let previous = std::mem::replace(&mut batch.state, step.state);
         if !sees_restarts {
-            pass.contents.insert(self.entries[batch.entries.start as usize].content);
-            if !pass.contents.insert(content) {
+            pass.contents.insert((self.entries[batch.entries.end as usize - 1].content, previous));
+            if !pass.contents.insert((content, step.state)) {
                 self.assumed_restarts += 1;
                 batch.state = None;
                 return;
@@ -171,7 +175,10 @@ impl Batches {
             latest.is_some_and(|jump| jump.from.index < step.index && step.index < jump.to.index)
         };
         match earlier {
-            _ if follows_snapshot => *pass = Pass::default(),
+            _ if follows_snapshot => {
+                self.misplaced_snapshots += u64::from(highest.kind == StepKind::Snapshot);
+                *pass = Pass::default();
+            }
             Ok(at) if sees_restarts => self.repeated.push([self.step(&self.all[pass.rising[at]], 0), entry]),
             Err(at) if sees_restarts || at > 0 && is_left_out() => {
                 self.reordered.push([NodeStep { node, step: highest }, entry])

@@ -21,6 +21,8 @@ pub struct Comparison {
     pub anomalies: Vec<Anomaly>,
     /// The indexes at which batches differ.
     pub disputed: BTreeSet<u64>,
+    /// The indexes that more nodes have skipped than applied, as they do a no-op, each with these nodes.
+    pub skipped_by_most: BTreeMap<u64, BTreeSet<Node>>,
     /// How many batches and hashes were compared with another node's.
     pub compared: u64,
     /// The snapshots that no hash has checked.
@@ -60,6 +62,9 @@ impl Comparison {
     pub fn of(ledger: &Ledger) -> Self {
         let mut batches = Batches::default();
         let mut firsts = Vec::new();
+        // A pattern that shows the starts of one node would show those of the others.
+        let logs_starts =
+            ledger.logs.declares("start") && ledger.nodes.iter().any(|(_, state)| state.program_starts > 0);
         for (node, steps) in &ledger.applied.nodes {
             let state = ledger.nodes.get(*node);
             // A script reports at its own pace, so temblor's restarts don't divide its reports.
@@ -67,7 +72,15 @@ impl Comparison {
             if matches!(steps[0].kind, StepKind::Entry(_)) {
                 firsts.push(batches.all.len());
             }
-            batches.add(*node, steps, state.program_starts > 0 || state.lives > 0 && !is_scripted);
+            batches.add(*node, steps, logs_starts || state.program_starts > 0 || state.lives > 0 && !is_scripted);
+            let has_finished =
+                ledger.logs.summary.settled && ledger.logs.get(*node).is_none_or(|log| !log.is_unflushed);
+            if let (Some(batch), Some(step)) = (batches.all.last_mut(), steps.last())
+                && has_finished
+                && matches!(step.kind, StepKind::Entry(_))
+            {
+                batch.may_lack_tail = false;
+            }
         }
         // Nothing precedes the beginning of the log.
         for first in firsts {
@@ -108,6 +121,9 @@ impl Comparison {
                 if !can_be_same(other, batch, batches) {
                     self.disputed.insert(batch.index);
                     self.anomalies.push(difference(other, batch, batches));
+                } else if differ_within_batch(other, batch, batches) {
+                    let [other, wrong] = [other, batch].map(|batch| batches.step(batch, usize::MAX));
+                    self.anomalies.push(Anomaly { kind: AnomalyKind::State, other, wrong });
                 }
             }
             // Some properties only count correct nodes, so a faulty one can't stand for them.
@@ -131,6 +147,7 @@ impl Comparison {
             let first = batches.all.partition_point(|batch| batch.index <= jump.from.index);
             let mut between = batches.all[first..].iter().take_while(|batch| batch.index < jump.to.index);
             if let Some(skipped) = between.find(|batch| !late.contains(&(jump.node, batch.index))) {
+                self.skipped_by_most.entry(skipped.index).or_default().insert(jump.node);
                 let wrong = NodeStep { node: jump.node, step: jump.to };
                 self.anomalies.push(Anomaly {
                     kind: AnomalyKind::Gap(jump.from),
@@ -139,6 +156,12 @@ impl Comparison {
                 });
             }
         }
+        self.skipped_by_most.retain(|index, skipping| {
+            let first = batches.all.partition_point(|batch| batch.index < *index);
+            let applying: BTreeSet<Node> =
+                batches.all[first..].iter().take_while(|batch| batch.index == *index).map(|batch| batch.node).collect();
+            skipping.len() > applying.len() && skipping.is_disjoint(&applying)
+        });
     }
 
     fn compare_states(&mut self, batches: &Batches, ledger: &Ledger) {
@@ -225,6 +248,13 @@ pub fn can_be_same(one: &Batch, other: &Batch, batches: &Batches) -> bool {
         // One may be the beginning, and the other the end.
         true
     }
+}
+
+/// Whether two batches that may be cut short have different hashes after the same entries.
+fn differ_within_batch(one: &Batch, other: &Batch, batches: &Batches) -> bool {
+    let may_be_cut = batches.has_long_ones && (one.may_lack_tail || other.may_lack_tail);
+    let have_same_entries = !one.may_lack_head && !other.may_lack_head && one.entries.len() == other.entries.len();
+    may_be_cut && have_same_entries && one.state.zip(other.state).is_some_and(|(one, other)| one != other)
 }
 
 /// The first place at which two batches differ.

@@ -89,6 +89,9 @@ impl Comparison {
     /// Whether nodes disagree at an index, and this one has applied what most of them have. Any other node gets the benefit of the
     /// doubt: its snapshot may have any of the entries.
     fn is_with_majority(&self, node: Node, at_index: &[Batch]) -> bool {
+        if self.skipped_by_most.get(&at_index[0].index).is_some_and(|nodes| nodes.contains(&node)) {
+            return true;
+        }
         if !self.disputed.contains(&at_index[0].index) {
             return false;
         }

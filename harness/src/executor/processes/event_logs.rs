@@ -85,7 +85,9 @@ impl Machine<'_> {
         let is_full = self.collected.events.as_ref().is_some_and(EventLogs::is_full);
         // A quote is not worth a failed run.
         let quote = if is_full { 0 } else { self.collected.quotes.add(file, line, &text).unwrap_or(0) };
-        if !self.collected.is_stopping {
+        self.collected.quotes.link_term(quote, node, &fact);
+        // A claim without a readable term still shows who leads.
+        if !self.collected.is_stopping && (fact.flaw.is_none() || fact.number.is_none()) {
             self.tell_conductor(node, &fact, quote);
         }
         if let Some(flaw) = &fact.flaw {

@@ -43,7 +43,12 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
             [b',', ..] if line[..at].ends_with(',') => break,
             [separator @ (b'.' | b',' | b'_' | b'\''), b'0'..=b'9', ..] => {
                 let group_end = end_of(end + 1, u8::is_ascii_digit);
-                (group_end, separator != b'.' && leading_digits <= 3 && group_end - end == 4)
+                let is_thousands = separator != b'.' && leading_digits <= 3 && group_end - end == 4;
+                // A list, such as `(2,15)`.
+                if separator == b',' && !is_thousands {
+                    break;
+                }
+                (group_end, is_thousands)
             }
             [b'e' | b'E', b'+', b'0'..=b'9', ..] => (end_of(end + 2, u8::is_ascii_digit), false),
             [letter, ..]
@@ -65,4 +70,11 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
         end = group_end;
     }
     Some(Number { end, value })
+}
+
+/// A word such as `a` or `f3`, which probably is hexadecimal. It has no value, so that its line is not dropped in silence.
+pub(super) fn unmarked_hex(line: &str, at: usize) -> Option<Number> {
+    let word = &line[at..read(line, at, true, "")?.end];
+    let is_number = word.len() <= 2 && word != "be" || word.len() <= 16 && word.contains(|c: char| c.is_ascii_digit());
+    is_number.then_some(Number { end: at + word.len(), value: None })
 }

@@ -91,6 +91,13 @@ impl Pattern {
         if self.begins_late { starts.rev().any(matches) } else { starts.any(matches) }
     }
 
+    /// Whether the line has it in the middle of a word. A short pattern is there too often by chance.
+    pub fn is_appended_in(&self, line: &str) -> bool {
+        let Some(Part::Literal(first)) = self.parts.first() else { return false };
+        let is_distinct = self.parts.len() > 1 || first.len() > 6;
+        is_distinct && line.match_indices(first).take(4).any(|(at, _)| self.find(&line[at..], &mut Fact::default()))
+    }
+
     /// Matches the whole value of a JSON field. A placeholder that stands alone takes all of it.
     pub fn cover(&self, value: &str, fact: &mut Fact) -> bool {
         if let [Part::Word(placeholder) | Part::Phrase(placeholder)] = self.parts[..]
@@ -144,6 +151,7 @@ impl<'a> Search<'a> {
         let rest = &self.line[at..];
         let Some(wanted) = self.pattern.parts.get(part) else {
             self.fact.is_open_ended |= self.pattern.ends_number && rest.is_empty();
+            self.fact.end = Some(at);
             let is_longer_number = self.pattern.ends_number && rest.starts_with(|c: char| c.is_ascii_digit());
             return rest.is_empty() || !self.is_whole && !is_longer_number;
         };
@@ -160,7 +168,12 @@ impl<'a> Search<'a> {
             Part::Any => self.first_end(part, at, at..self.line.len()).is_some(),
             Part::Word(placeholder) => self.take(placeholder, part, at..self.end_of_word(part, at)),
             Part::Phrase(placeholder) if self.is_last(part) => {
-                let end = self.end_of_string(at).unwrap_or(self.line.trim_end().len());
+                // A program may not have escaped the quotes within its message.
+                let closes = |quote: &usize| !self.line[quote + 1..].starts_with(|c| !" ,}]".contains(c));
+                let end = self
+                    .end_of_string(at)
+                    .and_then(|quote| if closes(&quote) { Some(quote) } else { self.line.rfind('"') });
+                let end = end.unwrap_or(self.line.trim_end().len());
                 self.take(placeholder, part, at..end)
             }
             Part::Phrase(placeholder) => self.take(placeholder, part, at..self.line.len()),
@@ -199,7 +212,9 @@ impl<'a> Search<'a> {
         let next = if let Some(Part::Literal(text)) = parts.get(part + 1) { text.as_str() } else { "" };
         // In `1,001, done`, the comma of the pattern `<term>, done` is the second one.
         for next in [next, ""] {
-            let Some(number) = numbers::read(self.line, at, is_hex, next) else { return false };
+            let unmarked =
+                || numbers::unmarked_hex(self.line, at).filter(|_| has_fixed_start && placeholder != "<number>");
+            let Some(number) = numbers::read(self.line, at, is_hex, next).or_else(unmarked) else { return false };
             if self.matches(part + 1, number.end) {
                 self.fact.set_number(placeholder, number.value, &self.line[at..number.end]);
                 self.fact.is_open_ended |= ["", ","].contains(&&self.line[number.end..]);
@@ -258,6 +273,8 @@ impl<'a> Search<'a> {
 
 impl Fact {
     fn set_word(&mut self, placeholder: &str, word: &str) {
+        // Hashes come from different patterns, so the punctuation around them differs.
+        let word = if placeholder == "<hash>" { word.trim_matches(|c| ",;.()[]{}\"".contains(c)) } else { word };
         let field = match placeholder {
             "<id>" => &mut self.id,
             "<group>" => &mut self.group,

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Write as _};
 use std::path::Path;
 
+use super::texts::{Fact, Key};
 use crate::host::files::{Draft, open_within};
 use crate::store::decompression::FromStart;
 
@@ -29,6 +30,9 @@ pub(crate) struct Quotes {
     /// Where each begins, in bytes.
     offsets: Vec<u64>,
     length: u64,
+    /// The latest `term` line of each node and group, and that of each line which has used one.
+    latest_terms: BTreeMap<(usize, Option<String>), u32>,
+    terms: BTreeMap<u32, u32>,
 }
 
 impl Quotes {
@@ -46,13 +50,25 @@ impl Quotes {
         Ok(self.offsets.len() as u32)
     }
 
+    /// Follows which `term` line the line with this number rests on.
+    pub fn link_term(&mut self, number: u32, node: usize, fact: &Fact) {
+        if fact.key == Key::Term {
+            self.latest_terms.insert((node, fact.group.clone()), number);
+        } else if fact.has_earlier_term
+            && let Some(term) = self.latest_terms.get(&(node, fact.group.clone()))
+        {
+            self.terms.insert(number, *term);
+        }
+    }
+
     /// Makes all lines so far readable.
     pub fn flush(&mut self) -> io::Result<()> {
         self.spool.as_mut().map_or(Ok(()), BufWriter::flush)
     }
 
-    pub fn get(&self, number: u32) -> Option<Quote> {
-        Quote::parse(&self.record(number)?)
+    /// A line, after the one that has its term.
+    pub fn get(&self, number: u32) -> Vec<Quote> {
+        self.records(number).filter_map(|record| Quote::parse(&record)).collect()
     }
 
     /// Writes a run's file. Each pair has the index of an op, and the number of its line.
@@ -65,13 +81,17 @@ impl Quotes {
         let mut draft = Draft::of(&path)?;
         let mut out = BufWriter::new(draft.file());
         for (index, number) in ops {
-            if let Some(record) = self.record(number) {
+            for record in self.records(number) {
                 writeln!(out, "{index}\t{record}")?;
             }
         }
         out.flush()?;
         drop(out);
         draft.keep()
+    }
+
+    fn records(&self, number: u32) -> impl Iterator<Item = String> {
+        self.terms.get(&number).copied().into_iter().chain([number]).filter_map(|number| self.record(number))
     }
 
     fn record(&self, number: u32) -> Option<String> {
@@ -89,8 +109,8 @@ impl Quote {
 }
 
 /// The lines of the ops with these indices, from the `nodes/` of a run.
-pub(crate) fn saved(folder: &Path, indices: &[u64]) -> BTreeMap<u64, Quote> {
-    let Ok(file) = open_within(folder, FILE) else { return BTreeMap::new() };
+pub(crate) fn saved(folder: &Path, indices: &[u64]) -> Vec<(u64, Quote)> {
+    let Ok(file) = open_within(folder, FILE) else { return Vec::new() };
     let wanted = |line: String| {
         let (index, record) = line.split_once('\t')?;
         Some((index.parse().ok().filter(|index| indices.contains(index))?, Quote::parse(record)?))

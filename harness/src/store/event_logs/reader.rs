@@ -65,8 +65,11 @@ impl LineReader {
         }
         let mut facts = self.facts_in(line);
         // A kill may have cut off a line, to which the next life has appended its first.
-        if facts.iter().any(|fact| fact.key == Key::Start) {
-            facts.retain(|fact| fact.key <= Key::Installed);
+        let is_appended = |rule: &Rule| rule.key == Key::Start && rule.text.is_appended_in(line);
+        if facts.iter().any(|fact| fact.key == Key::Start) || !facts.is_empty() && self.rules.iter().any(is_appended) {
+            for fact in facts.iter_mut().filter(|fact| fact.key > Key::Installed) {
+                fact.flaw = Some("it matches `start` too, so a kill may have cut it short".to_owned());
+            }
         }
         for fact in &mut facts {
             self.follow_terms(fact);
@@ -95,7 +98,10 @@ impl LineReader {
                 continue;
             }
             let within = wrapped.iter().find_map(|line| rule.fact_in(line));
-            facts.extend(within.map(|fact| Fact { is_open_ended: false, ..fact }).or_else(|| rule.fact_in(&line)));
+            let found =
+                within.map(|fact| Fact { is_open_ended: false, end: None, ..fact }).or_else(|| rule.fact_in(&line));
+            let second = found.as_ref().and_then(|first| rule.second_in(text, first));
+            facts.extend(found.into_iter().chain(second));
         }
         facts
     }
@@ -111,6 +117,7 @@ impl LineReader {
                 if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
             {
                 fact.number = self.terms.get(&of_fact()).copied();
+                fact.has_earlier_term = true;
                 if fact.number.is_none() {
                     fact.flaw = Some("no `term` line of its node precedes it".to_owned());
                 }
@@ -121,6 +128,16 @@ impl LineReader {
 }
 
 impl Rule {
+    /// Another event in the same line, as when two threads print at once. It may just be mentioned there, so it is not used.
+    fn second_in(&self, line: &str, first: &Fact) -> Option<Fact> {
+        let rest = &line[first.end.filter(|_| self.key.is_of_messages() || self.key == Key::Leader)?..];
+        let mut second = Fact { key: self.key, pattern: self.position, ..Fact::default() };
+        let values = |fact: &Fact| (fact.owner.clone(), fact.id.clone(), fact.number, fact.index);
+        let is_other =
+            self.text.keyword.len() > 2 && self.text.find(rest, &mut second) && values(&second) != values(first);
+        is_other.then(|| Fact { flaw: Some("it does so twice, and only the first match is read".to_owned()), ..second })
+    }
+
     fn fact_in(&self, line: &Line<'_>) -> Option<Fact> {
         let new = || Fact { key: self.key, pattern: self.position, ..Fact::default() };
         if let Some(object) = &self.object
@@ -128,7 +145,7 @@ impl Rule {
         {
             let mut fact = new();
             if object.matches(fields, &mut fact) {
-                return Some(Fact { is_open_ended: false, ..fact });
+                return Some(Fact { is_open_ended: false, end: None, ..fact });
             }
         }
         let mut fact = new();
@@ -156,4 +173,15 @@ pub(crate) fn without_colours(text: &str) -> Cow<'_, str> {
         plain += parameters.map_or(sequence, |rest| rest.strip_prefix(|c| ('@'..='~').contains(&c)).unwrap_or(rest));
     }
     plain.into()
+}
+
+/// Bytes as text. Invalid ones are escaped, so that different entries stay different.
+pub(crate) fn decoded(bytes: &[u8]) -> Cow<'_, str> {
+    let escaped = |_| {
+        bytes
+            .utf8_chunks()
+            .flat_map(|chunk| [chunk.valid().to_owned(), chunk.invalid().escape_ascii().to_string()])
+            .collect()
+    };
+    str::from_utf8(bytes).map_or_else(escaped, Cow::Borrowed)
 }

@@ -51,6 +51,10 @@ pub(crate) struct Fact {
     pub hash: Option<String>,
     /// Whether a placeholder reaches the end of the line.
     pub is_open_ended: bool,
+    /// Where the match ends in a line of text, in bytes.
+    pub end: Option<usize>,
+    /// Whether its term is from an earlier line.
+    pub has_earlier_term: bool,
     /// Why the line can't be used.
     pub flaw: Option<String>,
 }

@@ -9,7 +9,7 @@ use super::forbidden::{Forbidden, Hit};
 use super::process::Process;
 use super::tail::Tail;
 use super::words::Words;
-use crate::store::event_logs::reader::{LineReader, without_colours};
+use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::testbed::disk::served::ServedDisk;
 
@@ -191,7 +191,7 @@ impl Claims {
             whole = bytes.len();
         }
         self.tail.advance(&bytes[..whole]);
-        (whole > 0).then(|| String::from_utf8_lossy(&bytes[..whole]).into_owned())
+        (whole > 0).then(|| decoded(&bytes[..whole]).into_owned())
     }
 
     /// Where a stack trace begins that may still be growing. Runtimes write one in many pieces.

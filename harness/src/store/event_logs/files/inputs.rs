@@ -70,7 +70,14 @@ impl Inputs {
             _ => ("", argument),
         };
         if path != Path::new("-") && path.metadata()?.is_dir() {
-            return self.add_directory(path);
+            let first = self.logs.len();
+            self.add_directory(path)?;
+            match &mut self.logs[first..] {
+                _ if name.is_empty() => {}
+                [only] => name.clone_into(&mut only.name),
+                _ => return Err(io::Error::other(format!("write {name}=FILE for each of its logs, oldest first"))),
+            }
+            return Ok(());
         }
         match self.logs.iter_mut().find(|log| !name.is_empty() && log.name == name) {
             Some(log) => log.paths.push(path.to_owned()),
@@ -150,12 +157,15 @@ fn rotated_from<'a>(path: &Path, others: &'a [PathBuf]) -> Option<&'a PathBuf> {
     let is_stamp = |text: &str| {
         text.starts_with(['.', '-', '_']) && text.chars().all(|c| c.is_ascii_digit() || ".-_:TZ".contains(c))
     };
+    // `node-2` is another node.
+    let is_no_number = |text: &str| text.starts_with('.') || text.len() > 8;
     others.iter().filter(|other| *other != path).find(|other| {
         let other = other.to_string_lossy();
         let appended = name.strip_prefix(&*other);
         let inserted = other.strip_suffix(".log").and_then(|stem| name.strip_prefix(stem)?.strip_suffix(".log"));
-        appended.is_some_and(|text| text.is_empty() || is_stamp(text))
-            || inserted.is_some_and(|text| text.len() > 8 && is_stamp(text))
+        appended
+            .is_some_and(|text| text.is_empty() || is_stamp(text) && (is_no_number(text) || other.ends_with(".log")))
+            || inserted.is_some_and(|text| is_no_number(text) && is_stamp(text))
     })
 }
 

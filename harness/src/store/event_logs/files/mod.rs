@@ -96,9 +96,9 @@ impl Settings {
 }
 
 impl Source {
-    /// The line that the op with this index was made from.
-    pub fn quote(&self, index: u64) -> Option<Quote> {
-        self.quotes.get(*self.numbers.get(index as usize)?)
+    /// The lines that the op with this index was made from.
+    pub fn quotes(&self, index: u64) -> Vec<Quote> {
+        self.numbers.get(index as usize).map(|number| self.quotes.get(*number)).unwrap_or_default()
     }
 }
 

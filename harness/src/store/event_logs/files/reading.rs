@@ -14,7 +14,7 @@ use crate::host::terminal::progress;
 use crate::host::text::{clipped, counted};
 use crate::store::event_logs::matches::Matches;
 use crate::store::event_logs::quotes::Quotes;
-use crate::store::event_logs::reader::{LineReader, without_colours};
+use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key, Naming};
 use crate::store::event_logs::{Arrival, EVENTS_MAX, Ending, EventLogs};
 
@@ -54,6 +54,8 @@ pub(super) struct LogNode {
     /// Whether that log ends in the middle of a line.
     pub is_unfinished: bool,
     reader: LineReader,
+    /// What `<self>` was in its latest line of each pattern.
+    own_names: BTreeMap<usize, String>,
 }
 
 pub(super) struct TestRun {
@@ -167,7 +169,7 @@ impl<'a> Reading<'a> {
                 self.notes.push(format!("everything from {} on ({limit})", cursor.place()));
                 break;
             }
-            let text = String::from_utf8_lossy(&lines.bytes);
+            let text = decoded(&lines.bytes);
             // Rotation by truncation leaves zeros before the next line.
             if !self.read_line(without_colours(&text).trim_start_matches('\0'), end, cursor)? && !text.trim().is_empty()
             {
@@ -209,7 +211,10 @@ impl<'a> Reading<'a> {
             self.drop_open_ends(&mut facts, end, node, cursor);
         }
         let mut writer = node;
-        for fact in facts {
+        for mut fact in facts {
+            if let Some(node) = node {
+                self.nodes[node].check_owner(&mut fact);
+            }
             if let (None, Some(name)) = (node, &fact.owner) {
                 writer = Some(self.node_named(name, cursor)?);
             }
@@ -259,6 +264,7 @@ impl<'a> Reading<'a> {
 
     fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
         let quote = self.quotes.add(&cursor.file, cursor.line, text).context("failed to write a temporary file")?;
+        self.quotes.link_term(quote, node, &fact);
         self.events += 1;
         let TestRun { events, active, .. } = self.run(cursor);
         let has_earlier_events = !active.insert(node);
@@ -313,7 +319,14 @@ impl<'a> Reading<'a> {
     fn add_node(&mut self, name: &str, number: Option<u64>, log: usize) -> usize {
         let reader = reader_for(self.texts, name, number);
         self.by_name.insert(name.to_owned(), self.nodes.len());
-        self.nodes.push(LogNode { name: name.to_owned(), number, log, is_unfinished: false, reader });
+        self.nodes.push(LogNode {
+            name: name.to_owned(),
+            number,
+            log,
+            is_unfinished: false,
+            reader,
+            own_names: BTreeMap::new(),
+        });
         self.nodes.len() - 1
     }
 
@@ -325,7 +338,7 @@ impl<'a> Reading<'a> {
         let mut look = || -> std::io::Result<()> {
             let mut lines = Lines::open(path)?;
             while lines.advance()?.is_some() {
-                let text = String::from_utf8_lossy(&lines.bytes);
+                let text = decoded(&lines.bytes);
                 // A description or a script that names the patterns is no log.
                 let is_pattern =
                     || self.texts.iter().any(|(_, pattern)| pattern.contains('<') && text.contains(pattern));
@@ -363,6 +376,19 @@ impl TestRun {
 }
 
 impl LogNode {
+    /// Refuses a line whose `<self>` shows that the `node` pattern covers several nodes.
+    fn check_owner(&mut self, fact: &mut Fact) {
+        if let Some(name) = &fact.owner
+            && let Some(other) = self.own_names.insert(fact.pattern, name.clone())
+            && other != *name
+        {
+            fact.flaw = Some(format!(
+                "{} has lines of both {other} and {name}; remove either the `node` pattern or <self>",
+                self.name
+            ));
+        }
+    }
+
     /// Whether the user means this node, whose log has this file.
     pub fn is_called(&self, name: &str, file: &Path) -> bool {
         self.name == name || name.parse().is_ok_and(|number| self.number == Some(number)) || file.ends_with(name)
