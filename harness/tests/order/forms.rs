@@ -52,6 +52,8 @@ const FORMS: &[Case] = &[
         3,
         "both a and b",
     ),
+    ("won term 2;|won\u{a0}term 2;", ". LEADER", 1, "term 2"),
+    (r#"{"won":1};{"won":2};|{"won":2,};"#, r#". --text 'leader={"won":<term>}'"#, 3, "not valid JSON"),
     // What was tested.
     ("got a;got b;|got a;got b;", ". --text 'deliver=got <id>' --require total-order --fail-untested", 0, "OK: every"),
     ("won term 2;won term 2;|idle;", ". LEADER", 0, "OK, but untested"),

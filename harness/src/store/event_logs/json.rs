@@ -47,6 +47,17 @@ impl ObjectPattern {
         Some(Self(fields.iter().map(|(name, value)| (name.clone(), field(value))).collect()))
     }
 
+    /// Whether a text has the names of all its fields, and their plain words.
+    pub fn resembles(&self, text: &str) -> bool {
+        self.0.iter().all(|(name, pattern)| {
+            let has_value = match pattern {
+                FieldPattern::Object(object) => object.resembles(text),
+                FieldPattern::Text(pattern) => text.contains(&pattern.keyword),
+            };
+            has_value && text.contains(&format!("\"{name}\""))
+        })
+    }
+
     pub fn matches(&self, fields: &Fields<'_>, fact: &mut Fact) -> bool {
         self.0.iter().all(|(name, pattern)| match (fields.get(name), pattern) {
             (None, _) => false,

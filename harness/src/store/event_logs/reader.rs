@@ -8,6 +8,9 @@ use super::json::{self, Fields, ObjectPattern};
 use super::pattern::Pattern;
 use super::texts::{Fact, Key};
 
+/// Logs that were copied from a web page have these.
+const NO_BREAK_SPACE: char = '\u{a0}';
+
 #[derive(Debug, Default)]
 pub(crate) struct LineReader {
     /// In the order of their keys.
@@ -35,7 +38,7 @@ impl LineReader {
     /// `fill` replaces the words in braces.
     pub fn new(texts: &[(Key, &str)], fill: impl Fn(&str) -> String) -> Self {
         let rule = |(position, &(key, written)): (usize, &(Key, &str))| {
-            let text = without_colours(&fill(written)).into_owned();
+            let text = without_colours(&fill(written)).replace(NO_BREAK_SPACE, " ");
             Rule { key, position, text: Pattern::new(key, written, &text), object: ObjectPattern::new(key, &text) }
         };
         let mut rules: Vec<Rule> = texts.iter().enumerate().map(rule).collect();
@@ -63,6 +66,7 @@ impl LineReader {
         if self.rules.is_empty() {
             return Vec::new();
         }
+        let line = if line.contains(NO_BREAK_SPACE) { &line.replace(NO_BREAK_SPACE, " ") } else { line };
         let mut facts = self.facts_in(line);
         // A kill may have cut off a line, to which the next life has appended its first.
         let is_appended = |rule: &Rule| rule.key == Key::Start && rule.text.is_appended_in(line);
@@ -149,7 +153,12 @@ impl Rule {
             }
         }
         let mut fact = new();
-        self.text.find(line.text, &mut fact).then_some(fact)
+        if self.text.find(line.text, &mut fact) {
+            return Some(fact);
+        }
+        let is_broken =
+            self.object.as_ref().is_some_and(|object| line.fields().is_none() && object.resembles(line.text));
+        is_broken.then(|| Fact { is_open_ended: true, flaw: Some("it is not valid JSON".to_owned()), ..new() })
     }
 }
 

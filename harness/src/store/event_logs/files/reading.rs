@@ -196,6 +196,7 @@ impl<'a> Reading<'a> {
         for fact in self.prefix_reader.read(text) {
             self.matches.count(0, fact.pattern);
             match &fact.owner {
+                None if fact.key == Key::Node => {}
                 Some(_) if end != LineEnd::Complete && fact.is_open_ended => {}
                 Some(name) => node = Some(self.node_named(name, cursor)?),
                 None => {
