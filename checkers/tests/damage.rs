@@ -71,7 +71,7 @@ fn no_changed_letter_of_a_first_line_without_a_checksum_makes_the_verdict_milder
 #[test]
 fn a_first_line_that_was_changed_on_purpose_loses_its_checksum() {
     let header: Header = serde_json::from_str(REQUESTED).expect("it is one");
-    let first = first_line(&serde_json::to_string(&header.sealed()).expect("it is plain data"));
+    let first = first_line(&serde_json::to_string(&header.with_checksum()).expect("it is plain data"));
     check(
         first.replace("\"always\"", "\"while-nobody-crashes\"") + JUDGED[0],
         expect![[

@@ -9,7 +9,7 @@ import zlib
 from typing import Any
 
 from adapter import observer, serve
-from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated
+from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated  # type: ignore
 
 ADDRESS, DATA, *OTHERS = sys.argv[1:]
 LEADER = 2  # PySyncObj's number for that state
