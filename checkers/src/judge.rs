@@ -135,6 +135,7 @@ impl Judge {
         ledger.service.has_own_requests = header.as_ref().is_some_and(|header| header.checker.is_some());
         ledger.judges_reads = judges_reads;
         ledger.registers.begin(header.as_ref());
+        ledger.judges_quorums = promises.contains_key(crate::table::COMMIT_ON_QUORUM);
         ledger.transactions.start_from(header.as_ref().and_then(|header| header.initially.as_ref()));
         Judge {
             follows: header.as_ref().is_some_and(|header| header.settle_us.is_some()),

@@ -105,6 +105,8 @@ pub struct Ledger {
     pub logs: logs::Logs,
     /// Their terms and logs.
     pub replicas: Replicas,
+    /// Whether `commit-on-quorum` is promised or required.
+    pub judges_quorums: bool,
     /// What they applied at each index of a replicated log.
     pub applied: AppliedLogs,
     /// The comparison of that, once the history has ended, if it has such entries.
@@ -187,6 +189,7 @@ impl Ledger {
             logs: Default::default(),
             replicas: Replicas::default(),
             applied: AppliedLogs::default(),
+            judges_quorums: false,
             comparison: None,
             payments: PaymentLedger::default(),
             answers: Answers::default(),

@@ -27,6 +27,7 @@ pub mod offsets;
 pub mod payments;
 pub mod polls;
 pub mod queue;
+pub mod quorum;
 pub mod reads;
 pub mod recovers;
 pub mod replies;

@@ -24,6 +24,9 @@ use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
+/// Why liveness can't be decided, after the name of a node.
+pub(crate) const UNREPORTED: &str = "installed a snapshot of deliveries that no node reported";
+
 /// How many names a list in a sentence has.
 const LISTED: usize = 3;
 
@@ -239,8 +242,7 @@ impl Ending<'_> {
     pub fn finding_of_liveness(&self, tally: Tally<Proof>, exercised: u64) -> Finding {
         let (doubt, mut unknown) = match self.close {
             Close::Drained => {
-                let name =
-                    |node| format!("{} installed a snapshot of deliveries that no node reported", self.name(node));
+                let name = |node| format!("{} {UNREPORTED}", self.name(node));
                 (self.ledger.unreported.map(name), None)
             }
             Close::Late { .. } => (self.excuse(), None),

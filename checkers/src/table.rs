@@ -15,6 +15,9 @@ use of_nodes::OF_NODES;
 #[doc(hidden)]
 pub use crate::compat::Kind;
 
+/// The property that only a history in virtual time can show.
+pub const COMMIT_ON_QUORUM: &str = "commit-on-quorum";
+
 /// One line of the table.
 pub struct Checker {
     /// The property's name in files.

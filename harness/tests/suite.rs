@@ -57,6 +57,7 @@ mod same_on_executors;
 mod schemas;
 mod serve;
 mod starved;
+mod storms;
 mod syncs;
 mod tidy;
 mod tutorial;

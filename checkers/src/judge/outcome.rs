@@ -10,7 +10,7 @@ use crate::header::{Condition, Header};
 use crate::op::Node;
 use crate::proof::Proof;
 use crate::properties::test_commands;
-use crate::property::{Ending, Finding, Remark, listed};
+use crate::property::{Ending, Finding, Remark, UNREPORTED, listed};
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
@@ -148,10 +148,15 @@ pub(super) fn outcome(
     {
         return Outcome::Nothing("no request was acknowledged and nothing was delivered".to_owned());
     }
+    // A crash may fall between storing a snapshot and reporting the deliveries in it.
+    let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
     let unknown = counted().filter(|p| p.judgement == Judgement::Unknown);
     let unknown = unknown.map(|p| match p.reason.as_deref().unwrap_or_default() {
         // Other runs of a search may make up for that.
         why @ (test_commands::UNMET | test_commands::UNUSED) => format!("{HARDLY_TESTED}: {why}"),
+        why if may_lack_reports && why.contains(UNREPORTED) => {
+            format!("{HARDLY_TESTED}: {} is unknown: {why}", p.property)
+        }
         why => format!("{} is unknown: {why}", p.property),
     });
     let reasons: Vec<String> = reasons.into_iter().chain(unknown).collect();

@@ -32,6 +32,11 @@ impl Replicas {
         self.replicas.get(node.at()).unwrap_or(&self.silent)
     }
 
+    /// All nodes that have reported anything or restarted, and perhaps others.
+    pub fn nodes(&self) -> impl Iterator<Item = Node> {
+        (0..self.replicas.len()).map(|at| Node(at as u16))
+    }
+
     /// Takes a node's report, after the checkers have seen it.
     pub fn take(&mut self, node: Node, what: &ReportContent) {
         let replica = self.get_mut(node);

@@ -3,7 +3,7 @@
 use super::{Checker, Feed, PropertyKind};
 use crate::properties::{
     agreement, causal_order, commitment, eventual_leadership, fifo_order, final_leader, integrity, leaders_log,
-    leadership, log_matching, single_value, stable_log, terms, total_order, validity,
+    leadership, log_matching, quorum, single_value, stable_log, terms, total_order, validity,
 };
 
 const TOTAL_EXERCISE: &str = "deliveries after another sender's message, at a node that was not the first to get that \
@@ -214,6 +214,15 @@ pub(super) const OF_NODES: &[Checker] = &[
         source: "Ongaro and Ousterhout 2014, figure 3, state machine safety",
         exercise: "entries that another node had already committed",
         start: |_| commitment::state_machine_safety(),
+    },
+    Checker {
+        name: "commit-on-quorum",
+        kind: PropertyKind::Safety,
+        feed: Feed::Commits,
+        definition: "before a node commits an entry, a majority has reported it; only in `sim` and `lockstep`",
+        source: "Ongaro and Ousterhout 2014, 5.3",
+        exercise: "first commits of an entry",
+        start: |_| quorum::commit_on_quorum(),
     },
     Checker {
         name: "consensus-agreement",

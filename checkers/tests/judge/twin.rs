@@ -137,6 +137,7 @@ pub const TWINS: &[(&str, Violations)] = &[
     ("leader-completeness", log::leader_completeness),
     ("commit-order", log::commit_order),
     ("state-machine-safety", log::state_machine_safety),
+    ("commit-on-quorum", log::commit_on_quorum),
     ("consensus-agreement", single_value::agreement),
     ("consensus-integrity", single_value::integrity),
     ("consensus-validity", integrity::no_creation),

@@ -18,6 +18,8 @@ pub(crate) struct SearchTable {
     pub feedback: bool,
     /// Whether the first failure that is not expected ends it.
     pub fail_fast: bool,
+    /// Whether some plans are storms. By default they are, unless a scenario has a `nemesis-interval`.
+    pub storms: Option<bool>,
     /// The rest is as on the command line of `run`.
     #[serde(deserialize_with = "deserialize_some")]
     pub settle: Option<u64>,
@@ -78,6 +80,7 @@ impl Default for SearchTable {
         Self {
             feedback: true,
             fail_fast: false,
+            storms: None,
             settle: None,
             disk: None,
             machines: false,

@@ -104,6 +104,7 @@ pub fn open(order: &RunSpec<'_>) -> Result<RunFolder> {
 /// As with [`open`].
 pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) -> Result<RunFolder> {
     order.system.check_needs(order.plan, order.executor)?;
+    order.system.check_required(order.executor, order.options.require.as_deref())?;
     upgrade::check_new_version(order.plan, order.launch)?;
     if order.executor == Executor::Processes {
         // This comes before anything that would need to be cleaned up.
@@ -170,8 +171,8 @@ pub(crate) fn complete(order: &RunSpec<'_>, Execution { folder, ended, verdict, 
     write_page(folder, &History::open(folder.path())?, verdict)
 }
 
-pub(crate) fn header(RunSpec { system, launch, plan, options, .. }: &RunSpec<'_>) -> Result<Header> {
-    let mut header = system.header(plan)?.judged_by(options);
+pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
+    let mut header = system.header_on(plan, *executor, options)?;
     header.versions = launch.version_texts()?;
     // The user has started the description, or has trusted it.
     header.checker.iter().for_each(|checker| Program::of(checker).trust());

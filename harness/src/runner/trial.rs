@@ -203,7 +203,7 @@ impl<'a> Trials<'a> {
         sequences: &mut Option<Sequences>,
     ) -> Result<(Trial, Value)> {
         self.system.check_needs(plan, Executor::Sim)?;
-        let header = self.system.header(plan)?.judged_by(&self.options);
+        let header = self.system.header_on(plan, self.executor(), &self.options)?;
         let bound_ms = self.system.bound_ms(plan);
         let facts = match &self.executor {
             TrialExecutor::Processes { .. } => {

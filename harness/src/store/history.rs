@@ -15,13 +15,13 @@ use temblor_checkers::outage::Outage;
 use temblor_checkers::own::OwnChecker;
 use temblor_checkers::reader::{ErrorKind, HistoryError, Reader};
 use temblor_checkers::steps::{TypedSteps, TypedVerdict};
-use temblor_checkers::table::CHECKERS;
+use temblor_checkers::table::{CHECKERS, COMMIT_ON_QUORUM};
 use temblor_checkers::verdict::{Verdict, Witness};
 use tempfile::TempDir;
 
 use crate::config::options::{Gaps, JudgeArgs};
 use crate::host::exit::usage;
-use crate::host::files::{is_there, open_regular};
+use crate::host::files::{is_there, open_regular, read_within};
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
@@ -111,6 +111,9 @@ impl History {
 
     /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
     pub fn judge(&self, options: &Options) -> Result<Verdict> {
+        if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.is_of_processes() {
+            return Err(needs_virtual_time());
+        }
         let located = |error| match (error, &self.converted) {
             (CheckError::History(HistoryError { line, what: ErrorKind::Line(what), .. }), Some(_)) => {
                 anyhow!("line {}: {what}", self.lines(&[line - 1]).map_or(line, |lines| lines[0]))
@@ -125,6 +128,14 @@ impl History {
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
         *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
         Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).verdict.clone())
+    }
+
+    /// Whether the record beside it says that it ran on real processes.
+    fn is_of_processes(&self) -> bool {
+        let record = self.folder().and_then(|folder| read_within(folder, "run.json").ok());
+        record
+            .and_then(|text| serde_json::from_str::<serde_json::Value>(&text).ok())
+            .is_some_and(|record| record["executor"] == "processes")
     }
 
     /// The verdict of the test that wrote it, in words, if that differs from its latest one.
@@ -298,6 +309,13 @@ pub(crate) fn locate(path: &Path) -> PathBuf {
 pub fn present(path: &Path) -> Result<()> {
     let history = locate(path);
     if path == Path::new("-") || is_there(&history)? { Ok(()) } else { Err(absent(path, &history)) }
+}
+
+/// The error for `commit-on-quorum` on real processes.
+pub(crate) fn needs_virtual_time() -> anyhow::Error {
+    usage(format!(
+        "{COMMIT_ON_QUORUM} needs a run with --executor sim or lockstep: on real processes, the reports of different nodes arrive in any order"
+    ))
 }
 
 /// The judge's options; an unknown property is a mistake in the command line.

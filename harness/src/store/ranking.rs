@@ -1,6 +1,7 @@
 //! Broken promises in the order in which people should read them: the one that explains the others comes first.
 
 use temblor_checkers::steps::Actor;
+use temblor_checkers::table::COMMIT_ON_QUORUM;
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Step, Verdict, Witness};
 
 use crate::host::sort::SortCold;
@@ -27,7 +28,14 @@ pub fn violations(verdict: &Verdict) -> Vec<Violation<'_>> {
         // Two messages in different orders also have different numbers.
         let is_swap = property.property == "gap-free-order" && witness.shape == "swap";
         let follows = witness.consequence_of.is_some() || is_swap && has_no_order;
-        (follows, complete(witness), property.property == part || SAYS_LESS.contains(&property.property.as_str()))
+        // A failure keeps its name on real processes, where this one is not judged.
+        let is_of_quorum = property.property == COMMIT_ON_QUORUM;
+        (
+            is_of_quorum,
+            follows,
+            complete(witness),
+            property.property == part || SAYS_LESS.contains(&property.property.as_str()),
+        )
     });
     all
 }

@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use temblor_checkers::header::{self, Acknowledges, Condition, Header, Refusals};
+use temblor_checkers::options::Options;
+use temblor_checkers::table::COMMIT_ON_QUORUM;
 use temblor_node::algorithms::{self, ALGORITHMS};
 use temblor_node::layer::Layer;
 use temblor_node::model;
@@ -30,10 +32,12 @@ use temblor_workloads::setting::{Crashes, Links, Setting};
 use temblor_workloads::workloads::{self, Transactions, WORKLOADS, Workload};
 
 use crate::config::node_command::NodeCommand;
+use crate::config::options::Executor;
 use crate::config::options::SystemArgs;
 use crate::config::search::{ExpectedFailure, ExploreTable, Search};
 use crate::host::exit::usage;
 use crate::host::text::suggested;
+use crate::store::history::needs_virtual_time;
 use crate::systems::daemons::{Real, bundled};
 use crate::systems::launch::{Launch, Probes};
 use layers::Stack;
@@ -271,6 +275,27 @@ impl System {
             versions: Default::default(),
             checksum: None,
         })
+    }
+
+    /// The same for a run on this executor, judged with these options.
+    pub(crate) fn header_on(&self, plan: &Plan, executor: Executor, options: &Options) -> Result<Header> {
+        self.check_required(executor, options.require.as_deref())?;
+        let mut header = self.header(plan)?;
+        // Our own logs use plain majorities, but a user's may not.
+        if executor != Executor::Processes
+            && self.promises("commit-order")
+            && self.stack().is_some_and(Stack::is_bundled)
+        {
+            header.promises.insert(COMMIT_ON_QUORUM.to_owned(), Condition::Always);
+        }
+        Ok(header.judged_by(options))
+    }
+
+    /// Refuses a property that no run on this executor can show.
+    pub(crate) fn check_required(&self, executor: Executor, required: Option<&[String]>) -> Result<()> {
+        let is_required =
+            required.map_or(self.promises(COMMIT_ON_QUORUM), |names| names.iter().any(|name| name == COMMIT_ON_QUORUM));
+        if is_required && executor == Executor::Processes { Err(needs_virtual_time()) } else { Ok(()) }
     }
 
     /// Whether these faults of a plan crash too many nodes of a role, which lose their state.

@@ -6,7 +6,7 @@
 //! Whatever was asked for by name is in the plan, and finds live nodes and frames on their way. All arithmetic is in integers.
 //!
 //! Everybody who needs a plan draws it here: a run says how large and how long it is, a search varies that too ([`vary`]), and where time
-//! is virtual crashes move into the middle of steps ([`to_points`]).
+//! is virtual crashes move into the middle of steps ([`to_points`]). A search also draws storms ([`draw_storm`]).
 
 mod clients;
 mod ending;
@@ -19,6 +19,7 @@ mod pace;
 mod random;
 mod requested;
 mod scenes;
+mod storms;
 mod templates;
 mod variety;
 mod victims;
@@ -43,6 +44,7 @@ pub use faults::crash_points::to_points;
 pub use guide::{DrawnScene, Guide, Rate, Revisit, Spot, Stage};
 pub use mutation::mutate;
 pub use requested::selection::needs_peers;
+pub use storms::{StormLimits, draw_storm};
 pub use templates::{TEMPLATES, Template};
 pub use variety::vary;
 

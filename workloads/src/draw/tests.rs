@@ -18,6 +18,7 @@ mod requested;
 mod roles;
 mod scenes;
 mod stories;
+mod storms;
 mod strangers;
 
 /// A system on fair-loss links of which all nodes but one may crash.

@@ -167,3 +167,45 @@ pub fn state_machine_safety(past: &Past) -> Vec<Option<u16>> {
     }
     committed.values().flat_map(|hashes| vec![None; hashes.len() - 1]).collect()
 }
+
+pub fn commit_on_quorum(past: &Past) -> Vec<Option<u16>> {
+    let mut committed = BTreeSet::new();
+    let mut violations = Vec::new();
+    for at in 0..past.ops.len() {
+        let Some((p, Step::Commits(index))) = step(past, at) else { continue };
+        let Some(hash) = hash_before(past, p, at, index).filter(|hash| committed.insert((index, *hash))) else {
+            continue;
+        };
+        let may_have = |q: &u16| {
+            before(past, *q, at).end.is_none() || (0..at).any(|report| may_cover(past, *q, report, (index, hash)))
+        };
+        if 2 * past.nodes().into_iter().filter(may_have).count() <= past.nodes().len() {
+            violations.push(None);
+        }
+    }
+    violations
+}
+
+fn hash_before(past: &Past, p: u16, at: usize, index: u64) -> Option<u64> {
+    let model = before(past, p, at);
+    model.end.and(model.log.get(&index)).map(|(_, hash)| *hash)
+}
+
+/// Whether this is a report of `p` of the wanted entry, or of a later one that was not known to follow another.
+fn may_cover(past: &Past, p: u16, report: usize, wanted: (u64, u64)) -> bool {
+    let Some((_, Step::Has(index, (_, hash)) | Step::Snapshot(index, (_, hash)))) =
+        step(past, report).filter(|(q, _)| *q == p)
+    else {
+        return false;
+    };
+    let mut entry = (index, hash);
+    while entry.0 > wanted.0 {
+        let previous = (0..=report).find_map(|at| match step(past, at)? {
+            (q, Step::Has(index, (_, hash))) if (index, hash) == entry => hash_before(past, q, at, index - 1),
+            _ => None,
+        });
+        let Some(previous) = previous else { return true };
+        entry = (entry.0 - 1, previous);
+    }
+    entry == wanted
+}

@@ -88,7 +88,7 @@ impl Searcher {
             if let Some(worklist) = Worklist::of(definition, at, shard, &name)? {
                 own.push(Box::new(worklist));
             }
-            own.push(plans::source_for(cell));
+            own.push(plans::source_for(cell, definition.budget));
             sources.insert(at, own);
         }
         let state = State {

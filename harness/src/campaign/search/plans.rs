@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 use temblor_workloads::chance::mix;
-use temblor_workloads::draw::{Rate, Wishes, vary};
+use temblor_workloads::draw::{Rate, StormLimits, Wishes, vary};
 use temblor_workloads::generator::Generator;
+use temblor_workloads::plan::Plan;
 
 use super::source::{Chosen, Knowledge, Source, Turn, finished};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
+use crate::campaign::settings::definition::Budget;
 use crate::config::options::Executor;
 use crate::run::coverage::behaviours::Observed;
 
 use crate::runner::sources::feedback::{Choice, Planner};
-use crate::runner::sources::generator::{draw_as_guided, draw_for};
+use crate::runner::sources::generator::{draw_as_guided, draw_for, storm};
 use crate::systems::needs::can_serve_disks;
 
 /// Sets these draws apart from all others.
@@ -34,24 +36,34 @@ const LOW_PART: u32 = 10;
 const LOW_MIN: u32 = 10;
 const SATURATING_TIMES: u32 = 4;
 
+/// Sets the choice of storms apart from all other draws.
+const STORMS: u64 = 0x53_54_4F_52_4D;
+/// One random plan in so many is a storm, for a real system and for other nodes.
+const REAL_STORM_ODDS: u64 = 4;
+const STORM_ODDS: u64 = 2;
+/// A storm of a real system takes at most this part of the search.
+const STORM_PART: u32 = 10;
+
 /// How much longer than its plan a run takes, until that is known.
 const OVERHEAD: Duration = Duration::from_secs(1);
 
-/// Random scenes for a real system.
-#[derive(Default)]
+/// Random scenes and storms for a real system.
 struct Scenes {
+    /// The time of the whole search.
+    budget: Duration,
     overhead: Option<Duration>,
 }
 
-/// For temblor's algorithms and the user's own nodes: the plans of seeds, and variants of them.
+/// For temblor's algorithms and the user's own nodes: the plans of seeds, storms, and variants of them.
 #[derive(Default)]
 struct Variants {
     overhead: Option<Duration>,
 }
 
 /// The source of a combination's random plans.
-pub(super) fn source_for(cell: &Cell) -> Box<dyn Source> {
-    if cell.system.real().is_some() { Box::<Scenes>::default() } else { Box::<Variants>::default() }
+pub(super) fn source_for(cell: &Cell, budget: Budget) -> Box<dyn Source> {
+    let budget = if let Budget::Time(us) = budget { Duration::from_micros(us) } else { Duration::MAX };
+    if cell.system.real().is_some() { Box::new(Scenes { budget, overhead: None }) } else { Box::<Variants>::default() }
 }
 
 impl Source for Scenes {
@@ -81,6 +93,12 @@ impl Source for Scenes {
         let mut wishes = cell.wishes_of(round)?;
         // Each scene waits for the system, so a longer plan has more overhead.
         let left_us = u64::try_from(left.saturating_sub(overhead).as_micros() * 2 / 3).unwrap_or(u64::MAX);
+        let low_rate = (wishes.rate / LOW_PART).max(LOW_MIN).min(wishes.rate);
+        let few = Wishes { rate: if search.varies_rate { low_rate } else { wishes.rate }, ..wishes.clone() };
+        let longest = (self.budget / STORM_PART).min(left).saturating_sub(overhead);
+        if !is_first && let Some(plan) = maybe_storm(cell, &few, u64::try_from(longest.as_micros()).ok(), seed)? {
+            return Ok(Some(Chosen::new(Choice::new(plan, Vec::new()), overhead)));
+        }
         let memory = known.memory(cell);
         let can_serve = can_serve_disks() && cell.faults != ["none"];
         let mut guide = if search.table.feedback {
@@ -100,7 +118,7 @@ impl Source for Scenes {
         }
         (guide.rate, wishes.rate) = match chance.random_range(0..RATES) {
             _ if !search.varies_rate => (Rate::Usual, wishes.rate),
-            drawn if drawn < LOW => (Rate::Low, (wishes.rate / LOW_PART).max(LOW_MIN).min(wishes.rate)),
+            drawn if drawn < LOW => (Rate::Low, low_rate),
             drawn if drawn < LOW + SATURATING => (Rate::Saturating, wishes.rate.saturating_mul(SATURATING_TIMES)),
             _ => (Rate::Usual, wishes.rate),
         };
@@ -128,6 +146,11 @@ impl Source for Variants {
         let original = |seed: u64| {
             let (_, varied) = vary(cell.system.asks(), cell.system.is_judged_as_statistic(), seed);
             let mut wishes = cell.wishes_of(mix(seed, &[PURPOSE]) >> 8)?;
+            // In real time, the search has made room for a run of the usual length.
+            let longest_us = (cell.executor == Executor::Processes).then_some(wishes.length_us);
+            if let Some(plan) = maybe_storm(cell, &wishes, longest_us, seed)? {
+                return Ok(plan);
+            }
             // The time-outs of the user's nodes are unknown, so their runs keep their length.
             if cell.foreign.is_none() && search.varies_length && search.varies_rate {
                 wishes = Wishes { length_us: varied.length_us, rate: varied.rate, ..wishes };
@@ -142,9 +165,30 @@ impl Source for Variants {
             Planner { system: &cell.system, executor: cell.executor, wishes: cell.wishes_of(0)?, original: &original };
         // One fault at a time, and upgrades in their order, would not survive a variation.
         let varies = search.table.feedback && cell.wishes.interval_us.is_none() && !cell.has_upgrade();
-        let choice = if varies { planner.next(known.memory(cell), seed)? } else { planner.blind(seed)? };
+        let mut choice = if varies { planner.next(known.memory(cell), seed)? } else { planner.blind(seed)? };
+        // Large clusters have the rarest behaviours, so their variants would crowd out the small ones.
+        if choice.plan.nodes.len() > cell.nodes_of(seed).len() {
+            choice = planner.blind(seed)?;
+        }
         Ok(Some(Chosen::new(choice, self.overhead.unwrap_or(OVERHEAD))))
     }
+}
+
+/// A storm, if the seed chooses one and the combination allows it.
+fn maybe_storm(cell: &Cell, wishes: &Wishes, longest_us: Option<u64>, seed: u64) -> Result<Option<Plan>> {
+    let search = cell.system.search.as_ref().expect("the combination is searched");
+    let is_real = cell.system.real().is_some();
+    // An interval asks for one fault at a time.
+    let is_allowed = search.table.storms.unwrap_or(cell.wishes.interval_us.is_none()) && !cell.has_upgrade();
+    if !is_allowed || !mix(seed, &[STORMS]).is_multiple_of(if is_real { REAL_STORM_ODDS } else { STORM_ODDS }) {
+        return Ok(None);
+    }
+    let mut limits = StormLimits::default();
+    limits.keeps_length = !search.varies_length;
+    limits.keeps_rate = !search.varies_rate || is_real;
+    limits.length_max_us = longest_us;
+    let plan = storm(cell.executor, &cell.system, cell.nodes_of(seed), wishes, limits, seed)?;
+    Ok(plan.map(|plan| finished(cell, plan)))
 }
 
 fn shortest_us(cell: &Cell) -> u64 {

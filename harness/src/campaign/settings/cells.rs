@@ -27,6 +27,9 @@ use crate::systems::upgrade::VERSION;
 const BUGS: &str = "bugs";
 /// Separates the random choice of a size from all others.
 const SIZES: u64 = 0x53_49_5A_45_53;
+/// The sizes of a search, each with its odds. Three nodes have no spare one to cover for a mistake. Five are the fewest of which a leader
+/// and a follower are a minority.
+const SEARCHED_SIZES: [(u16, usize); 5] = [(3, 19), (4, 4), (5, 7), (6, 1), (7, 1)];
 
 /// One algorithm with one set of faults, one size and one executor.
 #[derive(Clone, Debug)]
@@ -156,6 +159,10 @@ impl Cell {
 
     /// The number of nodes in the run with this seed.
     fn size(&self, seed: u64) -> u16 {
+        if self.system.search.is_some() && self.nodes == (3..=7) {
+            let sizes: Vec<u16> = SEARCHED_SIZES.iter().flat_map(|(size, odds)| vec![*size; *odds]).collect();
+            return sizes[(mix(seed, &[SIZES]) % sizes.len() as u64) as usize];
+        }
         let sizes = u64::from(self.nodes.end() - self.nodes.start()) + 1;
         self.nodes.start() + (mix(seed, &[SIZES]) % sizes) as u16
     }

@@ -33,6 +33,9 @@ pub(crate) fn configure(cell: &mut Cell, keys: &LaterKeys, scenario: &Scenario) 
     if let Some(required) = table.require.as_mut().filter(|all| !all.iter().all(|property| is_for_another(property))) {
         required.retain(|property| !is_for_another(property));
     }
+    cell.system
+        .check_required(cell.executor, table.require.as_deref())
+        .map_err(|error| Mistake::at(spanned, error.to_string()))?;
     let mut shape = temblor_workloads::workloads::Transactions::default();
     (shape.keys, shape.writes_per_key) = (table.key_count.map(u32::from), table.max_writes_per_key.map(u32::from));
     (shape.length_min, shape.length_max) =

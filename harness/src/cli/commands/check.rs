@@ -1,6 +1,7 @@
 //! `temblor check`: judges existing histories.
 
 use anyhow::Result;
+use temblor_checkers::table::COMMIT_ON_QUORUM;
 
 use super::{answer, answer_json, complain};
 use crate::cli::CheckArgs;
@@ -21,7 +22,10 @@ pub fn check(args: &CheckArgs, fails_untested: bool) -> Result<Exit> {
         // A missing path is a mistake in the command line. Then nothing is judged, so it can't hide a violation.
         paths.iter().try_for_each(|path| present(path))?;
     }
-    let is_of_flags = are_logs || foreign.model.is_some() || foreign.initial.is_some();
+    let is_of_flags = are_logs
+        || foreign.model.is_some()
+        || foreign.initial.is_some()
+        || options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM);
     let mut exit = Exit::Clean;
     for path in &paths {
         let opened = foreign.open(path, &options).inspect(|history| admit_checker(history, Consent::of(args.trust)));

@@ -55,6 +55,7 @@ pub fn run(args: &RunArgs, many: &SearchArgs) -> Result<Exit> {
     let system = system(args)?;
     let args = &with_levels(args, &system)?;
     system.runs_on(args.executor)?;
+    system.check_required(args.executor, args.judge.require.as_deref())?;
     let mut launch = system.launch(args.foreign().as_ref())?;
     if many.time.is_some() {
         return search::search(args, many, &system);

@@ -25,7 +25,7 @@ impl Conductor<'_> {
             NodeOutput::Indication(Indication::Deliver(message, position)) => {
                 self.recorder.delivery(name, message, position);
                 self.delivered(node, message);
-                if let Some(position) = position.filter(|_| self.task.is_real) {
+                if let Some(position) = position {
                     self.obligations.placed(message, position);
                 }
             }

@@ -100,7 +100,7 @@ impl Conductor<'_> {
     /// An entry that was replaced after its report only shows if the log is read again.
     fn reread_logs(&mut self) {
         // Only then does the judge take a repeated position for no duplicate.
-        if !self.obligations.has_positions() || self.task.header.crashes != Crashes::Recover {
+        if !self.task.is_real || !self.obligations.has_positions() || self.task.header.crashes != Crashes::Recover {
             return;
         }
         for node in 0..self.nodes.len() {

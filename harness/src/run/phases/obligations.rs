@@ -99,6 +99,7 @@ impl Obligations {
     /// Records a report of `node`; a node that steps down or enters a later term does not lead any more.
     pub fn record_report(&mut self, node: usize, kind: &str, value: &Value) {
         match kind {
+            "installed" => _ = self.installed_through(node, value["through"].as_u64().unwrap_or(0)),
             "steps-down" => self.end_leadership(node, |_| true),
             "term" | "follows" => self.end_leadership(node, |led| value["term"].as_u64() > Some(led)),
             _ => {}

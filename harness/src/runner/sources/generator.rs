@@ -9,7 +9,9 @@ use std::sync::Once;
 
 use anyhow::Result;
 use temblor_workloads::chance::mix;
-use temblor_workloads::draw::{DrawnScene, Guide, Wishes, draw, draw_guided, scenes_need_us, to_points, vary};
+use temblor_workloads::draw::{
+    DrawnScene, Guide, StormLimits, Wishes, draw, draw_guided, draw_storm, scenes_need_us, to_points, vary,
+};
 use temblor_workloads::faults::{FAULTS, class_of};
 use temblor_workloads::lectures;
 use temblor_workloads::plan::{Aim, Ask, Plan};
@@ -55,24 +57,54 @@ pub(crate) fn draw_as_guided(
     (wishes, guide): (&Wishes, Option<&Guide>),
     seed: u64,
 ) -> Result<(Plan, Vec<DrawnScene>)> {
+    let setting = setting_for(system, nodes, wishes)?;
+    let unguided = || Ok((draw(&setting, wishes, seed)?, Vec::new()));
+    let drawn = guide.map_or_else(unguided, |guide| draw_guided(&setting, wishes, seed, guide));
+    let (plan, scenes) = drawn.map_err(|error| {
+        let named = wishes.nemesis.iter().find(|name| error.0.contains(*name) && wishes.nemesis == system.nemesis());
+        let line = system.real().zip(named).map(|(real, name)| real.line_of(name)).filter(|line| !line.is_empty());
+        usage(line.map_or(error.to_string(), |line| format!("`nemesis` in {}{line}: {error}", system.algorithm())))
+    })?;
+    Ok((fitted(plan, executor, system), scenes))
+}
+
+/// The storm for a seed; `None` if none fits the wishes and the limits.
+///
+/// # Errors
+/// The system's model does not allow what is wished for.
+pub fn storm(
+    executor: Executor,
+    system: &System,
+    nodes: Vec<String>,
+    wishes: &Wishes,
+    mut limits: StormLimits,
+    seed: u64,
+) -> Result<Option<Plan>> {
+    // A statistic needs many messages.
+    limits.keeps_length |= system.is_judged_as_statistic();
+    limits.keeps_rate |= system.is_judged_as_statistic();
+    let plan = draw_storm(&setting_for(system, nodes, wishes)?, wishes, limits, seed)
+        .map_err(|error| usage(error.to_string()))?;
+    Ok(plan.map(|plan| fitted(plan, executor, system)))
+}
+
+fn setting_for(system: &System, nodes: Vec<String>, wishes: &Wishes) -> Result<Setting> {
     system.check_nodes(&nodes)?;
     let mut setting = system.setting(nodes);
     if wishes.nemesis.iter().any(|name| name.trim() == "all") {
         leave_out_impossible(&mut setting);
     }
-    let unguided = || Ok((draw(&setting, wishes, seed)?, Vec::new()));
-    let drawn = guide.map_or_else(unguided, |guide| draw_guided(&setting, wishes, seed, guide));
-    let (mut plan, scenes) = drawn.map_err(|error| {
-        let named = wishes.nemesis.iter().find(|name| error.0.contains(*name) && wishes.nemesis == system.nemesis());
-        let line = system.real().zip(named).map(|(real, name)| real.line_of(name)).filter(|line| !line.is_empty());
-        usage(line.map_or(error.to_string(), |line| format!("`nemesis` in {}{line}: {error}", system.algorithm())))
-    })?;
+    Ok(setting)
+}
+
+/// Adds what the planner doesn't know of the system and the executor.
+fn fitted(mut plan: Plan, executor: Executor, system: &System) -> Plan {
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
     if executor != Executor::Processes {
         to_points(&mut plan);
     }
     plan.settle_us = system.settle_us();
-    Ok((plan, scenes))
+    plan
 }
 
 /// The length of a real system's run: the user's, or else one that has room for a scene of each requested fault.

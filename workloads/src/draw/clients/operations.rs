@@ -19,7 +19,11 @@ const GAP_MAX_US: u64 = 200;
 impl Draft<'_> {
     /// Draws what the workload's clients do.
     pub(in crate::draw) fn draw_operations(&mut self, pattern: Pattern) {
-        let count = steady(self.wishes);
+        self.draw_requests(pattern, steady(self.wishes));
+    }
+
+    /// The same with this many requests.
+    pub(in crate::draw) fn draw_requests(&mut self, pattern: Pattern, count: u64) {
         match pattern {
             Pattern::Steady => {
                 self.draw_steady(count, Self::any_node);

@@ -144,6 +144,8 @@ impl Tables {
         set(search, "node-names", (!names.is_empty()).then(|| names.clone()));
         set(search, "latency-dist", (*latency_dist != Latency::Constant).then_some(Value::try_from(latency_dist)?));
         set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
+        // `test` has an interval even if the user has not asked for one.
+        set(search, "storms", (*may_miss && !flags.typed.contains("nemesis-interval")).then_some(true));
         set(search, "maelstrom", may_miss.then_some(true));
         self.add_transactions(transactions);
         Ok(())

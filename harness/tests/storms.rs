@@ -1,0 +1,62 @@
+//! Searches of consensus nodes: storms, small clusters, and `commit-on-quorum`.
+
+use serde_json::Value;
+
+use crate::command::Temblor;
+
+/// The plans of a search of Raft with these further keys.
+fn plans(search: &str, scenario: &str) -> Vec<Value> {
+    let temblor = Temblor::new();
+    let scenario = format!("algorithms = ['raft']\nexecutors = ['sim']\nfaults = ['all']\n{scenario}");
+    temblor.write("c.toml", format!("runs = 80\nseed = 1\n[search]\n{search}\n[[scenario]]\n{scenario}"));
+    temblor.run("campaign c.toml --keep all").expect(0);
+    let all = temblor.shell("cat results/2*/runs/*/plan.json").expect(0).out;
+    serde_json::Deserializer::from_str(&all).into_iter().map(Result::unwrap).collect()
+}
+
+/// Only a storm has several faults from its beginning to its end, and a partition at once.
+fn is_storm(plan: &&Value) -> bool {
+    let first = || plan["faults"].as_array().unwrap().iter().filter(|fault| fault["when"]["at_us"] == 0);
+    first().filter(|fault| fault["for_us"].is_null()).count() > 2
+        && first().any(|fault| fault["fault"]["partition"].is_object())
+}
+
+fn has_three_nodes(plan: &&Value) -> bool {
+    plan["nodes"].as_array().unwrap().len() == 3
+}
+
+#[apply(trial!)]
+fn a_search_has_storms_and_mostly_three_nodes_unless_told_otherwise() {
+    let usual = plans("", "");
+    assert!((12..60).contains(&usual.iter().filter(is_storm).count()));
+    assert!((36..70).contains(&usual.iter().filter(has_three_nodes).count()));
+    let chosen = plans("storms = false", "nodes = [4]");
+    assert_eq!(chosen.iter().filter(|plan| !is_storm(plan) && !has_three_nodes(plan)).count(), 80);
+}
+
+#[apply(trial!)]
+fn a_premature_commit_is_red_in_virtual_time_without_any_fault() {
+    let temblor = Temblor::new();
+    let run = "run raft --bug commits-alone --nodes 3 --nemesis none --time-limit 1 --seed 1";
+    for executor in ["sim", "lockstep"] {
+        let ended = temblor.run(&format!("{run} -x {executor}")).expect(1);
+        assert!(ended.out.contains("VIOLATION of commit-on-quorum."), "{}", ended.said());
+    }
+    let own = format!(
+        "run raft -x lockstep --nodes 3 --nemesis none --time-limit 1 --seed 1 --bin {}",
+        temblor.program().display()
+    );
+    temblor.run(&format!("{own} -- node raft --bug commits-alone")).expect(0);
+    temblor.run("check --require commit-on-quorum").expect(1);
+}
+
+#[apply(trial!)]
+fn quorums_cannot_be_required_on_real_processes() {
+    let temblor = Temblor::new();
+    temblor.run_in_time("run raft --nodes 3 --nemesis none --time-limit 1", 0);
+    assert!(!temblor.read("results/latest/history.jsonl").contains("commit-on-quorum"));
+    for command in ["run raft", "run raft --for 5s", "check"] {
+        let ended = temblor.run(&format!("{command} --require commit-on-quorum")).expect(2);
+        assert!(ended.err.contains("lockstep"), "{}", ended.said());
+    }
+}
