@@ -16,6 +16,7 @@ pub const NAME: &str = "tests-pass";
 /// Why faults don't count.
 pub const UNUSED: &str = "no test used a server while the faults came and went";
 pub const UNMET: &str = "no fault that had an effect hit a server while a test was using it";
+pub(crate) const NO_OVERLAP: &str = "no fault that had an effect overlapped a test";
 
 struct TestsPass;
 
@@ -86,7 +87,7 @@ fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Endi
         !fault.is_idle && spans().any(|(first, last)| first < ended && began < last)
     };
     let is_missed = !faults.iter().any(overlaps);
-    is_missed.then(|| "no fault that had an effect overlapped a test".to_owned())
+    is_missed.then(|| NO_OVERLAP.to_owned())
 }
 
 fn met(all: &Executions, faults: &[&RecordedFault]) -> Option<Met> {
