@@ -66,11 +66,14 @@ fn explaining_delay(history: &str, plan: &Value, verdict: &Value) -> Option<Stri
     if verdict["outcome"] == "violation" {
         return None;
     }
-    let ops = history.lines().filter(|line| records_lateness(line));
+    let ops = history.lines().filter(|line| records_lateness(line) || line.contains(r#""f":"drained""#));
     let ops: Vec<Value> = ops.filter_map(|line| serde_json::from_str(line).ok()).collect();
     let longest = |key: &str| ops.iter().filter_map(|op| op["value"][key].as_u64()).max();
     if let Some(late_us) = longest("late_us") {
         return Some(format!("temblor was {} ms late, too late for a verdict", late_us / 1_000));
+    }
+    if longest("behind_us").or(longest("unread_us")).is_some() {
+        return Some("a replica caught up only in the extra time for a busy machine".to_owned());
     }
     let delay_us = longest("delayed_us")?;
     let interval_us = shortest_interval_us(plan)?;
@@ -119,11 +122,12 @@ fn only_a_delay_that_matters_to_the_plan_explains_a_result_and_none_explains_a_v
     };
     let plan = json!({ "length_us": 900_000, "faults": [{ "when": { "at_us": 300_000 }, "for_us": 200_000 }] });
     let explains = |value: Value, verdict: &Value| {
-        explaining_delay(&json!({ "value": value }).to_string(), &plan, verdict).is_some()
+        explaining_delay(&json!({ "f": "drained", "value": value }).to_string(), &plan, verdict).is_some()
     };
     let clean = verdict("");
     assert!(!explains(json!({ "delayed_us": 90_000 }), &clean));
     assert!(explains(json!({ "delayed_us": 100_000 }), &clean));
     assert!(explains(json!({ "late_us": 50_000 }), &clean));
+    assert!(explains(json!({ "behind_us": 50_000 }), &clean));
     assert!(!explains(json!({ "late_us": 5_000_000 }), &verdict("--bug skips-gap")));
 }
