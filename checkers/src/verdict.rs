@@ -150,6 +150,8 @@ pub(crate) const NO_FAULT: &str = "no fault of the plan had an effect";
 pub(crate) const NO_EVENTS: &str = "the history has no";
 /// The beginning of the reason for a run with too few answers.
 pub(crate) const HARDLY_TESTED: &str = "the run tested almost nothing";
+/// Ends the reason why a queue that returned few of its elements has no verdict.
+pub(crate) const MAYBE_DEQUEUED: &str = "dequeues without a reply may have taken the rest";
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 
@@ -206,8 +208,16 @@ impl Verdict {
     pub fn only_lacks_coverage(&self) -> bool {
         let lacks_requests =
             |reason: &String| reason.contains(&format!(" is unknown: {NO_EVENTS} `")) && reason.ends_with(" requests");
+        // With few requests, faults can take all deliveries, or the replies to all dequeues.
+        let is_due_to_faults = |reason: &String| {
+            !self.counts.bites.is_empty()
+                && (reason.ends_with("no node reported `deliver`") || reason.ends_with(MAYBE_DEQUEUED))
+        };
         let is_gap = |reason: &String| {
-            reason.starts_with(HARDLY_TESTED) || missed_fault(reason).is_some() || lacks_requests(reason)
+            reason.starts_with(HARDLY_TESTED)
+                || is_due_to_faults(reason)
+                || missed_fault(reason).is_some()
+                || lacks_requests(reason)
         };
         matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(is_gap))
     }

@@ -65,7 +65,7 @@ fn alarms(name: &str, count: u64) -> Result<u64> {
         match verdict.outcome {
             Outcome::Clean => held += 1,
             Outcome::Violation => red += 1,
-            Outcome::Inconclusive(_) if verdict.only_misses().is_none() => undecided += 1,
+            Outcome::Inconclusive(_) if !verdict.only_lacks_coverage() => undecided += 1,
             _ => little += 1,
         }
         if undecided + red > wrong && wrong < 5 {

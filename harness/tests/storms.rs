@@ -1,6 +1,7 @@
 //! Searches of consensus nodes: storms, small clusters, and `commit-on-quorum`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use temblor_checkers::verdict::Verdict;
 
 use crate::command::Temblor;
 
@@ -42,6 +43,7 @@ fn a_premature_commit_is_red_in_virtual_time_without_any_fault() {
         let ended = temblor.run(&format!("{run} -x {executor}")).expect(1);
         assert!(ended.out.contains("VIOLATION of commit-on-quorum."), "{}", ended.said());
     }
+    assert!(temblor.run("replay results/latest -x processes").expect(2).err.contains("lockstep"));
     let own = format!(
         "run raft -x lockstep --nodes 3 --nemesis none --time-limit 1 --seed 1 --bin {}",
         temblor.program().display()
@@ -58,5 +60,26 @@ fn quorums_cannot_be_required_on_real_processes() {
     for command in ["run raft", "run raft --for 5s", "check"] {
         let ended = temblor.run(&format!("{command} --require commit-on-quorum")).expect(2);
         assert!(ended.err.contains("lockstep"), "{}", ended.said());
+    }
+}
+
+#[apply(trial!)]
+fn a_storm_in_which_nothing_is_delivered_leaves_a_search_conclusive() {
+    let temblor = Temblor::new();
+    let kill = json!([{ "id": 1, "when": { "at_us": 0 }, "fault": { "kill": { "node": "n1" } } }]);
+    let late = json!([{ "when": { "at_us": 100_000 }, "node": "n2", "broadcast": 1 }]);
+    temblor.write_plan("fifo-total --nodes 3", &json!({ "faults": kill, "operations": late }));
+    let verdict = temblor.run("run fifo-total -x sim --plan plan.json --json").expect(3).verdicts().remove(0);
+    assert!(serde_json::from_value::<Verdict>(verdict).unwrap().only_lacks_coverage());
+}
+
+#[apply(trial!)]
+fn a_search_of_a_maelstrom_node_varies_the_size_and_keeps_the_names() {
+    let temblor = Temblor::new();
+    let test = "test -w echo --for 1us --time-limit 0.3 --seed 1 --bin /bin/false";
+    for flags in ["", "--node-count 5"] {
+        temblor.run(&format!("{test} {flags}"));
+        assert_eq!(temblor.read("results/latest/campaign.toml").contains("nodes = ["), !flags.is_empty());
+        assert!(temblor.shell("cat results/latest/runs/000000/plan.json").expect(0).out.contains("\"n0\""));
     }
 }

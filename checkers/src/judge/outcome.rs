@@ -153,7 +153,9 @@ pub(super) fn outcome(
     let unknown = counted().filter(|p| p.judgement == Judgement::Unknown);
     let unknown = unknown.map(|p| match p.reason.as_deref().unwrap_or_default() {
         // Other runs of a search may make up for that.
-        why @ (test_commands::UNMET | test_commands::UNUSED | test_commands::NO_OVERLAP) => format!("{HARDLY_TESTED}: {why}"),
+        why @ (test_commands::UNMET | test_commands::UNUSED | test_commands::NO_OVERLAP) => {
+            format!("{HARDLY_TESTED}: {why}")
+        }
         why if may_lack_reports && why.contains(UNREPORTED) => {
             format!("{HARDLY_TESTED}: {} is unknown: {why}", p.property)
         }

@@ -9,6 +9,7 @@ use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Close, Ending, Finding, Remark, listed};
 use crate::tally::{Rank, Tally};
+use crate::verdict::MAYBE_DEQUEUED;
 
 /// The most final dequeues in a witness.
 const SHOWN: usize = 3;
@@ -47,7 +48,7 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
         Some(waiting) => undecided(waiting, "it came after the queue was drained"),
         None if !record.unanswered_drains.is_empty() => undecided(first, "a drain without a reply may have taken it"),
         None if returned * ONE_IN < returned + gone.len() => Some(format!(
-            "clients got only {returned} of {} acknowledged elements: dequeues without a reply may have taken the rest",
+            "clients got only {returned} of {} acknowledged elements: {MAYBE_DEQUEUED}",
             returned + gone.len()
         )),
         None => None,

@@ -17,7 +17,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::search::{Chosen, Searcher, Turn};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
-use crate::config::options::Executor;
+use crate::config::options::{Executor, Keep};
 use crate::runner::engine::settings::patience;
 
 /// Runs are cut short this long before the end, which leaves the time to judge them.
@@ -99,7 +99,8 @@ impl WorkerPool<'_> {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
             let left = self.left_to_search(&self.board());
             let turn = Turn { cell, at: schedule::cell(k, cells), round, seed, left, is_first };
-            let would_be_cut = left <= CLOSING && !is_first && cell.executor != Executor::Sim;
+            let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
+            let would_be_cut = left <= CLOSING && !is_first && !is_in_memory;
             let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
             let Some(chosen) = chosen else {
                 thread::sleep(left.min(LOOK / 2));

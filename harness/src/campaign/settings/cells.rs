@@ -153,6 +153,14 @@ impl Cell {
     pub(crate) fn nodes_of(&self, seed: u64) -> Vec<String> {
         match &self.system.search {
             Some(search) if !search.table.node_names.is_empty() => search.table.node_names.clone(),
+            Some(search)
+                if search.table.maelstrom
+                    && self.foreign.is_some()
+                    && self.system.real().is_none()
+                    && self.nodes.len() > 1 =>
+            {
+                (0..self.size(seed)).map(|number| format!("n{number}")).collect()
+            }
             _ => self.system.node_names(self.size(seed)),
         }
     }

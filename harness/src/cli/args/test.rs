@@ -105,7 +105,7 @@ pub(crate) struct Rest {
 /// The options that `temblor run` lacks.
 #[derive(Args)]
 struct Further {
-    /// Number of nodes, named n0, n1, ... [default: 5]
+    /// Number of nodes, named n0, n1, ... [default: 5; mostly 3 with --for]
     #[arg(long, value_name = "N", conflicts_with = "plan", value_parser = clap::value_parser!(u16).range(1..=128))]
     node_count: Option<u16>,
     /// Add a node with this name (repeatable)

@@ -169,6 +169,8 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let verdict = History::open(&past.folder)?.judge(&options(&args.judge)?)?;
     let system = past.system()?;
     let failure = main_cause(&verdict, &system, &past.folder);
+    let broken = Vec::from_iter(failure.iter().map(|cause| cause.property.clone()));
+    system.check_required(args.executor.unwrap_or(past.executor), Some(&broken))?;
     let mut expected = system.expected_failures();
     if sort(&expected, &verdict, &past.folder).are_all_expected() {
         expected.clear();

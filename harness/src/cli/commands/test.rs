@@ -59,7 +59,7 @@ pub fn test(args: &TestArgs, many: &SearchArgs) -> Result<Exit> {
         run.judge.require.as_mut().ok_or_else(unknown)?.push("availability".to_owned());
     }
     args.rest.notes.iter().for_each(|text| remark(text));
-    faults::fit(args, &system, &mut run.wishes).iter().for_each(|text| remark(text));
+    faults::fit(args, &system, &mut run.wishes, many.time.is_some()).iter().for_each(|text| remark(text));
     let exit = run::run(&run, many)?;
     faults::report_none(&run, &system, exit)?;
     Ok(exit)

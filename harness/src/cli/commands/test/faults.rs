@@ -15,7 +15,7 @@ use crate::systems::System;
 const INTERVALS_MAX: u64 = 2_000;
 
 /// Fits faults and their interval to the run. Returns a note for each wish that can't be met.
-pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs) -> Vec<String> {
+pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs, is_search: bool) -> Vec<String> {
     let mut notes = Vec::new();
     wishes.nemesis.retain(|name| !name.trim().is_empty());
     if let nodes @ [_] = &system.node_names(wishes.nodes.unwrap_or(system.nodes()))[..] {
@@ -36,6 +36,8 @@ pub(super) fn fit(args: &TestArgs, system: &System, wishes: &mut WishArgs) -> Ve
     // An algorithm's faults may overlap, as in `run`, unless the user sets an interval.
     if wishes.may_miss || wishes.nemesis_interval.is_some() {
         let (interval_us, why) = interval(args, wishes);
+        // The storms of a search ignore the default interval.
+        let why = why.filter(|_| !is_search || wishes.nemesis_interval.is_some());
         wishes.nemesis_interval = Some(interval_us);
         notes.extend(why.filter(|_| wishes.nemesis != ["none"] && wishes.nemesis != ["upgrade"]));
     }

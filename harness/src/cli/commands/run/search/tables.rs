@@ -125,10 +125,12 @@ impl Tables {
         let Self { search, scenario, file: _ } = self;
         let faults = if nemesis.is_empty() { system.nemesis() } else { nemesis.clone() };
         let workload = system.real().map(|_| system.workloads()[0]).or(workload.as_deref());
-        // A search varies what the user has left open. Maelstrom's defaults leave nothing open.
+        // A search varies what the user has left open. Maelstrom's defaults leave only the number of nodes open.
         let is_fixed = |flag| flags.typed.contains(flag) || *may_miss;
+        let is_sized =
+            !may_miss || ["nodes", "node", "node-count", "nodes-file"].iter().any(|flag| flags.typed.contains(*flag));
         set(scenario, "faults", Some(vec![faults.join(",")]));
-        set(scenario, "nodes", nodes.map(|nodes| vec![i64::from(nodes)]));
+        set(scenario, "nodes", nodes.filter(|_| is_sized).map(|nodes| vec![i64::from(nodes)]));
         set(scenario, "workloads", workload.map(|name| vec![name]));
         set(scenario, "time-limit", time_limit.map(time));
         set(scenario, "rate", is_fixed("rate").then_some(*rate));
@@ -141,7 +143,7 @@ impl Tables {
         set(scenario, "beyond-model", beyond_model.then_some(true));
         set(search, "settle", settle.map(time));
         set(search, "disk", disk.map(|profile| profile.name()));
-        set(search, "node-names", (!names.is_empty()).then(|| names.clone()));
+        set(search, "node-names", (is_sized && !names.is_empty()).then(|| names.clone()));
         set(search, "latency-dist", (*latency_dist != Latency::Constant).then_some(Value::try_from(latency_dist)?));
         set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
         // `test` has an interval even if the user has not asked for one.
