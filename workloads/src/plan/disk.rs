@@ -50,6 +50,9 @@ pub struct IoPoint {
     /// Whether the call takes effect first. Its caller does not learn that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after: bool,
+    /// For a power failure: waits from the n-th call on until unsynced data can be torn, and tears it. The number chooses how.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tear: Option<u32>,
 }
 
 /// The calls that change a disk.
@@ -123,10 +126,19 @@ impl Profile {
 impl IoPoint {
     /// Just after the next such call, on any file.
     pub fn after(call: Call) -> Self {
-        Self { call, file: None, nth_file: None, nth: 1, after: true }
+        Self { call, file: None, nth_file: None, nth: 1, after: true, tear: None }
+    }
+
+    /// Checks the point of this crash.
+    pub(crate) fn check_for(&self, crash: Crash) -> Result<(), String> {
+        let may_tear = crash != Crash::Kill && !self.after;
+        Self { tear: self.tear.filter(|_| !may_tear), ..self.clone() }.check()
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
+        if self.tear.is_some() {
+            return Err("`tear` needs a `crash-at-io` with a power failure, and no `after`".to_owned());
+        }
         if self.nth == 0 || self.nth_file == Some(0) {
             return Err("counts start at 1".to_owned());
         }

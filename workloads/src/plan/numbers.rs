@@ -33,7 +33,7 @@ impl Kind {
                 Err("count is 0; omit it to make all calls fail".to_owned())
             }
             Kind::FsyncError { file, .. } | Kind::ReadError { file, .. } => check_pattern(file.as_deref()),
-            Kind::CrashAtIo { at, .. } => at.check(),
+            Kind::CrashAtIo { at, crash, .. } => at.check_for(*crash),
             Kind::StallAtIo { stall_us: 0, .. } => {
                 Err("stall_us is 0; use crash-at-io to crash without a stall".to_owned())
             }

@@ -11,8 +11,9 @@ use std::ops::Range;
 use temblor_workloads::chance::{happens, mix};
 
 /// The unit that a disk writes whole or not at all, in bytes.
-const SECTOR: usize = 512;
+pub(super) const SECTOR: usize = 512;
 const WHOLE_PPM: u32 = 1_000_000;
+const TEAR_DRAWS: u64 = 256;
 
 /// The choices of one failure on one disk, or for one thing on it.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,14 @@ pub(super) fn part(whole: u64, ppm: u32) -> u64 {
 impl Survival {
     pub fn new(seed: u64, keep_ppm: u32) -> Self {
         Self { seed, keep_ppm }
+    }
+
+    /// The choices among which the tear with this number is sought. It may be possible only near one end of the unsynced data.
+    pub(super) fn for_tear(number: u32) -> impl Iterator<Item = Self> {
+        let shares = [500_000, 500_000, 900_000, 100_000, 990_000, 10_000, 999_900, 100];
+        (0..TEAR_DRAWS)
+            .zip(shares.into_iter().cycle())
+            .map(move |(draw, keep_ppm)| Self::new(mix(number.into(), &[draw]), keep_ppm))
     }
 
     /// The independent choices for the thing with this number.

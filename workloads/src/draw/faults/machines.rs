@@ -167,7 +167,7 @@ impl Draft<'_> {
         let is_common = matches!(call, Call::Write | Call::Sync);
         let nth_file = self.any_of(if is_common { &[1, 1, 2, 3] } else { &[1, 1, 1, 2] });
         let nth = if is_common && nth_file == 1 { self.log_uniform(1, 16) as u32 } else { self.any_of(&[1, 1, 1, 2]) };
-        IoPoint { call, file: None, nth_file: Some(nth_file), nth, after }
+        IoPoint { call, file: None, nth_file: Some(nth_file), nth, after, tear: None }
     }
 
     /// Only a system that claims to survive a loss of power gets one.

@@ -50,10 +50,10 @@ impl Fault {
         if let Some(own) = fault.io_point().cloned() {
             let Some((call, file)) = step.call() else { return all };
             // A window can open or close with a call, so a crash is tried on both sides of it.
-            let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) { 2 } else { 1 };
+            let sides = if matches!(self.fault, Kind::CrashAtIo { .. }) && own.tear.is_none() { 2 } else { 1 };
             for nth in occurrences(own.nth, step.times) {
                 for after in [own.after, !own.after].into_iter().take(sides) {
-                    let point = IoPoint { call, file: Some(file.to_owned()), nth_file: None, nth, after };
+                    let point = IoPoint { call, file: Some(file.to_owned()), nth_file: None, nth, after, ..own };
                     *fault.io_point().expect("it had one") = point;
                     all.push(fault.clone());
                 }

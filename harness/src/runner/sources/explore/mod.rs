@@ -225,9 +225,13 @@ impl<'a> Explorer<'a> {
 
 impl<'w> Worker<'w, '_> {
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
-        // After a reply, the first crash takes all that is unsynced.
-        let turn = if recording.recorded.points.points[*point].follows_reply { 0 } else { *point };
         let ways = self.explorer.ways;
+        let turn = match &recording.recorded.points.points[*point] {
+            rare if rare.is_rare_tear => ways.turn_of_tear(),
+            // After a reply, the first crash takes all that is unsynced.
+            first if first.follows_reply => 0,
+            _ => *point,
+        };
         let state = State::new(recording, *point, ways.crash(turn, *number), *number);
         let digest = state.disk.digest();
         let mut counts = Explored::default();

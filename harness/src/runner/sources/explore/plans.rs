@@ -145,12 +145,10 @@ impl Lineage {
     }
 
     /// The same with a crash just before a call.
-    pub fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32) -> Self {
-        self.with(
-            (self.next_id(draw), call),
-            None,
-            Kind::CrashAtIo { node: self.name().to_owned(), at: call.point(), crash },
-        )
+    pub fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32, tears: bool) -> Self {
+        let mut at = call.point();
+        at.tear = tears.then_some(draw);
+        self.with((self.next_id(draw), call), None, Kind::CrashAtIo { node: self.name().to_owned(), at, crash })
     }
 
     /// The same with an error for a call.

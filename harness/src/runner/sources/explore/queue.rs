@@ -201,6 +201,10 @@ impl WorkQueue {
     }
 
     fn is_better_base(&self, state: &State, base: &State) -> bool {
+        // What a recovery leaves of a torn record shows only after further writes.
+        if state.is_rare_tear != base.is_rare_tear {
+            return state.is_rare_tear;
+        }
         // The first recoveries should have data to lose.
         let has_data = |state: &State| state.call().progress.ended > 0;
         if self.total.reopened <= EARLY / 2 && has_data(state) != has_data(base) {

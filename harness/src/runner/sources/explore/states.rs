@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{Crash, Plan};
 
 use super::plans::Lineage;
+use super::ways::TEARING;
 use crate::executor::processes::{Past, Recorded};
 use crate::run::continuation::CrashReport;
 use crate::testbed::disk::served::{Digest, DiskState, Period, RecordedCall, evidence_of, seed_of};
@@ -29,6 +30,8 @@ pub(super) struct State {
     pub point: usize,
     pub draw: u32,
     pub crash: Crash,
+    /// Whether it was made to tear a write, which random draws would hardly ever do at its point.
+    pub is_rare_tear: bool,
     pub disk: DiskState,
     /// The evidence of a loss of power.
     pub lost: Vec<Value>,
@@ -42,13 +45,16 @@ impl State {
 
     fn from_disk(before: &DiskState, recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         let lineage = &recording.lineage;
+        let points = &recording.recorded.points;
+        let is_rare_tear = points.points[point].is_rare_tear && crash == TEARING;
+        let tear = points.calls[points.points[point].call].tear(draw).filter(|_| is_rare_tear);
         let (disk, lost) = match crash {
             Crash::PowerFailure { keep_ppm } => {
-                before.without_power((seed_of(lineage.seed(), lineage.node), lineage.next_id(draw)), keep_ppm)
+                before.without_power((seed_of(lineage.seed(), lineage.node), lineage.next_id(draw)), keep_ppm, tear)
             }
             _ => (before.killed(), Vec::new()),
         };
-        Self { recording: Arc::clone(recording), point, draw, crash, disk, lost }
+        Self { recording: Arc::clone(recording), point, draw, crash, is_rare_tear, disk, lost }
     }
 
     /// The calls that had their effect before the crash.
@@ -97,7 +103,7 @@ impl State {
 
     /// That of its recording, with this crash.
     pub fn lineage(&self) -> Lineage {
-        self.recording.lineage.with_crash(self.call(), self.crash, self.draw)
+        self.recording.lineage.with_crash(self.call(), self.crash, self.draw, self.is_rare_tear)
     }
 
     /// The plan that ends with it.

@@ -9,8 +9,10 @@ use crate::testbed::disk::served::RecordedCall;
 
 /// How much survives in the torn states of a point, in turns, in millionths.
 const TORN: [u32; 6] = [500_000, 900_000, 500_000, 100_000, 980_000, 700_000];
+/// The crash that is made to tear a write where that is rarely possible.
+pub(super) const TEARING: Crash = power(900_000);
 /// The first crashes of a point, if both kinds are explored.
-const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), power(900_000), power(1_000_000)];
+const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, power(1_000_000)];
 
 /// Which of them are explored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,6 +88,11 @@ impl Ways {
     pub(super) fn crash(self, point: usize, draw: u32) -> Crash {
         let (first, turn) = (Vec::from_iter(self.first()), point + draw as usize);
         if (draw as usize) < first.len() { first[turn % first.len()] } else { power(TORN[turn % TORN.len()]) }
+    }
+
+    /// The turn with which a point begins if it is to be torn first.
+    pub(super) fn turn_of_tear(self) -> usize {
+        self.first().position(|crash| crash == TEARING).unwrap_or(0)
     }
 
     /// The errors that a call can get.

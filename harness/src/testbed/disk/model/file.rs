@@ -7,7 +7,7 @@ use temblor_workloads::plan::Profile;
 
 use super::contents::{Contents, Meter, PAGE, pieces, within};
 use super::ranges::Ranges;
-use crate::testbed::disk::survival::{Survival, appended};
+use crate::testbed::disk::survival::{SECTOR, Survival, appended};
 
 /// The most sizes to remember between two syncs.
 const SIZES_MAX: usize = 1024;
@@ -161,6 +161,39 @@ impl File {
         let mut file = Self { live: left.clone(), durable: left, reserved, ..Self::default() };
         file.count_blocks();
         file
+    }
+
+    /// Whether a power failure can leave a part of its unsynced data.
+    pub(super) fn can_tear(&self, profile: Profile) -> bool {
+        let synced = self.sizes.first().map_or(self.durable.size, |cut| self.durable.size.min(*cut));
+        let mut units = 0;
+        for &number in &self.dirty {
+            let is_appended = self.live.size > synced && (number + 1) * PAGE > synced;
+            let sectors = self.live.page(number).chunks(SECTOR).zip(self.durable.page(number).chunks(SECTOR));
+            let changed = sectors.filter(|(new, old)| new != old).count();
+            units += match (is_appended, profile) {
+                (false, _) => changed,
+                (true, Profile::Ext4) => changed.min(1),
+                // The size may survive without the data.
+                (true, _) => 2 * changed,
+            };
+            if units > 1 {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// One of its possible survivors that has a part of a write.
+    pub(super) fn torn(&self, number: u32, profile: Profile, meter: &Meter) -> Option<Self> {
+        let is_torn = |left: &Self| {
+            let left = &left.live;
+            let has_some = left.size > self.durable.size || left.differences(&self.durable) > 0;
+            let is_between_writes =
+                self.durable.size < left.size && left.size < self.live.size && !left.size.is_multiple_of(PAGE);
+            has_some && left.differences(&self.live) > 0 && !is_between_writes
+        };
+        Survival::for_tear(number).map(|survival| self.survivor(Some(survival), profile, meter)).find(is_torn)
     }
 
     /// A size that it had, or a whole number of pages.

@@ -29,6 +29,7 @@ use file::File;
 pub(crate) use journal::Extent;
 use journal::{Change, Entry};
 pub(crate) use names::Replace;
+pub(crate) use power::Tear;
 
 /// The number of an inode. None is used twice.
 pub(crate) type Ino = u64;

@@ -7,13 +7,33 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::Profile;
 
 use super::journal::Change;
-use super::{Contents, Ino, Volume};
+use super::{Contents, Ino, Inode, Volume};
 use crate::testbed::disk::faults::at_most_named;
 use crate::testbed::disk::survival::Survival;
 
+/// The file that a power failure has to tear, and the number that chooses how.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tear {
+    pub ino: Ino,
+    pub number: u32,
+}
+
 impl Volume {
+    /// The file that could be torn at a call on this inode: itself if it is a file, or else the one written last.
+    pub fn tearable(&self, subject: Option<Ino>) -> Option<Ino> {
+        let can_tear = |inode: &Inode| inode.links > 0 && inode.file.can_tear(self.profile);
+        if let Some(inode) = subject.and_then(|ino| self.get(ino).ok()).filter(|inode| inode.is_file()) {
+            return subject.filter(|_| can_tear(inode));
+        }
+        self.inodes
+            .iter()
+            .filter(|(_, inode)| can_tear(inode))
+            .max_by_key(|(_, inode)| inode.written)
+            .map(|(ino, _)| *ino)
+    }
+
     /// Leaves what survives. Returns the evidence: each file that is different now, the largest loss first.
-    pub fn lose_power(&mut self, survival: Survival) -> Vec<Value> {
+    pub fn lose_power(&mut self, survival: Survival, tear: Option<Tear>) -> Vec<Value> {
         let before = self.leaves();
         let of_journal = survival.of(0);
         match self.profile {
@@ -32,7 +52,9 @@ impl Volume {
         self.restore_names();
         for (ino, inode) in &mut self.inodes {
             let survival = (!uncut.contains(ino)).then(|| survival.of(*ino));
-            inode.file = inode.file.survivor(survival, self.profile, &self.meter);
+            let tear = tear.filter(|tear| tear.ino == *ino && survival.is_some());
+            let torn = tear.and_then(|tear| inode.file.torn(tear.number, self.profile, &self.meter));
+            inode.file = torn.unwrap_or_else(|| inode.file.survivor(survival, self.profile, &self.meter));
             (inode.cut, inode.dirty_since, inode.is_emptied) = (0, None, false);
         }
         evidence(&before, &self.leaves())

@@ -178,7 +178,7 @@ impl Program {
     /// Fails the power, and compares. Returns how many files are neither old nor new.
     fn check(&self, keep_ppm: u32) -> usize {
         let (mut volume, naive) = (self.volume.clone(), &self.naive);
-        let evidence = volume.lose_power(Survival::new(self.seed, keep_ppm));
+        let evidence = volume.lose_power(Survival::new(self.seed, keep_ppm), None);
         let all = self.directories.into_iter().flat_map(|directory| [(directory, "a"), (directory, "b")]);
         let names: BTreeMap<Name, Ino> =
             all.clone().flat_map(|name| volume.find(real(name)).map(|ino| (name, ino))).collect();
@@ -272,7 +272,7 @@ fn with_file(profile: Profile, bytes: &[u8]) -> (Volume, Ino) {
 /// What is left of `f` if nothing survives that need not.
 fn least(volume: &Volume) -> Option<String> {
     let mut volume = volume.clone();
-    volume.lose_power(Survival::new(0, 0));
+    volume.lose_power(Survival::new(0, 0), None);
     let ino = volume.find(real((ROOT, "f"))).ok()?;
     String::from_utf8(volume.get(ino).unwrap().file.live.read(0, u64::MAX)).ok()
 }
@@ -296,7 +296,7 @@ fn a_rename_needs_more_than_fdatasync() {
     volume.rename(real((ROOT, "t")), real((ROOT, "f")), Replace::Yes).unwrap();
     volume.sync(new, Extent::Data);
     assert_eq!(
-        json!(volume.clone().lose_power(Survival::new(0, 0))),
+        json!(volume.clone().lose_power(Survival::new(0, 0), None)),
         json!([{ "file": "f", "bytes": [5, 3], "differ": 5, "name": "older" },
                { "file": "t", "bytes": [0, 5], "differ": 5, "name": "back" }])
     );
@@ -359,7 +359,7 @@ fn two_directories_never_end_up_within_each_other() {
     volume.rename(real((outer, "b")), real((ROOT, "b")), Replace::Yes).unwrap();
     volume.rename(real((ROOT, "a")), real((inner, "a")), Replace::Yes).unwrap();
     volume.sync(inner, Extent::All);
-    assert_eq!(volume.lose_power(Survival::new(0, 0)), [json!(null); 0]);
+    assert_eq!(volume.lose_power(Survival::new(0, 0), None), [json!(null); 0]);
 }
 
 #[test]
@@ -369,4 +369,29 @@ fn a_hole_and_a_removed_file_give_their_memory_back_before_any_sync() {
     assert_eq!((volume.meter.pages(), volume.get(ino).unwrap().file.blocks), (51, 51));
     volume.unlink(real((ROOT, "f"))).unwrap();
     assert_eq!(volume.meter.pages(), 0);
+}
+
+#[test]
+fn an_append_tears_exactly_if_it_crosses_a_page_boundary() {
+    for synced in 4_040..4_100 {
+        let (mut volume, ino) = with_file(Profile::Ext4, &vec![b'a'; synced]);
+        volume.sync_all();
+        volume.write(ino, synced as u64, &[b'b'; 50]).unwrap();
+        let crosses = (4_047..4_096).contains(&synced);
+        assert_eq!(volume.tearable(None), crosses.then_some(ino), "{synced}");
+        volume.lose_power(Survival::new(0, 1_000_000), Some(super::Tear { ino, number: synced as u32 }));
+        assert_eq!(volume.get(ino).unwrap().file.live.size, if crosses { 4_096 } else { synced as u64 + 50 });
+    }
+}
+
+#[test]
+fn an_overwrite_tears_exactly_if_it_changes_two_sectors() {
+    for (from, new_bytes) in [(0, 20), (502, 10), (4_086, 10)] {
+        let (mut volume, ino) = with_file(Profile::Ext4, &[b'a'; 9_000]);
+        volume.sync_all();
+        volume.write(ino, from, &[b'b'; 20]).unwrap();
+        assert_eq!(volume.tearable(Some(ino)).is_some(), new_bytes < 20);
+        volume.lose_power(Survival::new(0, 1_000_000), Some(super::Tear { ino, number: 0 }));
+        assert_eq!(least(&volume).unwrap().matches('b').count(), new_bytes);
+    }
 }

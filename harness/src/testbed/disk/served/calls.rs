@@ -10,7 +10,7 @@ use super::injection::Io;
 use super::points::Progress;
 use crate::host::pattern::template;
 use crate::host::wildcard::Wildcard;
-use crate::testbed::disk::model::Volume;
+use crate::testbed::disk::model::{Ino, Tear, Volume};
 
 /// Beyond so many patterns for one call, names are random in a way that templates don't show.
 const PATTERNS_MAX: usize = 100;
@@ -29,6 +29,8 @@ pub(crate) struct RecordedCall {
     pub needs_room: bool,
     pub can_fail: bool,
     pub has_failed: bool,
+    /// The file that a power failure just before it could tear.
+    pub tearable: Option<Ino>,
     /// Which such call it is, from 1: on files with its pattern, and on any file.
     nth: u32,
     pub nth_of_all: u32,
@@ -61,6 +63,11 @@ impl RecordedCall {
         let mut point = IoPoint::after(self.call);
         (point.file, point.nth, point.after) = (Some(self.pattern.to_string()), self.nth, false);
         point
+    }
+
+    /// The tear with this number just before it, if anything can be torn then.
+    pub fn tear(&self, number: u32) -> Option<Tear> {
+        self.tearable.map(|ino| Tear { ino, number })
     }
 
     /// How many of these are such a call on a file with this pattern.
@@ -107,6 +114,7 @@ impl Counter {
             needs_room: io.needs_room(volume),
             can_fail: io.can_fail(volume),
             has_failed: false,
+            tearable: io.tearable(volume),
             nth: own.calls,
             nth_of_all: counts[0].calls,
             progress,

@@ -13,7 +13,7 @@ use temblor_workloads::reboot::Write;
 use super::retries::Retries;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::faults::NAMED_MAX;
-use crate::testbed::disk::model::{Ino, PAGE, ROOT, Volume};
+use crate::testbed::disk::model::{Ino, PAGE, ROOT, Tear, Volume};
 
 /// A call that a fault can meet.
 pub(super) struct Io {
@@ -47,6 +47,8 @@ pub(super) struct Injection {
     /// The calls that it has met, in all and by file.
     pub calls: u64,
     files: BTreeMap<String, u64>,
+    /// What its power failure has to tear, once it has caught its call.
+    pub tear: Option<Tear>,
 }
 
 pub(super) enum Effect {
@@ -122,6 +124,11 @@ impl Io {
         matches!(self.subject, Subject::Inode(ino) if volume.is_synced(ino) && (ino != ROOT || volume.is_clean()))
     }
 
+    /// The file that a power failure just before it could tear.
+    pub fn tearable(&self, volume: &Volume) -> Option<Ino> {
+        volume.tearable(if let Subject::Inode(ino) = self.subject { Some(ino) } else { None })
+    }
+
     pub fn paths(&self, volume: &Volume) -> Vec<String> {
         match &self.subject {
             Subject::Inode(ino) => vec![volume.path(*ino)],
@@ -146,14 +153,14 @@ impl Injection {
             }
             _ => unreachable!("this fault does not act on calls"),
         };
-        Self { effect, pattern: pattern.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new() }
+        Self { effect, pattern: pattern.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new(), tear: None }
     }
 
     /// An error at a single call.
     pub fn once(kind: &Kind, at: &IoPoint) -> Self {
         let error = if matches!(kind, Kind::DiskFull { .. }) { Errno::ENOSPC } else { Errno::EIO };
         let effect = Effect::Refusal { trap: Trap::new(at.clone(), 0, false), error, is_over: false };
-        Self { effect, pattern: at.file.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new() }
+        Self { effect, pattern: at.file.as_deref().map(Wildcard::new), calls: 0, files: BTreeMap::new(), tear: None }
     }
 
     /// The wait of a power failure for a write. It strikes just before that write is synced: then most is at stake, and whatever the
@@ -164,7 +171,7 @@ impl Injection {
             (point.call, point.after) = (Call::Sync, false);
         }
         let effect = Effect::Trap(Trap { skips_idle: write == Write::Any, ..Trap::new(point, 0, true) });
-        Self { effect, pattern: None, calls: 0, files: BTreeMap::new() }
+        Self { effect, pattern: None, calls: 0, files: BTreeMap::new(), tear: None }
     }
 
     /// Counts a new call. If it is the awaited one, returns whether it has its effect first.
@@ -173,8 +180,12 @@ impl Injection {
         if trap.paths.is_some() || trap.skips_idle && io.is_idle(volume) {
             return None;
         }
-        trap.paths = trap.count(self.pattern.as_ref(), io, volume);
-        trap.paths.as_ref().map(|_| trap.point.after)
+        let paths = trap.count(self.pattern.as_ref(), io, volume)?;
+        if let Some(number) = trap.point.tear {
+            self.tear = Some(Tear { ino: io.tearable(volume)?, number });
+        }
+        trap.paths = Some(paths);
+        Some(trap.point.after)
     }
 
     /// Begins to hold that call. Returns for how long.

@@ -245,7 +245,7 @@ impl ServedDisk {
     pub fn damage(&self, fault: u32, kind: &Kind, file: Option<&str>) -> Vec<Value> {
         let (state, seed) = (&mut *self.server.lock(), seed_of_fault(self.settings.seed, fault));
         if let Some(keep_ppm) = kind.keep_ppm() {
-            return state.volume.lose_power(Survival::new(seed, keep_ppm));
+            return state.volume.lose_power(Survival::new(seed, keep_ppm), state.tears.remove(&fault));
         }
         // One fault at a time: it takes nothing but what it damages.
         state.volume.sync_all();

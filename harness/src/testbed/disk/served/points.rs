@@ -14,6 +14,8 @@ const POINTS_MAX: usize = 2_000;
 const CALLS_MAX: usize = 200_000;
 /// The memory for a call, in bytes.
 const CALL_COST: u64 = 200;
+/// A tear is rare if it is possible at no more than one call in so many.
+const RARE_TEAR: u64 = 5;
 
 /// How far the run has got that a disk belongs to.
 #[derive(Clone, Copy, Debug, Default)]
@@ -60,6 +62,8 @@ pub(crate) struct CrashPoint {
     pub kind: Arc<str>,
     /// Whether it is the first point since a reply. Whatever is unsynced then is most at stake.
     pub follows_reply: bool,
+    /// Whether a write can be torn here, though at most calls like this one none can.
+    pub is_rare_tear: bool,
     cost: u64,
 }
 
@@ -83,6 +87,8 @@ pub(crate) struct CrashPoints {
     /// The labels of the last calls that differ, and how often the last one has come in a row.
     recent: [String; 3],
     repeats: u32,
+    /// For each label: how many calls had it, and at how many of them a write could be torn.
+    tearable: HashMap<String, (u64, u64)>,
     /// For each kind: how many points there were, and one in how many is kept.
     strides: HashMap<Arc<str>, (u64, u64)>,
     cost: u64,
@@ -147,6 +153,10 @@ impl CrashPoints {
         let recorded = self.counter.next(&self.calls, (call, io), volume, progress);
         let label = recorded.label();
         let follows_reply = self.calls.last().is_some_and(|last| last.progress.ended < progress.ended);
+        let (all, tearable) = self.tearable.entry(label.clone()).or_default();
+        *all += 1;
+        *tearable += u64::from(recorded.tearable.is_some());
+        let is_rare_tear = recorded.tearable.is_some() && RARE_TEAR * *tearable <= *all;
         self.calls.push(recorded);
         self.repeats += 1;
         if label != self.recent[2] {
@@ -155,7 +165,9 @@ impl CrashPoints {
         }
         let Some(period) = progress.period else { return };
         // The many points within a long series must not crowd out those at its beginning.
-        let series = if follows_reply {
+        let series = if is_rare_tear {
+            " with a rare tear"
+        } else if follows_reply {
             " after a reply"
         } else if self.repeats < 2 {
             ""
@@ -168,7 +180,14 @@ impl CrashPoints {
         if seen.is_multiple_of(*stride) {
             let cost = volume.cost_of_copy(if let Subject::Inode(ino) = io.subject { Some(ino) } else { None });
             self.cost += cost;
-            self.points.push(CrashPoint { disk: copy(), call: self.calls.len() - 1, kind, follows_reply, cost });
+            self.points.push(CrashPoint {
+                disk: copy(),
+                call: self.calls.len() - 1,
+                kind,
+                follows_reply,
+                is_rare_tear,
+                cost,
+            });
         }
         if self.points.len() > POINTS_MAX {
             self.thin();

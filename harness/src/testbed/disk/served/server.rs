@@ -17,7 +17,7 @@ use super::retries::Retries;
 use super::state::DiskState;
 use crate::host::info::available_memory;
 use crate::host::size::shown;
-use crate::testbed::disk::model::{Footprint, PAGE, Result, Volume};
+use crate::testbed::disk::model::{Footprint, PAGE, Result, Tear, Volume};
 
 /// The memory that the host has to keep, and by how much a disk may grow until that is checked again, in bytes.
 const HOST_RESERVE: u64 = 256_000_000;
@@ -60,6 +60,8 @@ pub(super) struct State {
     /// The pages that this life has read, if anybody asks, and whether it has made any call.
     pub footprint: Option<Footprint>,
     pub is_used: bool,
+    /// What the coming power failures have to tear, by their faults.
+    pub tears: BTreeMap<u32, Tear>,
     retries: Retries,
     settings: DiskSettings,
     mode: Mode,
@@ -121,6 +123,7 @@ impl Server {
             peak_memory: 0,
             footprint: None,
             is_used: false,
+            tears: BTreeMap::new(),
             retries: Retries::default(),
             settings,
             mode: Mode::Released,
@@ -249,6 +252,7 @@ impl State {
         if matches!(injection.effect, Effect::Slow { .. }) {
             self.delayed().into_iter().for_each(|call| self.advance(call));
         }
+        self.tears.extend(injection.tear.map(|tear| (fault, tear)));
         let evidence = injection.evidence();
         if !self.faults.values().any(|other| matches!(other.effect, Effect::Full { .. })) {
             self.volume.room = None;

@@ -9,7 +9,7 @@ use serde_json::Value;
 use temblor_workloads::chance::mix;
 
 use super::files;
-use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Volume};
+use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Tear, Volume};
 use crate::testbed::disk::survival::Survival;
 
 /// Such a copy.
@@ -39,9 +39,9 @@ impl DiskState {
     }
 
     /// What the power failure with this id leaves of a disk with this seed, and its evidence.
-    pub fn without_power(&self, (seed, fault): (u64, u32), keep_ppm: u32) -> (Self, Vec<Value>) {
+    pub fn without_power(&self, (seed, fault): (u64, u32), keep_ppm: u32, tear: Option<Tear>) -> (Self, Vec<Value>) {
         let mut state = self.apart();
-        let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm));
+        let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm), tear);
         (state, evidence)
     }
 
