@@ -12,7 +12,7 @@ use crate::ledger::nodes::VersionChange;
 use crate::ledger::service::Period;
 use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
-use crate::property::{Ending, Finding, NodeReport, Property, Remark};
+use crate::property::{Ending, Finding, NodeReport, Property, Remark, listed};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 
@@ -135,7 +135,7 @@ fn never_ready(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) 
     let name = end.name(node);
     let points = vec![
         Point::known(restarted, "nemesis", format!("restarts {name}"), "it has to get ready"),
-        heal(healed),
+        heal(healed, end),
         end.last_point(format!("{name} is still not ready")),
     ];
     let state = end.ledger.nodes.get(node);
@@ -162,7 +162,7 @@ fn error_of(node: Node, end: &Ending<'_>) -> String {
 }
 
 fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
-    let mut points = vec![heal(healed)];
+    let mut points = vec![heal(healed, end)];
     if let Some((first, last)) = end.ledger.service.failures {
         points.push(Point::find(OpRef::Line(first), "the first attempt"));
         points.extend((first < last).then(|| Point::find(OpRef::Line(last), "the last attempt")));
@@ -181,8 +181,11 @@ fn serves_nothing(asked: u64, healed: Moment, end: &Ending<'_>) -> Proof {
     }
 }
 
-fn heal(at: Moment) -> Point {
-    Point::known(at, "nemesis", "lifts all faults".to_owned(), "the system has to come back")
+fn heal(at: Moment, end: &Ending<'_>) -> Point {
+    let left = end.ledger.nodes.iter().filter(|(_, state)| state.unhealed);
+    let left = Vec::from_iter(left.map(|(node, _)| end.name(node).to_owned()));
+    let but = if left.is_empty() { String::new() } else { format!(" but those of {}", listed(left)) };
+    Point::known(at, "nemesis", format!("lifts all faults{but}"), "the system has to come back")
 }
 
 fn since(begin: Moment, end: &Ending<'_>) -> String {

@@ -65,7 +65,7 @@ impl Exit {
                 "{daemon} on {name} still exited ({status}) {after} after the heal{}",
                 error.unwrap_or_default()
             ),
-            points: vec![heal(healed), exit],
+            points: vec![heal(healed, end), exit],
             nodes: vec![node],
             messages: Vec::new(),
             shape: "keeps-exiting",

@@ -46,7 +46,7 @@ impl Unserved<'_> {
             let error = error.as_ref().map_or(String::new(), |error| format!(": {error}"));
             Point::find(OpRef::Line(at.index), format!("the {which} attempt{error}"))
         };
-        let mut points = vec![Point::find(OpRef::Line(served.index), "the last success"), super::heal(healed)];
+        let mut points = vec![Point::find(OpRef::Line(served.index), "the last success"), super::heal(healed, end)];
         points.push(attempt(&failures.first, "first"));
         points.extend((first != last).then(|| attempt(&failures.last, "last")));
         let sentence = format!(

@@ -120,6 +120,11 @@ impl Traffic {
         Self { backends: (0..roster.nodes.len()).filter(|node| roster.is_backend(*node)).collect(), ..self }
     }
 
+    /// Whether the trace has only flows of packets, as that of a real system does.
+    pub(crate) fn is_of_packets(&self) -> bool {
+        self.naming == Naming::Flows
+    }
+
     /// The earliest time that matters, in ns.
     pub fn begin_ns(&self) -> u64 {
         self.window.0.saturating_sub(LINE_NS)

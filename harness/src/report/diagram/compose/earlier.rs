@@ -2,6 +2,7 @@
 
 use super::super::evidence::{Evidence, OpMeaning};
 use super::super::faults::FaultSpan;
+use super::super::lanes;
 use super::{Origin, Scene};
 use crate::host::sort::SortCold;
 use crate::host::text::{and_listed, capitalised, counted};
@@ -11,6 +12,8 @@ use crate::store::shrunk::Shrunk;
 /// The most earlier faults to show if nothing says which one matters, and the most of a shrunk plan.
 const GUESSED: usize = 2;
 const SHRUNK_MAX: usize = 6;
+/// For this long after a fault has ended, its nodes are probably still catching up, in ns.
+const AFTERMATH_NS: u64 = 1_000_000_000;
 
 /// The faults of the smallest plan, as positions in [`Evidence::faults`]; `None` if they are many, or not those of this run.
 pub(super) fn necessary(shrunk: &Shrunk, evidence: &Evidence) -> Option<Vec<usize>> {
@@ -61,6 +64,32 @@ impl Scene<'_> {
         all.truncate(GUESSED);
         all.sort_unstable();
         all
+    }
+
+    /// The latest faults on the nodes of the witness that were active at its first step, or had just ended, and have no rows.
+    pub(super) fn undrawn_at_first_step(&self) -> Vec<usize> {
+        let first = self.witness.bars.iter().map(|bar| bar.begin_ns).fold(self.window().0, u64::min);
+        let nodes = lanes::concerned(self.witness, self.evidence);
+        let drawn = self.drawn_faults();
+        let mut all = self.before_end();
+        all.retain(|at| {
+            let fault = &self.evidence.faults[*at];
+            let mut hit = fault.victims().into_iter().chain(fault.links.iter().flat_map(|(from, to)| [*from, *to]));
+            let is_recent = fault.ended.is_none_or(|(_, time)| time + AFTERMATH_NS >= first);
+            fault.began.1 <= self.window().0 && is_recent && hit.any(|node| nodes.contains(&node))
+        });
+        all.split_off(all.len().saturating_sub(GUESSED)).into_iter().filter(|at| !drawn.contains(at)).collect()
+    }
+
+    /// A sentence about such a fault, without the full stop.
+    pub(super) fn about_first_step(&self, fault: &FaultSpan) -> String {
+        let name = capitalised(&named(fault, &self.evidence.nodes));
+        match fault.ended.and_then(|(_, time)| self.window().0.checked_sub(time)) {
+            Some(ns) => {
+                format!("{name} {} {} before these steps", if fault.f == "kill" { "came" } else { "ended" }, span(ns))
+            }
+            None => format!("{name} was active when these steps began"),
+        }
     }
 
     /// The last kills between the first step and the last one that have no rows.

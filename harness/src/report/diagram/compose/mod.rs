@@ -112,7 +112,7 @@ pub(crate) fn compose_with(material: Material<'_>, shrunk: Option<&Shrunk>) -> D
     }
     let diagram = annotated(material, &[], None);
     if !needs_guess(material, &diagram) {
-        return with_kills_of_servers(material).unwrap_or(diagram);
+        return with_kills_of_servers(material).or_else(|| with_faults_before(material, &diagram)).unwrap_or(diagram);
     }
     let scene = arrange(material, &[]);
     let guessed = scene.guess();
@@ -131,6 +131,21 @@ fn with_kills_of_servers(material: Material<'_>) -> Option<Diagram> {
     let mut diagram = annotated(material, &kills, None);
     diagram.cluster.causes.push(sentence);
     Some(diagram)
+}
+
+/// Packets don't show what they carry, so the faults between the steps may all have come after the harm was done.
+fn with_faults_before(material: Material<'_>, plain: &Diagram) -> Option<Diagram> {
+    let scene = arrange(material, &[]);
+    let said = plain.cause().unwrap_or_default().to_lowercase();
+    let mut faults = earlier_faults(material, &scene);
+    faults.retain(|at| !said.contains(&format!("{} ", material.evidence.faults[*at].name())));
+    let mut diagram = (!faults.is_empty()).then(|| annotated(material, &faults, None))?;
+    diagram.obstacles.splice(..0, faults.iter().map(|at| scene.about_first_step(&material.evidence.faults[*at])));
+    Some(diagram)
+}
+
+fn earlier_faults(material: Material<'_>, scene: &Scene<'_>) -> Vec<usize> {
+    if material.traffic.is_some_and(Traffic::is_of_packets) { scene.undrawn_at_first_step() } else { Vec::new() }
 }
 
 /// Whether the words above a violation name no fault.
@@ -164,7 +179,14 @@ fn annotated(material: Material<'_>, blamed: &[usize], only: Option<&[usize]>) -
 pub(crate) fn blamed(material: Material<'_>) -> BTreeSet<u64> {
     let (scene, faults) = (arrange(material, &[]), &material.evidence.faults);
     let of_machines = machines::suspects(material.witness, faults).into_iter().map(|fault| fault.id);
-    let ids = BTreeSet::from_iter(scene.drawn_faults().into_iter().map(|at| faults[at].id).chain(of_machines));
+    let ids = BTreeSet::from_iter(
+        scene
+            .drawn_faults()
+            .into_iter()
+            .chain(earlier_faults(material, &scene))
+            .map(|at| faults[at].id)
+            .chain(of_machines),
+    );
     if ids.is_empty() { scene.guess().into_iter().map(|at| faults[at].id).collect() } else { ids }
 }
 
