@@ -15,7 +15,9 @@ use super::bin_watch::BinWatch;
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor;
-use crate::executor::processes::{Continuation, Interrupts, RunEnd, Setup, provide_descriptors, provide_least};
+use crate::executor::processes::{
+    Capture, Continuation, Interrupts, RunEnd, Setup, provide_descriptors, provide_least,
+};
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
@@ -120,6 +122,16 @@ pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) ->
 /// # Errors
 /// It could not be begun, or left no history that can be judged.
 pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
+    execute_capturing(order, folder, interrupts, None).await
+}
+
+/// Like [`execute`], and keeps copies of a node's disk.
+pub(crate) async fn execute_capturing(
+    order: &RunSpec<'_>,
+    folder: RunFolder,
+    interrupts: &Interrupts,
+    capture: Option<&mut Capture>,
+) -> Result<Execution> {
     let RunSpec { system, launch, plan, executor, .. } = *order;
     let (mut launch, mut plan) = (launch.clone(), Cow::Borrowed(plan));
     if system.needs_machines(&plan, executor) {
@@ -145,7 +157,7 @@ pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interr
         order.foreign.and_then(NodeCommand::old_version)
     };
     let order = RunSpec { launch: &launch, plan: &plan, foreign: foreign.as_ref(), init_timeout_us, ..*order };
-    execute_as_is(&order, folder, interrupts).await
+    execute_as_is(&order, folder, interrupts, capture).await
 }
 
 /// Executes an order that records crash points, or goes on from one. Its folder gets only the history and the logs.
@@ -158,7 +170,7 @@ pub(crate) async fn execute_continued(
     let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
-    let mut ended = executor::processes::run_in(&setup, None, Some(continuation)).await?;
+    let mut ended = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
     let (verdict, failures) = (History::open(folder.path())?.judge(options)?, Vec::from_iter(ended.failure.take()));
     Ok(Execution { folder, ended, verdict, failures })
 }
@@ -190,7 +202,12 @@ fn write_page(folder: &RunFolder, history: &History, verdict: &Verdict) -> Resul
     }
 }
 
-async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
+async fn execute_as_is(
+    order: &RunSpec<'_>,
+    folder: RunFolder,
+    interrupts: &Interrupts,
+    capture: Option<&mut Capture>,
+) -> Result<Execution> {
     let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
     let record = record(order)?;
     if order.foreign.is_some() || launch.is_described() {
@@ -204,7 +221,8 @@ async fn execute_as_is(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Inte
     let mut free_space = FreeSpace::of(folder.path());
     let ended = match executor {
         Executor::Processes => {
-            executor::processes::run_in(&setup, system.real().map(|_| system.setting(plan.nodes.clone())), None).await
+            let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
+            executor::processes::run_in(&setup, setting, None, capture).await
         }
         Executor::Lockstep => virtual_time::carry_out(&setup, lockstep(&setup)),
         Executor::Sim => virtual_time::carry_out(&setup, system.simulated(&plan.nodes)?),

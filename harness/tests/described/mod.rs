@@ -16,6 +16,7 @@ mod requests;
 mod restarts;
 mod roles;
 mod schema;
+mod screening;
 mod scripts;
 pub mod searches;
 mod setup;
@@ -42,7 +43,7 @@ pub fn trials() -> Vec<Trial> {
             restarts::trials(),
         ])
         .chain([crashes::trials(), recovery::trials(), searches::trials(), programs::trials(), network::trials()])
-        .chain([worklists::trials(), calls::trials()])
+        .chain([worklists::trials(), screening::trials(), calls::trials()])
         .flatten()
         .collect()
 }

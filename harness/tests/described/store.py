@@ -192,6 +192,7 @@ def answer(body):
     state["asked_at"] = time.time()  # as for a log: a store that never reads its wall clock shows no fault of it
     time.sleep(0.25 if flaw == "overloaded" else 0)
     is_away = flaw in ("stays-away", "stops-" + kind) or flaw == "slow-service" and time.time() < begun + 1
+    is_away = is_away or flaw == "returns-late" and time.time() < begun + 10
     if flaw in ("refuses", "refuses-" + kind) or restarted and is_away or flaw == "rarely" and state["asked"] % 25 != 1:
         return 11
     if restarted and 0 in keys(body) and (flaw == "dead-key" or flaw == "frozen-key" and is_write(body)):

@@ -17,6 +17,7 @@ mod costly;
 mod leaps;
 mod list;
 mod moments;
+mod neighbours;
 mod pairs;
 mod removal;
 mod simplify;

@@ -99,7 +99,7 @@ impl Suspects {
         parts
     }
 
-    fn begin_us(&self, fault: &Fault) -> Option<u64> {
+    pub(super) fn begin_us(&self, fault: &Fault) -> Option<u64> {
         fault.when.earliest_us().or_else(|| self.moments.faults.get(&fault.id).copied())
     }
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::causes::examples;
+use super::longer_wait::{LongerWait, depends_on_wait};
 use super::regressions::{self, Regression};
 use super::rerun::TimeLeft;
 use super::situations::FIRST;
@@ -45,6 +46,8 @@ struct Open<'a> {
     /// What became of shrinking it, in words, and whether it is the first in its situation.
     shrinking: String,
     is_first: bool,
+    /// What a longer wait has shown, in words.
+    longer_wait: String,
     regression: Regression,
 }
 
@@ -61,7 +64,16 @@ pub(crate) fn follow_up(
         let regression = kept.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
         let note = line.unshrunk.strip_prefix(UNTRIED)?;
         let shrinking = note.trim_end_matches(FIRST).to_owned();
-        Some(Open { context, run, cause, line: line.clone(), shrinking, is_first: note.ends_with(FIRST), regression })
+        Some(Open {
+            context,
+            run,
+            cause,
+            line: line.clone(),
+            shrinking,
+            longer_wait: String::new(),
+            is_first: note.ends_with(FIRST),
+            regression,
+        })
     }));
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
     let journal = Mutex::new(journal);
@@ -69,14 +81,16 @@ pub(crate) fn follow_up(
         let mut journal = journal.lock().expect("a panic ends the process");
         open.regression.write(folder)?;
         open.line.learn(&open.regression);
-        open.line.unshrunk = often(&open.regression) + &open.shrinking + if open.is_first { FIRST } else { "" };
+        open.line.unshrunk =
+            often(&open.regression) + &open.longer_wait + &open.shrinking + if open.is_first { FIRST } else { "" };
         journal.append(&Line::Triage(open.line.clone()))
     };
     // Each failure is tried before any is shrunk.
     in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
+    in_turns(&mut all, width, &|open, width, _| if open.wait_longer(until, width)? { save(open) } else { Ok(()) })?;
     let Some(until) = until else { return Ok(()) };
     all.retain(|open| {
-        open.regression.percent() > 0 && is_shrunk_later(context, cell_of(context.definition, open.run.k))
+        open.regression.found.is_some() && is_shrunk_later(context, cell_of(context.definition, open.run.k))
     });
     in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
@@ -125,10 +139,29 @@ impl Open<'_> {
         {
             return Ok(false);
         }
-        if tried.percent() == 0 && is_shrunk_later(self.context, cell) {
-            self.shrinking = "so it was not shrunk".to_owned();
-        }
         self.regression = tried;
+        Ok(true)
+    }
+
+    /// Finds out whether the system was slow or stuck, if a search has found that it did not recover. Returns whether that is so.
+    fn wait_longer(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
+        let cell = cell_of(self.context.definition, self.run.k);
+        let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
+        if !is_wanted || self.context.is_interrupted() {
+            return Ok(false);
+        }
+        progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));
+        let scratch = self.context.scratch()?;
+        let wait = LongerWait {
+            settings: cell.settings().on(Executor::Processes),
+            cause: &self.cause,
+            scratch: scratch.path(),
+            runs: if self.regression.percent() == 100 { 1 } else { width },
+            until,
+            goes_on: &|| !self.context.is_interrupted(),
+        };
+        let said = self.past().and_then(|past| wait.run(&past));
+        self.longer_wait = said.unwrap_or_else(|error| format!("not tried with a longer wait: {error:#}")) + "; ";
         Ok(true)
     }
 
@@ -143,7 +176,14 @@ impl Open<'_> {
         let runner = cell.settings().on(Executor::Processes).runner()?;
         let search = RealSearch::new(&runner, scratch.path(), &past, self.cause.clone(), budget, |_| {})?;
         let mut search = search.beside_others(width);
-        let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, past.plan.clone());
+        let has_returned = self.regression.percent() > 0;
+        let Some(first) = (if has_returned { Some(past.plan.clone()) } else { search.failing_neighbour(&past) }) else {
+            return Ok(match search.tried {
+                0 => "so it was not shrunk".to_owned(),
+                runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
+            });
+        };
+        let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, first);
         let is_done = !lacked_time && search.error.is_none() && !self.context.is_interrupted();
         let Some((evidence, again)) = evidence else {
             return search.error.take().map_or(Ok(if is_done { SMALLEST } else { UNSHRUNK }.to_owned()), Err);
@@ -159,9 +199,12 @@ impl Open<'_> {
             counted(tries.of, "run", "runs")
         );
         // A plan that seldom fails would make the failure look fixed.
-        if 2 * tries.failed > tries.of {
+        if 2 * tries.failed > tries.of || !has_returned {
             self.regression.plan = self.regression.adopted(plan);
-            self.regression.found = Some(tries);
+            // A neighbour that failed once must not look as if it always did.
+            let passed =
+                self.regression.found.filter(|_| !has_returned && again.failed == 0).map_or(0, |found| found.of);
+            self.regression.found = Some(Tries { of: tries.of + passed, ..tries });
         }
         Ok(if is_done { said } else { format!("{said}; {UNFINISHED}") })
     }

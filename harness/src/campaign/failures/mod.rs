@@ -6,6 +6,7 @@ mod evidence;
 pub(crate) mod failure_summary;
 pub(crate) mod follow_up;
 pub(crate) mod inquiry;
+mod longer_wait;
 pub(crate) mod progress;
 pub mod recurrence;
 pub mod regressions;

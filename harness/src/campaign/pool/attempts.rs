@@ -14,6 +14,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
+use crate::executor::processes::Capture;
 use crate::executor::virtual_time::RunIo;
 use crate::run::coverage::behaviours::{OBSERVED, Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
@@ -43,12 +44,18 @@ pub(super) struct Attempt {
 
 impl WorkerPool<'_> {
     /// Repeats a run until it counts; `None` if a person interrupted it before any violation.
-    pub(super) fn attempts(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Option<Attempt>> {
+    pub(super) fn attempts(
+        &self,
+        k: u64,
+        cell: &Cell,
+        plan: &Plan,
+        mut capture: Option<&mut Capture>,
+    ) -> Result<Option<Attempt>> {
         let mut again = 0;
         loop {
             let begun = Instant::now();
             self.context.folder.remove(&CampaignFolder::run(k))?;
-            let made = self.attempt(k, cell, plan);
+            let made = self.attempt(k, cell, plan, capture.as_deref_mut());
             let Attempt { mut line, is_late: late, lacks_coverage, observed, awaited } = match made {
                 Ok(made) => made,
                 // Another attempt would only fill it again.
@@ -92,7 +99,7 @@ impl WorkerPool<'_> {
     }
 
     /// Makes a run once.
-    fn attempt(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Attempt> {
+    fn attempt(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<Attempt> {
         let (keep_all, is_searched) = (self.context.definition.keep == Keep::All, cell.system.search.is_some());
         let expected = cell.system.expected_failures();
         if cell.executor == Executor::Sim && !keep_all {
@@ -114,7 +121,7 @@ impl WorkerPool<'_> {
                 });
             }
         }
-        let mut execution = self.execute(k, cell, plan)?;
+        let mut execution = self.execute(k, cell, plan, capture)?;
         let history = History::open(execution.folder.path())?;
         let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
         line.reached = Reached::of_run(&execution.ended.facts);
@@ -151,9 +158,9 @@ impl WorkerPool<'_> {
     }
 
     /// Makes a run with all its files.
-    fn execute(&self, k: u64, cell: &Cell, plan: &Plan) -> Result<Execution> {
+    fn execute(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<Execution> {
         let path = self.context.folder.below(&CampaignFolder::run(k));
         let interrupts = self.board().slots.of(k).interrupts.clone();
-        cell.settings().runner()?.run_at(plan, &path, &interrupts).execution
+        cell.settings().runner()?.capture_at(plan, &path, &interrupts, capture)
     }
 }

@@ -318,7 +318,7 @@ impl<'a> WorkerPool<'a> {
         for attempt in (0..SEEDS).filter(|_| explorer.is_none() && searcher.is_none()) {
             let (round, seed) =
                 (schedule::round(k, cells.len()) + attempt, schedule::seed(self.context.seed, k, attempt));
-            line = self.attempts(k, cell, &cell.plan(round, seed)?)?.map(|attempt| attempt.line);
+            line = self.attempts(k, cell, &cell.plan(round, seed)?, None)?.map(|attempt| attempt.line);
             if line.as_ref().is_none_or(|line| line.mark != RunMark::Idle) || !self.has_time(k, &self.board()) {
                 break;
             }

@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde_json::Value;
 
 use super::attempts::Attempt;
-use super::{Board, LOOK, PATIENCE, SEEDS, WorkerPool};
+use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::notes::RECORDING;
 use crate::campaign::records::record::RunLine;
@@ -19,6 +19,7 @@ use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::schedule;
 use crate::config::options::{Executor, Keep};
 use crate::runner::engine::settings::patience;
+use crate::runner::sources::screening::{Screener, Site};
 
 /// Runs are cut short this long before the end, which leaves the time to judge them.
 const CLOSING: Duration = Duration::from_millis(800);
@@ -95,6 +96,7 @@ impl WorkerPool<'_> {
     pub(super) fn search(&self, searcher: &Searcher, k: u64, cell: &Cell) -> Result<Option<RunLine>> {
         let (cells, mut last) = (self.context.definition.cells.len(), None::<RunLine>);
         let is_first = self.board().slots.of(k).is_first;
+        self.with_screener(searcher, k, |screener, site| while (site.goes_on)() && screener.work(site) {})?;
         for attempt in 0..SEEDS {
             let (round, seed) = (schedule::round(k, cells) + attempt, schedule::seed(self.context.seed, k, attempt));
             let left = self.left_to_search(&self.board());
@@ -102,7 +104,7 @@ impl WorkerPool<'_> {
             let is_in_memory = cell.executor == Executor::Sim && self.context.definition.keep != Keep::All;
             let would_be_cut = left <= CLOSING && !is_first && !is_in_memory;
             let chosen = if would_be_cut { None } else { searcher.choose(&turn)? };
-            let Some(chosen) = chosen else {
+            let Some(mut chosen) = chosen else {
                 thread::sleep(left.min(LOOK / 2));
                 break;
             };
@@ -111,6 +113,7 @@ impl WorkerPool<'_> {
             let has_mistake = observed.as_ref().is_some_and(|observed| observed.has_mistake);
             let is_only_system = self.board().tallies[0].group.len() == cells;
             self.end_if(has_mistake && k == 0 && attempt + 1 == SEEDS && is_only_system);
+            self.with_screener(searcher, k, |screener, site| chosen.check_goal(cell, screener, site))?;
             searcher.learn(&turn, &chosen, observed, &mut line)?;
             if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
                 (line.mark, line.why) = (RunMark::Idle, RECORDING.to_owned());
@@ -127,12 +130,27 @@ impl WorkerPool<'_> {
         Ok(last)
     }
 
+    /// Lets the screener of run `k`, if it has one, use the place of that run.
+    fn with_screener(&self, searcher: &Searcher, k: u64, work: impl FnOnce(&Screener, &Site<'_>)) -> Result<()> {
+        if let Some(screener) = searcher.screener(schedule::cell(k, self.context.definition.cells.len())) {
+            let interrupts = self.board().slots.of(k).interrupts.clone();
+            let goes_on = || !self.is_over() && self.left_to_search(&self.board()) > CLOSING;
+            work(
+                &screener,
+                &Site { scratch: &self.context.folder.make(SCRATCH)?, interrupts: &interrupts, goes_on: &goes_on },
+            );
+        }
+        Ok(())
+    }
+
     /// Runs a plan, and once more with fewer runs beside it if it is undecided; `None` if it was cut short.
     fn decide(&self, searcher: &Searcher, k: u64, turn: &Turn<'_>, chosen: &Chosen) -> Result<Option<Attempt>> {
         let mut undecided: Option<String> = None;
         loop {
             self.begin_attempt(k, turn.cell, chosen);
-            let Some(mut attempt) = self.attempts(k, turn.cell, &chosen.choice.plan)? else {
+            let Some(mut attempt) =
+                self.attempts(k, turn.cell, &chosen.choice.plan, chosen.capture.borrow_mut().as_mut())?
+            else {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
             };

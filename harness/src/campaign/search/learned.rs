@@ -14,6 +14,7 @@ use temblor_workloads::plan::Plan;
 use crate::host::exit::usage;
 use crate::host::files::{read_text, replace};
 use crate::runner::sources::feedback::Memory;
+use crate::runner::sources::screening::Findings;
 use crate::runner::sources::worklist::Results;
 
 /// The format of the file.
@@ -44,6 +45,7 @@ pub(crate) struct Progress {
     pub results: Results,
     /// The random plans that were cut short, by their keys among the results.
     pub unfinished: BTreeMap<String, Plan>,
+    pub screening: Findings,
 }
 
 /// The steps of one situation.
@@ -81,12 +83,13 @@ impl Learned {
     pub fn unite(&mut self, other: Self) {
         other.systems.into_iter().for_each(|(name, memory)| self.systems.entry(name).or_default().unite(memory));
         for (name, theirs) in other.worklists {
-            let Progress { recordings, results, unfinished } = self.worklists.entry(name).or_default();
+            let Progress { recordings, results, unfinished, screening } = self.worklists.entry(name).or_default();
             theirs
                 .recordings
                 .into_iter()
                 .for_each(|(name, recording)| recordings.entry(name).or_default().unite(recording));
             results.unite(theirs.results);
+            screening.unite(theirs.screening);
             unfinished.extend(theirs.unfinished);
             unfinished.retain(|key, _| results.outcome(key, "") == Default::default());
         }

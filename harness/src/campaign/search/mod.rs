@@ -9,11 +9,12 @@ mod plans;
 pub(crate) mod report;
 mod source;
 pub(super) mod status;
+mod suspects;
 mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -25,6 +26,7 @@ use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::config::options::Executor;
+use crate::runner::sources::screening::Screener;
 
 use crate::campaign::settings::shard::Shard;
 use crate::run::coverage::behaviours::Observed;
@@ -54,6 +56,8 @@ struct State {
     has_started: bool,
     /// The faults that have had an effect, each with its system.
     effective: BTreeSet<(String, &'static str)>,
+    /// The same for those that a finished run had in its plan.
+    planned: BTreeSet<(String, &'static str)>,
     /// The runs that were cut short, in words.
     cut: Vec<String>,
 }
@@ -85,7 +89,7 @@ impl Searcher {
             if cell.executor == Executor::Processes {
                 own.push(Box::new(Unfinished::of(&definition.cells, at, shard)?));
             }
-            if let Some(worklist) = Worklist::of(definition, at, shard, &name)? {
+            if let Some(worklist) = Worklist::of(definition, at, shard, &name, &mut known)? {
                 own.push(Box::new(worklist));
             }
             own.push(plans::source_for(cell, definition.budget));
@@ -97,6 +101,7 @@ impl Searcher {
             saved: Instant::now(),
             has_started: false,
             effective: BTreeSet::new(),
+            planned: BTreeSet::new(),
             cut: Vec::new(),
         };
         Ok(Some(Self { path, shard, state: Mutex::new(state) }))
@@ -111,6 +116,11 @@ impl Searcher {
     pub(super) fn awaits_recording(&self, at: usize) -> bool {
         let state = self.state();
         state.sources.get(&at).into_iter().flatten().any(|source| source.holds_back(&state.known))
+    }
+
+    /// What screens the crash states of the combination at this position.
+    pub(super) fn screener(&self, at: usize) -> Option<Arc<Screener>> {
+        self.state().sources[&at].iter().find_map(|source| source.screener())
     }
 
     /// The next plan; `None` if none fits the time.
@@ -145,6 +155,7 @@ impl Searcher {
         let plan = &chosen.choice.plan;
         let effective = plan.faults.iter().filter(|fault| observed.effective.contains(&fault.id));
         state.effective.extend(effective.flat_map(names).map(|name| (cell.system.name(), name)));
+        state.planned.extend(plan.faults.iter().flat_map(names).map(|name| (cell.system.name(), name)));
         state.has_started = true;
         let faults = effects(cell, plan, &observed, line);
         let reached = line.reached.get_or_insert_default();
@@ -177,7 +188,7 @@ impl Searcher {
     pub(crate) fn save(&self) -> Result<()> {
         let mut state = self.state();
         state.saved = Instant::now();
-        state.known.learned.clone().save(&self.path)
+        state.known.snapshot().save(&self.path)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -13,6 +13,7 @@ use super::items::planner;
 use super::learned::{self, FILE_MAX, Learned, OF_SHARD};
 use super::source::name_of;
 use super::status::clock;
+use super::suspects::Screening;
 use super::{Searcher, State, omissions};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::record::Line;
@@ -58,8 +59,12 @@ pub(crate) struct Exploration {
     left_out: BTreeSet<String>,
     /// The situations that the worklist lacks, with what adds them.
     situations_left_out: BTreeSet<String>,
-    /// The allowed faults that never had an effect.
+    /// The allowed faults that were planned but never had an effect, and those that were never planned.
     without_effect: BTreeSet<String>,
+    faults_not_tried: BTreeSet<String>,
+    /// The runs that tried an item.
+    item_runs: u64,
+    screening: Screening,
     /// The runs that were cut short when the time was up, with what each waited for.
     cut: Vec<String>,
 }
@@ -67,7 +72,7 @@ pub(crate) struct Exploration {
 impl Searcher {
     /// Writes that file for the campaign with these lines in its journal.
     pub(crate) fn report(&self, definition: &Definition, folder: &CampaignFolder, lines: &[Line]) -> Result<()> {
-        let State { known, sources, effective, cut, .. } = &mut *self.state();
+        let State { known, sources, effective, planned, cut, .. } = &mut *self.state();
         let (mut report, mut rows) = (Exploration { cut: cut.clone(), ..Exploration::default() }, Vec::new());
         let cells = Vec::from_iter(sources.keys().map(|at| &definition.cells[*at]));
         for (cell, sources) in cells.iter().zip(sources.values_mut()) {
@@ -85,15 +90,21 @@ impl Searcher {
             };
             report.situations_left_out.extend(omissions::situations(cell).filter(|_| !rows.is_empty()).map(named));
             report.left_out.extend(omissions::of(cell, &allowed, !rows.is_empty()).iter().map(|text| named(text)));
-            report
-                .without_effect
-                .extend(allowed.into_iter().filter(|name| !effective.contains(&(system.clone(), *name))).map(named));
+            for name in allowed.into_iter().filter(|name| !effective.contains(&(system.clone(), *name))) {
+                let is_planned = planned.contains(&(system.clone(), name));
+                if is_planned { &mut report.without_effect } else { &mut report.faults_not_tried }.insert(named(name));
+            }
             report.workloads_not_run.extend(real.description.adapter.asks.iter().map(|name| name.get_ref().clone()));
         }
         if let Some(earlier_session) = Exploration::of(folder.path()) {
-            report.without_effect = &report.without_effect & &earlier_session.without_effect;
+            report.unite_faults(&earlier_session);
         }
-        let mut learned = known.learned.clone();
+        let mut learned = known.snapshot();
+        for (name, screener) in &known.screeners {
+            let prefix = if known.screeners.len() > 1 { format!("{name}: ") } else { String::new() };
+            let progress = &learned.worklists[name];
+            report.screening.add(&prefix, &progress.screening, &progress.results, screener.left());
+        }
         learned.systems.retain(|name, _| cells.iter().any(|cell| name_of(cell) == *name));
         if self.shard.of > 1 {
             folder.write(OF_SHARD, &(serde_json::to_string(&learned)? + "\n"))?;
@@ -118,23 +129,49 @@ pub(crate) fn merge(shards: &[&Path], whole: &CampaignFolder, name: &str, lines:
         }
     }
     let united = shards.iter().filter_map(|shard| Exploration::of(shard)).reduce(|mut all, one| {
-        all.without_effect = &all.without_effect & &one.without_effect;
+        all.unite_faults(&one);
+        all.screening.unite(one.screening);
         all.left_out.extend(one.left_out);
         all.situations_left_out.extend(one.situations_left_out);
         all.cut.extend(one.cut);
         all
     });
-    let Some(Exploration { workloads_not_run, left_out, situations_left_out, without_effect, cut, .. }) =
-        united.filter(|_| !learned.systems.is_empty())
+    let Some(Exploration {
+        workloads_not_run,
+        left_out,
+        situations_left_out,
+        without_effect,
+        faults_not_tried,
+        screening,
+        cut,
+        ..
+    }) = united.filter(|_| !learned.systems.is_empty())
     else {
         return Ok(());
     };
-    Exploration { workloads_not_run, left_out, situations_left_out, without_effect, cut, ..Exploration::default() }
-        .write(whole, lines, &learned, rows)?;
+    Exploration {
+        workloads_not_run,
+        left_out,
+        situations_left_out,
+        without_effect,
+        faults_not_tried,
+        screening,
+        cut,
+        ..Exploration::default()
+    }
+    .write(whole, lines, &learned, rows)?;
     learned.save(&learned::path_for(whole.path(), name)?)
 }
 
 impl Exploration {
+    /// Keeps the faults that had no effect in another shard or session either.
+    fn unite_faults(&mut self, other: &Self) {
+        let idle =
+            &(&self.without_effect | &self.faults_not_tried) & &(&other.without_effect | &other.faults_not_tried);
+        self.faults_not_tried = &self.faults_not_tried & &other.faults_not_tried;
+        self.without_effect = &idle - &self.faults_not_tried;
+    }
+
     /// Adds what the journal, the memories and the items say, and writes the files.
     fn write(mut self, folder: &CampaignFolder, lines: &[Line], learned: &Learned, mut rows: Vec<Row>) -> Result<()> {
         self.add_runs(lines);
@@ -176,6 +213,7 @@ impl Exploration {
                 Line::Run(run) => {
                     latest_ms = latest_ms.max(before_ms.saturating_add(run.at_ms));
                     (self.runs, self.took_ms) = (self.runs + 1, self.took_ms.max(latest_ms));
+                    self.item_runs += u64::from(run.item().is_some());
                     let new = run.reached.as_ref().and_then(|reached| reached.new_behaviours).filter(|new| *new > 0);
                     self.new.extend(new.map(|new| (latest_ms, run.k, new)));
                     self.workloads_not_run.retain(|name| *name != run.workload || run.mark == RunMark::Idle);
@@ -188,10 +226,14 @@ impl Exploration {
         self.workloads_not_run.dedup();
     }
 
-    /// The counts of its worklist, if it has one.
-    pub(crate) fn items_in_words(&self) -> Option<String> {
+    /// The counts of its worklist, if it has one, and those of screening.
+    pub(crate) fn items_in_words(&self) -> Vec<String> {
         let total = &self.worklist.total;
-        (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()))
+        let counts =
+            (*total != Counts::default()).then(|| format!("all items: {}; {ITEMS} lists them", total.in_words()));
+        let rest_ms = self.took_ms.saturating_mul(total.not_tried).checked_div(self.item_runs).filter(|ms| *ms > 0);
+        let rest = rest_ms.map(|ms| format!("at this rate, the items not tried would take about {}", roughly(ms)));
+        counts.into_iter().chain(rest).chain(self.screening.sentences()).map(|line| harmless(&line)).collect()
     }
 
     /// The runs that were cut short, in words.
@@ -204,6 +246,7 @@ impl Exploration {
         let counts = [
             (self.workloads_not_run.len(), "workload", "workloads"),
             (self.without_effect.len(), "fault that never had an effect", "faults that never had an effect"),
+            (self.faults_not_tried.len(), "fault that was not tried", "faults that were not tried"),
             (self.left_out.len(), "group of faults that `all` omits", "groups of faults that `all` omits"),
             (
                 self.situations_left_out.len(),
@@ -216,7 +259,7 @@ impl Exploration {
 
     /// What an OK does not cover.
     fn gaps(&self) -> Vec<String> {
-        let mut lines = Vec::from_iter(self.items_in_words());
+        let mut lines = self.items_in_words();
         lines.extend(self.worklist.mentions("HTTP/2 turn").then(|| {
             "HTTP/2 is not decoded, so faults hit whole exchanges (turns) and no error status was injected".to_owned()
         }));
@@ -225,6 +268,7 @@ impl Exploration {
         }));
         let lists = [
             ("workloads that were not tried", self.workloads_not_run.clone()),
+            ("faults that were not tried", self.faults_not_tried.iter().cloned().collect()),
             ("faults that never had an effect", self.without_effect.iter().cloned().collect()),
         ];
         lines.extend(
@@ -331,5 +375,12 @@ impl Exploration {
                 (self.worklist.markup())
             }
         }
+    }
+}
+
+fn roughly(ms: u64) -> String {
+    match ms.div_ceil(60_000) {
+        minutes @ ..120 => counted(minutes, "minute", "minutes"),
+        minutes => format!("{} hours", (minutes + 30) / 60),
     }
 }

@@ -1,6 +1,8 @@
 //! The interface of all sources of plans.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,12 +11,15 @@ use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner};
 use temblor_workloads::plan::Plan;
 
 use super::learned::Learned;
+use super::suspects::Goal;
 use crate::campaign::records::reached::RunItem;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::shard::Shard;
+use crate::executor::processes::Capture;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::{Choice, Memory};
+use crate::runner::sources::screening::{Recording, Screener, Site};
 use crate::runner::sources::worklist::Row;
 
 /// Where the plans of one combination come from. Each source hears of all its runs.
@@ -36,6 +41,11 @@ pub(super) trait Source: Send {
     /// It has ended with this result, or was cut short.
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>);
 
+    /// What screens the crash states of its recordings.
+    fn screener(&self) -> Option<Arc<Screener>> {
+        None
+    }
+
     /// Its items, if it works through a list.
     fn rows(&mut self, _known: &mut Knowledge, _cell: &Cell) -> Vec<Row> {
         Vec::new()
@@ -50,6 +60,8 @@ pub(super) struct Knowledge {
     pub taken: BTreeMap<String, BTreeMap<String, Option<u32>>>,
     /// How many recordings this session has made.
     pub recorded: u64,
+    /// By worklist.
+    pub screeners: BTreeMap<String, Arc<Screener>>,
 }
 
 /// The request for a plan.
@@ -75,6 +87,11 @@ pub(crate) struct Chosen {
     pub was_cut: bool,
     /// The items that it tries.
     pub items: Option<(Vec<Item>, ItemPlan)>,
+    /// The kind of recovery that it is for, and whether it has brought that about.
+    pub goal: Option<Goal>,
+    pub has_met_goal: bool,
+    /// What is kept of its victim's disk.
+    pub capture: RefCell<Option<Capture>>,
 }
 
 /// A shard's part among those that run a combination.
@@ -101,6 +118,15 @@ impl Part {
 }
 
 impl Knowledge {
+    /// What is learned, with the latest findings of screening.
+    pub fn snapshot(&self) -> Learned {
+        let mut learned = self.learned.clone();
+        for (name, screener) in &self.screeners {
+            learned.worklists.entry(name.clone()).or_default().screening = screener.with_findings(|of| of.clone());
+        }
+        learned
+    }
+
     pub fn memory(&mut self, cell: &Cell) -> &mut Memory {
         self.learned.systems.entry(name_of(cell)).or_default()
     }
@@ -114,6 +140,28 @@ impl Chosen {
             saturates: false,
             was_cut: false,
             items: None,
+            goal: None,
+            has_met_goal: false,
+            capture: RefCell::new(None),
+        }
+    }
+
+    /// Takes what its run has kept of its victim's disk.
+    pub(super) fn take_recording(&self, cell: &Cell) -> Option<Recording> {
+        let (items, _) = self.items.as_ref()?;
+        Some(Recording::new(
+            items[0].clone(),
+            cell.settings(),
+            Plan::clone(&self.choice.plan),
+            self.capture.take()?.captured?,
+        ))
+    }
+
+    /// Finds out whether its run has brought about the kind of recovery that it was for.
+    pub(crate) fn check_goal(&mut self, cell: &Cell, screener: &Screener, site: &Site<'_>) {
+        if let Some(goal) = &self.goal {
+            self.has_met_goal =
+                self.take_recording(cell).is_some_and(|run| screener.is_of_kind(&run, &goal.state, goal.id, site));
         }
     }
 

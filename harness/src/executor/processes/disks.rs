@@ -122,7 +122,10 @@ impl Machine<'_> {
     pub(super) fn end_wait_on_disk(&mut self, fault: u32) -> bool {
         let Some(node) = self.disks.awaited.remove(&fault) else { return false };
         match self.disks.all[node].end(fault) {
-            Some(evidence) => self.notify(Event::Caught { fault, evidence }),
+            Some(evidence) => {
+                self.capture_after(fault, node);
+                self.notify(Event::Caught { fault, evidence });
+            }
             None => self.notify(Event::Forgotten(fault)),
         }
         true

@@ -5,6 +5,7 @@
 
 mod admin;
 mod calls;
+mod capture;
 mod child;
 mod clocks;
 mod contact;
@@ -32,8 +33,10 @@ mod shim;
 mod shortcut;
 mod signals;
 mod socket;
+mod solo;
 mod start_check;
 mod traps;
+mod troubles;
 mod wakes;
 mod writes;
 
@@ -51,6 +54,7 @@ use tokio::time::MissedTickBehavior;
 
 pub use crate::host::containment::status_text;
 pub use crate::systems::launch::Launch;
+pub(crate) use capture::{Capture, Captured, Wanted};
 pub(crate) use continuation::{Continuation, Past, Recorded};
 pub use descriptors::{needed as needed_descriptors, provide as provide_descriptors, provide_least};
 pub use interrupts::Interrupts;
@@ -58,11 +62,11 @@ pub(crate) use interrupts::Stopper;
 pub use processor::Waits;
 pub(crate) use shortcut::{ReplyCache, Shortcut};
 pub(crate) use socket::control_folder;
+pub(crate) use solo::{Recovery, Solo};
 pub use start_check::{StartCheck, check_start};
 
 use super::create;
 use crate::host::clock::RunClock;
-use crate::host::text::listed;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
 use crate::run::coverage::behaviours::OBSERVED;
@@ -73,11 +77,9 @@ use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
 use crate::store::late_replies;
-use crate::store::logs::{first_error, last_lines};
 use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
-use crate::testbed::machines::ended_daemon;
 use clocks::Clocks;
 use continuation::Recording;
 use disks::Disks;
@@ -98,8 +100,6 @@ pub use crate::compat::nested::{Rehearsal, rehearse};
 const EVENTS_MAX: usize = 64;
 /// The longest time until killed processes have ended, in ns.
 const END_TIMEOUT_NS: u64 = 5_000_000_000;
-/// The number of lines to show from the log of a misbehaving node.
-const LOG_LINES: usize = 5;
 
 /// The key of the faults that scripts got, in the facts of a run.
 pub(crate) const SCRIPTED_FAULTS: &str = "scripted";
@@ -171,6 +171,7 @@ struct Machine<'a> {
     /// The replies to scripts that are due, by connection.
     replies: Vec<(u64, Value)>,
     recording: Recording,
+    capture: Option<&'a mut Capture>,
     /// A second conductor, if the run has to check that its inputs give its history.
     twin: Option<Conductor<'a>>,
 }
@@ -180,7 +181,7 @@ struct Machine<'a> {
 /// # Errors
 /// The run could not be begun.
 pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
-    run_in(setup, None, None).await
+    run_in(setup, None, None, None).await
 }
 
 /// The same. With the setting of the system, its tests may ask for faults.
@@ -188,6 +189,7 @@ pub(crate) async fn run_in(
     setup: &Setup<'_>,
     setting: Option<Setting>,
     continuation: Option<&mut Continuation<'_>>,
+    capture: Option<&mut Capture>,
 ) -> Result<RunEnd> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let Setup { plan, launch, bound_ms, init_timeout_us, .. } = *setup;
@@ -242,6 +244,7 @@ pub(crate) async fn run_in(
         sdk: BTreeMap::new(),
         replies: Vec::new(),
         recording,
+        capture,
         twin,
     };
     machine.divert_links()?;
@@ -274,6 +277,7 @@ impl Machine<'_> {
     /// Continues until the conductor ends the run.
     async fn go_through(&mut self) {
         let interrupts = self.setup.interrupts;
+        self.capture.iter_mut().for_each(|capture| capture.reset());
         let mut heeded = 0;
         let mut logs_due = tokio::time::interval(logs::PAUSE);
         logs_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -309,6 +313,7 @@ impl Machine<'_> {
             while self.conductor.wake(self.clock.now_ns()) {}
             let orders = self.conductor.commands();
             self.publish_progress(&orders);
+            self.advance_capture(None);
             if !self.conductor.flush() {
                 return self.conductor.abort();
             }
@@ -404,50 +409,6 @@ impl Machine<'_> {
             }
         }
         self.network.shutdown();
-    }
-
-    /// The misbehaviour of nodes, with the details for debugging.
-    fn describe_troubles(&self) -> Vec<String> {
-        let mut notes = Vec::new();
-        let mut reported: Vec<&String> = Vec::new();
-        for (node, trouble) in &self.troubles {
-            // A problem of several nodes probably has one cause.
-            if reported.contains(&trouble) {
-                continue;
-            }
-            reported.push(trouble);
-            let alike = self.troubles.iter().filter(|(other, what)| other != node && what == trouble);
-            let alike: Vec<&str> = alike.map(|(other, _)| self.setup.plan.nodes[*other].as_str()).collect();
-            let name = &self.setup.plan.nodes[*node];
-            // A real system has several, and its machine has logged which one ended.
-            let command = match self.setup.launch.real {
-                Some(_) => String::new(),
-                None => format!("; its command was: {}", self.launch_of(*node)),
-            };
-            notes.push(format!("{name} {trouble}{command}"));
-            let stderr = self.setup.folder.stderr(name);
-            // If a daemon ended, the adapter's complaints are only the consequence.
-            let daemon = self.setup.launch.real.as_ref().and_then(|_| ended_daemon(&stderr));
-            let log = daemon
-                .as_ref()
-                .map_or(stderr.clone(), |(daemon, _)| stderr.with_file_name(format!("{name}.{daemon}.log")));
-            let source = daemon.as_ref().map_or("stderr", |(daemon, _)| daemon);
-            notes.extend(daemon.iter().map(|(_, line)| format!("{name}: {line}")));
-            let lines = last_lines(&log, LOG_LINES);
-            if lines.is_empty() && daemon.is_none() {
-                notes.push(format!("{name} wrote nothing to stderr"));
-            }
-            notes.extend(lines.iter().map(|line| format!("{name} {source}: {line}")));
-            if !lines.is_empty() {
-                let error = first_error(&log).filter(|error| !lines.contains(error));
-                notes.extend(error.map(|error| format!("its first error: {error}")));
-                notes.push(format!("log: {}", log.display()));
-            }
-            if !alike.is_empty() {
-                notes.push(format!("{} did the same; their logs are in nodes/", listed(alike.into_iter())));
-            }
-        }
-        notes
     }
 
     /// The details that differ from run to run.

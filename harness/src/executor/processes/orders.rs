@@ -130,6 +130,7 @@ impl<'a> Machine<'a> {
         if matches!(kind, Kind::Wipe { .. }) {
             files.extend(self.wipe_layers(node));
         }
+        self.capture_after(fault, node);
         self.notify(order::Event::Damaged { fault, node, files, synced: synced.bytes });
     }
 
@@ -199,6 +200,7 @@ impl<'a> Machine<'a> {
 
     /// Starts the process of a node, with its existing data directory, and introduces it.
     fn start(&mut self, node: usize, life: Life) {
+        self.advance_capture(Some(node));
         let (folder, plan) = (self.setup.folder, self.setup.plan);
         let name = &plan.nodes[node];
         let place = LifeSetup { node, data: folder.data(name), stderr: folder.stderr(name) };

@@ -64,6 +64,21 @@ impl Waits {
         self.begun.elapsed().as_nanos() as u64
     }
 
+    /// For how long they had run by then.
+    pub(super) fn cpu(&self) -> Duration {
+        Duration::from_nanos(self.before.values().map(|times| times.ran_ns).sum())
+    }
+
+    /// Whether they have run for a tenth of the time since then, or a thread waits for a processor or a disk right now.
+    pub(super) fn is_busy(&self) -> bool {
+        let ran_ns: u64 = processes(&self.nodes).map(|process| self.since(process).ran_ns).sum();
+        let is_active = |thread: &i32| {
+            let stat = fs::read_to_string(format!("/proc/{thread}/stat")).unwrap_or_default();
+            stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['R', 'D']))
+        };
+        ran_ns > self.span_ns() / 10 || self.before.keys().any(is_active)
+    }
+
     /// The times of all threads of a process since then.
     fn since(&self, process: i32) -> Times {
         threads(process).fold(Times::default(), |sum, (thread, now)| {

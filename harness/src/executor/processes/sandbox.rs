@@ -128,6 +128,16 @@ impl<'a> Sandbox<'a> {
         Self { disk: None, ..self }
     }
 
+    /// Replaces its adapter with a program that only waits. That keeps the arguments, since a machine sees the folders that they name.
+    pub fn leave_out_adapter(&self) -> io::Result<()> {
+        let mut machine_spec = MachineSpec::read(&self.machine_spec).map_err(io::Error::other)?;
+        machine_spec
+            .adapter
+            .command
+            .splice(..0, ["/bin/sh", "-c", "while read -r line; do :; done"].map(str::to_owned));
+        std::fs::write(&self.machine_spec, serde_json::to_vec(&machine_spec)?)
+    }
+
     /// The command that starts the machine.
     pub fn command(self) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);

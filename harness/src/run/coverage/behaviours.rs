@@ -53,6 +53,8 @@ pub(crate) struct Observed {
     /// The steps of each node in each scene, and how many scenes have begun, if the plan waits for conditions.
     pub steps: Vec<SeenStep>,
     pub scenes: usize,
+    /// The positions of the scenes that began although none of their conditions held.
+    pub expired: Vec<usize>,
     /// The remote calls of a run that records them: the scene, the step and its count.
     pub calls: Vec<(usize, String, u32)>,
     pub awaited: Option<Awaited>,
@@ -89,6 +91,9 @@ pub(in crate::run) struct Sightings {
     packets_ns: BTreeMap<usize, u64>,
     /// The faults of which only a part came about.
     pub incomplete: Vec<u32>,
+    /// The name in the plan of the node that led when each fault began.
+    pub leaders: BTreeMap<u32, String>,
+    pub expired: Vec<usize>,
     pub crashes: Vec<u64>,
     pub awaited: Option<Awaited>,
 }
@@ -137,6 +142,15 @@ impl Conductor<'_> {
         if first_ns > std::mem::replace(latest_ns, last_ns.max(*latest_ns)) + SILENCE_NS {
             self.took_step(node, &Behaviour::Burst(1).to_string(), 1);
             self.count_burst(node);
+        }
+    }
+
+    /// Notes who leads the main role of a real system as this fault begins.
+    pub(in crate::run) fn note_leader_at(&mut self, fault: u32) {
+        if self.task.is_real
+            && let Some(leader) = self.leader_of(0)
+        {
+            self.sightings.leaders.insert(fault, self.name(self.meant(self.name(leader))).to_owned());
         }
     }
 
@@ -224,6 +238,7 @@ impl Conductor<'_> {
             assertions: self.own_tests.checked_assertions().clone(),
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.phases.scenes_begun(),
+            expired: self.sightings.expired.clone(),
             calls: self.nemesis.calls().steps(),
             awaited: self.sightings.awaited.clone(),
         })

@@ -84,6 +84,9 @@ impl Conductor<'_> {
         if !off_target.is_empty() {
             facts["off_target_faults"] = json!(off_target);
         }
+        if !self.sightings.leaders.is_empty() {
+            facts["leaders_at_faults"] = json!(self.sightings.leaders);
+        }
         facts["unsent_requests"] = json!(self.requests.waiting().shed);
         facts["skipped_faults"] = json!(self.nemesis.skipped_faults());
     }

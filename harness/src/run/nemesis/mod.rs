@@ -134,6 +134,7 @@ impl Conductor<'_> {
         }
         self.nemesis.queued.retain(|other| *other != at);
         self.phases.note_fault_begun(fault.id);
+        self.note_leader_at(fault.id);
         self.inject(fault, fault.on.as_ref());
     }
 

@@ -1,6 +1,7 @@
 //! Scenes: the plan waits until the system works, and then one of its names stands for the leader.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use temblor_workloads::plan::Condition;
 
@@ -58,6 +59,11 @@ impl Conductor<'_> {
         let pairs = self.phases.scenes.swapped.values().filter(|_| !self.phases.heals);
         let mut partners = pairs.flat_map(|(one, other)| [(*one, *other), (*other, *one)]);
         partners.find(|(one, _)| *one == node).map_or(node, |(_, other)| other)
+    }
+
+    /// That node, as long as so many scenes have begun.
+    pub(crate) fn node_in_scenes(&self, name: &str, scenes: &Range<usize>) -> Option<usize> {
+        (scenes.contains(&self.phases.scenes.begun) && !self.phases.heals).then(|| self.meant(name))
     }
 
     /// The time of the run, in ns, for a time of the plan in the current scene.
@@ -214,6 +220,7 @@ impl Conductor<'_> {
             return self.cut_short("a node did not become ready although no fault was active");
         }
         if is_due {
+            self.sightings.expired.extend((!until.is_empty()).then_some(self.phases.scenes.begun));
             return self.begin_scene();
         }
         if self.now_ns >= wait.probe_ns {

@@ -10,10 +10,10 @@ use temblor_workloads::plan::Plan;
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
-use crate::executor::processes::Interrupts;
+use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
-use crate::runner::execution::{Execution, RunSpec, block_on, execute, open, open_as};
+use crate::runner::execution::{Execution, RunSpec, block_on, execute, execute_capturing, open, open_as};
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
@@ -97,6 +97,18 @@ impl Runner {
     /// Runs a plan in the folder at this path.
     pub fn run_at(&self, plan: &Plan, path: &Path, interrupts: &Interrupts) -> Finished {
         self.run_in(plan, open_as(&self.spec(plan, path), || RunFolder::at(path.to_owned())), interrupts)
+    }
+
+    /// Like [`Runner::run_at`], and keeps copies of a node's disk.
+    pub fn capture_at(
+        &self,
+        plan: &Plan,
+        path: &Path,
+        interrupts: &Interrupts,
+        capture: Option<&mut Capture>,
+    ) -> Result<Execution> {
+        let spec = self.spec(plan, path);
+        block_on(execute_capturing(&spec, open_as(&spec, || RunFolder::at(path.to_owned()))?, interrupts, capture))
     }
 
     /// Runs a plan in the folder that was opened for it.

@@ -3,4 +3,5 @@
 pub(crate) mod explore;
 pub(crate) mod feedback;
 pub mod generator;
+pub(crate) mod screening;
 pub(crate) mod worklist;

@@ -45,8 +45,12 @@ pub(crate) fn boot_id(bits: u128) -> String {
 pub fn seen_inside(logs: &Path, path: &Path) -> PathBuf {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"/._-".contains(byte);
     let bytes = logs.as_os_str().as_encoded_bytes();
+    // A search starts nodes elsewhere on the files of its runs, and those files may contain their own paths.
+    let is_of_campaign = logs.ancestors().nth(2).is_some_and(|folder| folder.ends_with("runs"));
     match path.strip_prefix(logs) {
-        Ok(below) if bytes.len() > PLAIN_MAX || !bytes.iter().all(is_plain) => Path::new(PLAIN).join(below),
+        Ok(below) if is_of_campaign || bytes.len() > PLAIN_MAX || !bytes.iter().all(is_plain) => {
+            Path::new(PLAIN).join(below)
+        }
         _ => path.to_owned(),
     }
 }

@@ -3,7 +3,8 @@
 use super::injection::{Injection, Mode};
 use super::script::Script;
 use super::situations::{FEW, State};
-use crate::plan::Condition;
+use crate::plan::{Condition, Kind, LEADER};
+use crate::setting::Role;
 
 /// So many requests come during a stall or a cut.
 const DURING: u64 = 30;
@@ -33,11 +34,28 @@ impl Script<'_> {
         if !rest.is_empty() {
             self.isolate_only(&rest);
             self.serve();
+        } else if mode.is_some_and(Mode::loses_data) {
+            self.hand_over();
         }
         // A recovery may leave damage that only the next one meets.
-        if mode.is_some_and(|mode| mode.loses_power() || mode.crashes() && self.nodes().len() == 1) {
+        if mode.is_some_and(|mode| {
+            mode.loses_data() || matches!(mode, Mode::Exact(_)) || mode.crashes() && self.nodes().len() == 1
+        }) {
             self.isolate_only(&[]);
             self.restart(&victim[0]);
+        }
+    }
+
+    /// Runs the leader's actions. Where no node may be taken away, only they can make the victim lead.
+    fn hand_over(&mut self) {
+        let actions = Vec::from_iter(self.draft.actions.iter().filter(|action| action.on == Role::Leader).cloned());
+        let rounds = if self.situation.allows_damage() { self.nodes().len() - 1 } else { 0 };
+        for action in (0..rounds).flat_map(|_| &actions) {
+            let kind =
+                Kind::Action { name: action.name.clone(), node: LEADER.to_owned(), peer: Some(self.victim.clone()) };
+            let id = self.add(self.now(), None, kind);
+            self.wait(Condition::Fault(id), None);
+            self.serve();
         }
     }
 
@@ -52,7 +70,7 @@ impl Script<'_> {
             Mode::Blackout => return Some(id),
             _ => {
                 // A new leader goes on without what the old one may not have passed on.
-                if has_led && self.nodes().len() > 1 {
+                if has_led && self.nodes().len() > 1 && !self.situation.prelude.peer_lags {
                     self.wait(Condition::Served(self.others()), None);
                 }
                 return Some(id);
@@ -77,7 +95,7 @@ impl Script<'_> {
     }
 
     /// Two minorities without the victim: the one that is sure to have all writes, and the rest.
-    fn copies(&self) -> (Vec<String>, Vec<String>) {
+    pub fn copies(&self) -> (Vec<String>, Vec<String>) {
         let best = match self.situation.state {
             State::Leaves | State::FirstStart => return Default::default(),
             _ if self.isolation().is_none() => return Default::default(),
@@ -99,6 +117,7 @@ impl Script<'_> {
     fn serve(&mut self) {
         let (present, victim) = (self.present(), [self.victim.clone()]);
         self.wait(Condition::Ready, None);
+        self.ending.push(self.draft.plan.scenes.len());
         self.wait(Condition::Served(present.clone()), None);
         self.read(&victim);
         self.write(&present, 2);

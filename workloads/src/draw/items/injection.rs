@@ -2,6 +2,7 @@
 
 use super::script::{ABSENCE, Script};
 use super::situations::State;
+use super::states::CrashState;
 use super::steps::Step;
 use crate::chance::mix;
 use crate::draw::requested::targets::Target;
@@ -17,13 +18,15 @@ pub(super) enum Mode {
     CrashAfter,
     /// All unsynced data is lost, or a part of it, or that of all nodes.
     PowerLoss,
-    TornWrite,
+    PartialLoss,
     Blackout,
     Error,
     Stall,
     Cut(Direction),
     /// This action is held at its step during the whole situation. Without a step it just runs then.
     Action(String),
+    /// The fault that leaves the files in this state.
+    Exact(CrashState),
 }
 
 /// A fault at a step.
@@ -37,12 +40,12 @@ pub(super) struct Injection {
 }
 
 impl Mode {
-    /// All but actions.
+    /// Those that need nothing but a step.
     pub const ALL: [Self; 9] = [
         Self::CrashBefore,
         Self::CrashAfter,
         Self::PowerLoss,
-        Self::TornWrite,
+        Self::PartialLoss,
         Self::Blackout,
         Self::Error,
         Self::Stall,
@@ -54,27 +57,37 @@ impl Mode {
         match self {
             Self::CrashBefore => "crash before",
             Self::CrashAfter => "crash after",
-            Self::PowerLoss | Self::TornWrite | Self::Blackout => "power loss",
+            Self::PowerLoss | Self::PartialLoss | Self::Blackout => "power loss",
             Self::Error => "disk error",
             Self::Stall => "stall",
             Self::Cut(Direction::In) => "cut inbound",
             Self::Cut(_) => "cut outbound",
             Self::Action(_) => "held action",
+            Self::Exact(state) => state.name(),
         }
     }
 
-    pub fn loses_power(&self) -> bool {
-        matches!(self, Self::PowerLoss | Self::TornWrite | Self::Blackout)
+    /// Whether the victim may be left with less than it has written.
+    pub fn loses_data(&self) -> bool {
+        match self {
+            Self::Exact(state) => !matches!(state, CrashState::AtCall { crash: Crash::Kill, .. }),
+            _ => matches!(self, Self::PowerLoss | Self::PartialLoss | Self::Blackout),
+        }
     }
 
     pub fn crashes(&self) -> bool {
-        self.loses_power() || matches!(self, Self::CrashBefore | Self::CrashAfter)
+        self.loses_data() || matches!(self, Self::CrashBefore | Self::CrashAfter | Self::Exact(_))
     }
 }
 
 impl Injection {
     pub fn call(&self) -> Option<Call> {
         Some(self.step.as_ref()?.call()?.0)
+    }
+
+    /// Whether it is about the files that a crash at a call leaves. A power failure at a sync is also about early replies.
+    pub fn only_leaves_a_state(&self) -> bool {
+        self.mode.crashes() && self.call().is_some_and(|call| call != Call::Sync || self.mode != Mode::PowerLoss)
     }
 
     pub fn is_at_end(&self) -> bool {
@@ -90,7 +103,8 @@ impl Injection {
         let step = self.step.as_ref().map_or("the last step".to_owned(), |step| step.in_words(self.nth));
         match &self.mode {
             Mode::CrashBefore | Mode::CrashAfter => format!("{} {step}", self.mode.name()),
-            Mode::TornWrite => format!("power loss with torn writes at {step}"),
+            Mode::PartialLoss => format!("power loss of some unsynced data at {step}"),
+            Mode::Exact(state) => state.in_words(),
             Mode::Blackout => format!("power loss of all nodes at {step}"),
             Mode::Action(name) if self.step.is_none() => format!("{name} runs meanwhile"),
             Mode::Action(name) => format!("{name} is held at {step}"),
@@ -105,20 +119,18 @@ impl Injection {
 }
 
 impl Script<'_> {
-    /// The user's fault that permits this one, if any does. A kill may come at any moment, so it may come at a call.
+    /// The user's fault that permits this one, if any does.
     pub fn permit(&self, injection: &Injection) -> Option<Target> {
         let (call, is_first) = (injection.call(), injection.nth == 1);
-        let is_of_process = |target: &Target| target.aim.as_ref().is_some_and(|aim| aim.process.is_some());
-        let exact = || self.allowed(&["crash-at-io"]).or_else(|| self.crash().filter(|target| !is_of_process(target)));
-        let power = || self.allowed(&["power-failure", "lose-unsynced"]);
         let is_unused = self.situation.state == State::FirstStart;
         match (&injection.mode, call) {
+            (Mode::Exact(state), _) => self.permit_state(state),
             (_, Some(_)) if !self.planner.has_disks => None,
             (Mode::CrashBefore, None) => None,
-            (Mode::CrashBefore, _) => exact(),
+            (Mode::CrashBefore, _) => self.crash_at_call(),
             (Mode::CrashAfter, None) => self.crash(),
-            (Mode::CrashAfter, _) => exact().or_else(|| self.crash().filter(|_| is_first)),
-            (Mode::PowerLoss, _) | (Mode::TornWrite, Some(_)) => power(),
+            (Mode::CrashAfter, _) => self.crash_at_call().or_else(|| self.crash().filter(|_| is_first)),
+            (Mode::PowerLoss, _) | (Mode::PartialLoss, Some(_)) => self.power_failure(),
             (Mode::Blackout, _)
                 if injection.step.is_none() && self.nodes().len() > 1 && !self.draft.limits_crashes() =>
             {
@@ -134,7 +146,7 @@ impl Script<'_> {
             (Mode::Cut(_), _) => self.allowed(&["partition"]),
             (Mode::Action(_), Some(_)) => self.allowed(&["stall-at-io"]),
             (Mode::Action(_), None) => self.allowed(&["action"]),
-            (Mode::TornWrite | Mode::Blackout | Mode::Error, _) => None,
+            (Mode::PartialLoss | Mode::Blackout | Mode::Error, _) => None,
         }
     }
 
@@ -167,7 +179,10 @@ impl Script<'_> {
     /// Adds a fault other than an action. Returns its id.
     pub fn inject(&mut self, injection: &Injection) -> u32 {
         let target = self.permit(injection).expect("only permitted items are listed");
-        let keep_ppm = if injection.mode == Mode::TornWrite {
+        if let Mode::Exact(state) = &injection.mode {
+            return self.inject_state(state, target);
+        }
+        let keep_ppm = if injection.mode == Mode::PartialLoss {
             400_000 + (mix(self.draft.plan.seed, &[]) % 500_000) as u32
         } else {
             0
@@ -195,7 +210,7 @@ impl Script<'_> {
     /// The fault as one that the disk itself injects, at exactly its call; `None` if it can only follow its step.
     fn at_call(&self, injection: &Injection, target: &Target, keep_ppm: u32) -> Option<(Option<Aim>, Kind)> {
         let is_sync = injection.call()? == Call::Sync;
-        let at = injection.point(injection.mode == Mode::CrashAfter || injection.mode.loses_power() && !is_sync)?;
+        let at = injection.point(injection.mode == Mode::CrashAfter || injection.mode.loses_data() && !is_sync)?;
         let (node, power) = (self.victim.clone(), Crash::PowerFailure { keep_ppm });
         let kind = match (&injection.mode, target.fault.name) {
             _ if target.aim.as_ref().is_some_and(|aim| aim.process.is_some()) => return None,
@@ -203,7 +218,7 @@ impl Script<'_> {
             (Mode::PowerLoss, _) if is_sync && self.allowed(&["stall-at-io"]).is_some() => {
                 Kind::StallAtIo { node, at, stall_us: ANSWERING_US, crash: Some(power) }
             }
-            (Mode::PowerLoss | Mode::TornWrite, _) => Kind::CrashAtIo { node, at, crash: power },
+            (Mode::PowerLoss | Mode::PartialLoss, _) => Kind::CrashAtIo { node, at, crash: power },
             (_, "stall-at-io") => Kind::StallAtIo { node, at, stall_us: self.outage_us(), crash: None },
             (Mode::Error, _) => {
                 let kind = if is_sync {

@@ -9,10 +9,10 @@ use super::injection::{Injection, Mode};
 use super::preludes::{self, PLAIN};
 use super::script::Script;
 use super::situations::{Situation, State};
-use super::{Item, ItemPlanner, Recordings, Step, Task, priority};
+use super::{CrashState, DiskSummary, Item, ItemPlanner, Recordings, Step, Task, priority};
 use crate::faults::ACTION;
 use crate::faults::traits::ON_ALL;
-use crate::plan::{Behaviour, Call, LEADER};
+use crate::plan::{Behaviour, Call, IoPoint, LEADER};
 use crate::setting::Role;
 
 /// This fault has items of its own.
@@ -64,6 +64,7 @@ struct Candidate<'a> {
     rank: u32,
     /// `None` until it is recorded.
     steps: Option<&'a [Step]>,
+    disk: Option<&'a DiskSummary>,
 }
 
 struct RankedInjection {
@@ -89,7 +90,7 @@ impl ItemPlanner {
         items
     }
 
-    fn candidates<'a>(&self, role: usize, recordings: &'a Recordings) -> Vec<Candidate<'a>> {
+    fn candidates<'a>(&'a self, role: usize, recordings: &'a Recordings) -> Vec<Candidate<'a>> {
         let are_clients = self.setting.has_roles() && self.setting.features.roles[role].processes.is_empty();
         if are_clients {
             return Vec::new();
@@ -102,7 +103,8 @@ impl ItemPlanner {
                 let situation = Situation { role, state: state.clone(), prelude };
                 if prelude.writes <= writes_max && Script::new(self, &situation, 0, 0).is_possible() {
                     let steps = recordings.get(&situation.name(self)).map(Vec::as_slice);
-                    candidates.push(Candidate { situation, rank, steps });
+                    let disk = self.disks.get(&situation.name(self));
+                    candidates.push(Candidate { situation, rank, steps, disk });
                 }
             }
         }
@@ -146,8 +148,11 @@ impl Listing<'_> {
         let mut items = Vec::new();
         for (at, candidate) in self.candidates.iter().enumerate() {
             let situation = &candidate.situation;
+            let is_alike = |other: &Situation| {
+                other.state == situation.state && other.prelude.peer_lags == situation.prelude.peer_lags
+            };
             let shorter: Vec<&Candidate<'_>> =
-                self.candidates[..at].iter().filter(|other| other.situation.state == situation.state).collect();
+                self.candidates[..at].iter().filter(|other| is_alike(&other.situation)).collect();
             let is_next_longer = !shorter.is_empty() && shorter.iter().all(|other| other.steps.is_some());
             let rank = if lacks_event && is_next_longer { candidate.rank * 2 / 3 } else { candidate.rank };
             items.push(self.item(situation, "no fault", "record its steps".to_owned(), rank, Task::Record));
@@ -157,19 +162,57 @@ impl Listing<'_> {
                 !step.is_line() && step.event != LEADER && !shorter.iter().any(|other| other.has(&step.event))
             };
             if shorter.is_empty() || steps.iter().any(is_new) {
-                items.extend(self.injections(situation, steps));
+                items.extend(self.permitted(situation, self.injections(situation, steps)));
             }
+            items.extend(self.permitted(situation, self.tears(candidate, &shorter)));
+            items.extend(self.permitted(situation, self.damages(candidate, &shorter)));
         }
         items
     }
 
-    /// The items for the faults at the steps of a situation, and at its end.
-    fn injections(&self, situation: &Situation, steps: &[Step]) -> Vec<Item> {
+    /// A torn write at each kind of call where one was possible, unless it was after a shorter prelude too.
+    fn tears(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
+        let known = || shorter.iter().filter_map(|other| other.disk).flat_map(|disk| &disk.tearable);
+        let mut tears = Vec::new();
+        for at in candidate.disk.iter().flat_map(|disk| &disk.tearable) {
+            if known().all(|other| (other.call, &other.file) != (at.call, &at.file)) {
+                let injection = CrashState::torn(&IoPoint { nth: 1, ..at.clone() }, 0).injection();
+                let commonness = injection.step.as_ref().map_or(0, |step| self.commonness(&candidate.situation, step));
+                tears.push(RankedInjection { rank: priority::of(&injection, 0) + commonness, injection });
+            }
+        }
+        tears
+    }
+
+    /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it.
+    fn damages(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
+        let ordinary =
+            self.candidates.iter().filter(|other| is_service(&other.situation) && !is_service(&candidate.situation));
+        let known = Vec::from_iter(shorter.iter().copied().chain(ordinary).filter_map(|other| other.disk));
+        let mut damages = Vec::new();
+        for file in candidate.disk.iter().flat_map(|disk| &disk.files) {
+            if known.iter().any(|disk| disk.files.contains(file)) {
+                continue;
+            }
+            let is_changed = [Call::Write, Call::Rename]
+                .iter()
+                .any(|call| candidate.has(&Behaviour::Calls(*call, file).to_string()));
+            for state in CrashState::damages(file, 0) {
+                let injection = state.injection();
+                let rank = priority::of(&injection, 0) + if is_changed { 0 } else { priority::ORDINARY };
+                damages.push(RankedInjection { rank, injection });
+            }
+        }
+        damages
+    }
+
+    /// The faults at the steps of a situation, and at its end.
+    fn injections(&self, situation: &Situation, steps: &[Step]) -> Vec<RankedInjection> {
         let has_own_work = steps.iter().any(|step| self.is_own_work(situation, step));
         let mut held = self.held_actions(situation);
         let mut aimed = Vec::new();
         for step in steps {
-            aimed.extend(self.faults_at(situation, steps, step));
+            aimed.extend(self.faults_at(situation, step));
         }
         for mode in Mode::ALL {
             let injection = Injection { mode, step: None, nth: 1 };
@@ -179,17 +222,25 @@ impl Listing<'_> {
             held.iter_mut().for_each(|action| action.rank += priority::ORDINARY);
             aimed.iter_mut().for_each(|fault| fault.rank += NO_OWN_WORK);
         }
+        held.into_iter().chain(aimed).collect()
+    }
 
+    /// The items for those of these faults that the user allows.
+    fn permitted(&self, situation: &Situation, faults: Vec<RankedInjection>) -> Vec<Item> {
         let script = Script::new(self.planner, situation, 0, 0);
+        // A run of a single node costs little more than screening, and shows more.
+        let is_screened = script.nodes().len() > 1 && self.planner.screened.contains(&situation.name(self.planner));
         let mut items = Vec::new();
-        for RankedInjection { mut rank, injection } in held.into_iter().chain(aimed) {
+        for RankedInjection { mut rank, injection } in faults {
             if script.permit(&injection).is_none() {
                 continue;
             }
             if situation.state == State::FirstStart && script.nodes().len() > 1 {
                 rank += FORMING_CLUSTER;
             }
-            rank = rank.saturating_sub(priority::bonus(&situation.state, &injection));
+            if is_screened && injection.only_leaves_a_state() {
+                rank += priority::SCREENED;
+            }
             items.push(self.item(
                 situation,
                 injection.mode.name(),
@@ -201,14 +252,12 @@ impl Listing<'_> {
         items
     }
 
-    /// Each kind of fault at the chosen occurrences of `step`, which is one of `steps`.
-    fn faults_at(&self, situation: &Situation, steps: &[Step], step: &Step) -> Vec<RankedInjection> {
+    /// Each kind of fault at the chosen occurrences of a step.
+    fn faults_at(&self, situation: &Situation, step: &Step) -> Vec<RankedInjection> {
         let synced = match step.call() {
             Some((Call::Sync, file)) => Some(file),
             _ => None,
         };
-        let syncs_new_file =
-            synced.is_some_and(|file| steps.iter().any(|other| other.call() == Some((Call::Create, file))));
         let syncs_directory = synced.is_some_and(|file| !self.is_called(Call::Write, file));
         let mut commonness = self.commonness(situation, step);
         if self.is_on_empty_file(step) {
@@ -218,9 +267,7 @@ impl Listing<'_> {
         for (depth, nth) in (0..).zip(step.occurrences()) {
             for mode in Mode::ALL {
                 let penalty = match mode {
-                    Mode::TornWrite if syncs_directory => priority::ORDINARY,
-                    // The first sync of a new file differs from all later ones.
-                    Mode::TornWrite if syncs_new_file && nth == 1 => 0,
+                    Mode::PartialLoss if syncs_directory => priority::ORDINARY,
                     _ => commonness,
                 };
                 let injection = Injection { mode, step: Some(step.clone()), nth };

@@ -16,10 +16,11 @@ mod preludes;
 mod priority;
 mod script;
 mod situations;
+mod states;
 mod steps;
 mod sweep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::requested::selection;
@@ -31,9 +32,10 @@ use crate::setting::Setting;
 use crate::validity;
 use crate::workloads::Workload;
 pub use calls::RemoteCall;
-use injection::Injection;
+use injection::{Injection, Mode};
 use script::Script;
-use situations::Situation;
+use situations::{Situation, State};
+pub use states::{CrashState, DiskSummary};
 pub use steps::Step;
 
 /// The steps of each recorded situation, by its name.
@@ -51,6 +53,10 @@ pub struct ItemPlanner {
     pub has_disks: bool,
     /// Whether faults may come during the first start.
     pub has_first_start: bool,
+    /// What recordings have shown about the victim's files, by situation.
+    pub disks: BTreeMap<String, DiskSummary>,
+    /// The situations whose crash states are screened, so that their crashes can wait.
+    pub screened: BTreeSet<String>,
 }
 
 /// One thing to try.
@@ -96,6 +102,10 @@ pub struct ItemPlan {
     pub scenes: Range<usize>,
     /// An event of the victim without which the situation has not come about.
     pub proof: Option<&'static str>,
+    /// The positions of the scenes whose conditions have to hold, or else healthy copies may have hidden the damage.
+    pub ending: Vec<usize>,
+    /// Whether the victim's calls are counted from its next start.
+    pub counts_from_start: bool,
 }
 
 impl Item {
@@ -117,6 +127,29 @@ impl Item {
     /// The step at which its fault is aimed.
     pub fn step(&self) -> Option<&Step> {
         if let Task::Inject(injection) = &self.task { injection.step.as_ref() } else { None }
+    }
+
+    /// The position of its victim's role.
+    pub fn role(&self) -> usize {
+        self.place.role
+    }
+
+    /// Whether its victim is a member afterwards, and so has to start on what a crash leaves.
+    pub fn keeps_its_victim(&self) -> bool {
+        self.place.state != State::Leaves
+    }
+
+    /// Whether it comes during the first start.
+    pub fn is_of_first_start(&self) -> bool {
+        self.place.state == State::FirstStart
+    }
+
+    /// Whether its fault has only happened if it has torn or damaged a file.
+    pub fn changes_files(&self) -> bool {
+        match &self.task {
+            Task::Inject(Injection { mode: Mode::Exact(state), .. }) => state.changes_files(),
+            _ => false,
+        }
     }
 
     /// Whether one plan can try both.
@@ -143,12 +176,21 @@ impl ItemPlanner {
             targets,
             has_disks: false,
             has_first_start: false,
+            disks: BTreeMap::new(),
+            screened: BTreeSet::new(),
         })
     }
 
     /// The names of the faults that plans may have.
     pub fn faults(&self) -> Vec<&'static str> {
         selection::faults_of(self.targets.iter()).into_iter().map(|fault| fault.name).collect()
+    }
+
+    /// Whether an item is a recording that every search should make early. On a single node, any prelude is long for its run.
+    pub fn records_early(&self, item: &Item) -> bool {
+        let prelude = item.place.prelude;
+        let is_short = if self.setting.nodes.len() > 1 { prelude.is_short() } else { prelude.writes == 0 };
+        matches!(item.task, Task::Record) && is_short
     }
 
     /// The plan for one item, or for several that combine; `None` if the model does not allow it. In round 0 it has the same
@@ -162,12 +204,22 @@ impl ItemPlanner {
             Task::Call(fault, requests) => script.play_calls(fault.as_ref(), *requests),
             Task::Sweep { .. } => (script.sweep(items), 0..0),
         };
+        let counts_from_start = script.counts_from_start;
+        let ending = if first.is_recording() { Vec::new() } else { script.ending.clone() };
         let (victim, mut plan) = (script.victim.clone(), script.finish());
         if first.is_of_calls() {
             plan.surroundings.disk = None;
             calls::add_each_request(&mut plan);
         }
         validity::check(&plan).and_then(|()| validity::check_against(&plan, &self.setting)).ok()?;
-        Some(ItemPlan { plan, faults, victim, scenes, proof: first.place.proof().filter(|_| first.is_recording()) })
+        Some(ItemPlan {
+            plan,
+            faults,
+            victim,
+            scenes,
+            ending,
+            counts_from_start,
+            proof: first.place.proof().filter(|_| first.is_recording()),
+        })
     }
 }

@@ -19,14 +19,21 @@ const SLOW: u32 = 28;
 const LAST: u32 = 40;
 
 pub(super) const PLAIN: Prelude =
-    Prelude { writes: 0, restarts: false, actions: false, is_long: false, is_busy: false };
+    Prelude { writes: 0, restarts: false, actions: false, is_long: false, is_busy: false, peer_lags: false };
 const SOME: Prelude = Prelude { writes: 250, ..PLAIN };
 const RESTARTS: Prelude = Prelude { restarts: true, ..SOME };
 const ACTIONS: Prelude = Prelude { actions: true, ..SOME };
 const BUSY: Prelude = Prelude { is_busy: true, ..SOME };
+const LAGGING: Prelude = Prelude { peer_lags: true, ..PLAIN };
 const MANY: Prelude = Prelude { writes: 1_200, is_long: true, ..PLAIN };
 const EVERYTHING: Prelude = Prelude { actions: true, restarts: true, ..MANY };
 const MOST: Prelude = Prelude { writes: 12_000, ..PLAIN };
+
+impl Prelude {
+    pub fn is_short(self) -> bool {
+        self.writes <= SOME.writes
+    }
+}
 
 /// The preludes of a state, each with the rank of its recording.
 pub(super) fn of(state: &State) -> &'static [(Prelude, u32)] {
@@ -43,11 +50,16 @@ pub(super) fn of(state: &State) -> &'static [(Prelude, u32)] {
         State::Follows => &[(PLAIN, FIRST), (SOME, WITH_DATA), (MANY, COMBINED + 4), (MOST, LAST)],
         State::Leads => &[(PLAIN, BASIC + 2), (SOME, COMBINED + 1), (MANY, SLOW + 4)],
         State::Recovers => &[(PLAIN, BASIC), (SOME, WITH_DATA + 4), (ACTIONS, COMBINED + 4)],
-        State::Acts(_) => &[(PLAIN, BASIC + 1), (BUSY, COMBINED + 4), (ACTIONS, COMBINED + 1), (MANY, SLOW + 4)],
+        State::Acts(_) => {
+            &[(PLAIN, BASIC + 1), (BUSY, COMBINED + 4), (ACTIONS, COMBINED + 1), (MANY, SLOW + 4), (LAGGING, COMBINED)]
+        }
         State::Joins => &[(PLAIN, FIRST), (SOME, WITH_DATA + 2), (BUSY, COMBINED)],
         State::IsDeposed => &[(PLAIN, BASIC), (RESTARTS, COMBINED)],
-        State::IsNeeded => &[(PLAIN, FIRST), (SOME, COMBINED)],
-        State::BacksUp | State::IsElected | State::Leaves => &[(PLAIN, BASIC + 3)],
+        State::IsNeeded => {
+            &[(PLAIN, FIRST), (SOME, COMBINED), (RESTARTS, COMBINED), (ACTIONS, COMBINED + 4), (MANY, SLOW + 4)]
+        }
+        State::BacksUp => &[(PLAIN, BASIC + 3), (SOME, COMBINED), (MANY, SLOW + 4)],
+        State::IsElected | State::Leaves => &[(PLAIN, BASIC + 3)],
         State::Votes | State::FirstStart => &[(PLAIN, BASIC + 5)],
     }
 }

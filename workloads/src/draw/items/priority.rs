@@ -1,12 +1,12 @@
 //! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
 //!
 //! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
-//! to reach, and for items that resemble better ones.
+//! to reach, and for items that resemble better ones. No rank is there for the sake of a particular bug:
+//! each such exception pushes other bugs back.
 
 use std::collections::BTreeMap;
 
 use super::injection::{Injection, Mode};
-use super::situations::State;
 use super::{Item, Step, Task};
 use crate::plan::Call;
 
@@ -37,19 +37,14 @@ const AT_OTHER_EVENT: u32 = 40;
 pub(super) const ORDINARY: u32 = 16;
 /// The penalty for a step that other situations have too.
 pub(super) const SHARED: u32 = 2;
+/// The penalty for a crash whose state is screened on a single node, which picks the states that deserve a cluster.
+pub(super) const SCREENED: u32 = 16;
 /// The second occurrence of a step mostly leaves the same kind of state as the first.
 const SECOND_OCCURRENCE: u32 = 8;
 /// Further occurrences differ less from each other than the first two.
 const PER_LATER_OCCURRENCE: u32 = 3;
 /// The penalty for similar items grows with their square up to this many, so that no situation takes all the time.
 const SIMILAR_MAX: u32 = 8;
-
-/// A leader that is slow or half cut off may go on acting as one.
-const STALE_LEADER_BONUS: u32 = 8;
-/// A new or rare copy has no peer to make up for what its disk has lost.
-const DECISIVE_COPY_BONUS: u32 = 8;
-/// An action commits in several syncs, so its later ones are no repetitions.
-const LATER_COMMIT_BONUS: u32 = 10;
 
 /// The rank of a fault at a step. `depth` counts the more promising occurrences of that step.
 pub(super) fn of(injection: &Injection, depth: u32) -> u32 {
@@ -62,6 +57,8 @@ pub(super) fn of(injection: &Injection, depth: u32) -> u32 {
 fn base(injection: &Injection) -> u32 {
     let is_line = injection.step.as_ref().is_some_and(Step::is_line);
     match (&injection.mode, injection.call()) {
+        (Mode::Exact(_), Some(Call::Sync) | None) => AT_MILESTONE,
+        (Mode::Exact(_), _) => PARTIAL_WRITE,
         (Mode::CrashAfter, Some(Call::Rename)) => AFTER_COMMIT,
         (Mode::CrashBefore, Some(Call::Create)) | (Mode::Action(_), Some(Call::Sync)) => BETWEEN_PARTS,
         (Mode::CrashAfter, Some(Call::Unlink | Call::Truncate)) => AFTER_REMOVAL,
@@ -69,27 +66,15 @@ fn base(injection: &Injection) -> u32 {
         (Mode::CrashBefore, Some(Call::Rename))
         | (Mode::CrashAfter, Some(Call::Create))
         | (Mode::PowerLoss, Some(Call::Sync)) => UNFINISHED_FILE,
-        (Mode::CrashBefore | Mode::TornWrite | Mode::Stall, Some(Call::Sync))
-        | (Mode::PowerLoss, Some(Call::Rename)) => AT_MILESTONE,
+        (Mode::CrashBefore | Mode::Stall, Some(Call::Sync)) | (Mode::PowerLoss, Some(Call::Rename)) => AT_MILESTONE,
         (Mode::CrashAfter | Mode::PowerLoss | Mode::Blackout, None) if !is_line => AT_MILESTONE,
-        (Mode::CrashAfter, Some(Call::Write)) | (Mode::TornWrite, Some(Call::Rename)) => PARTIAL_WRITE,
+        (Mode::CrashAfter, Some(Call::Write)) | (Mode::PartialLoss, Some(Call::Rename | Call::Sync)) => PARTIAL_WRITE,
         (Mode::Cut(_) | Mode::Stall, None) if !is_line => DELAY_AT_MILESTONE,
         (Mode::CrashAfter | Mode::Action(_), None)
         | (Mode::Error | Mode::PowerLoss, Some(Call::Write))
         | (Mode::Cut(_), Some(Call::Sync)) => NEAR_BETTER_ITEM,
         (_, Some(_)) => AT_OTHER_CALL,
         (_, None) => AT_OTHER_EVENT,
-    }
-}
-
-/// What is taken off the rank of a fault in a state where much depends on the victim.
-pub(super) fn bonus(state: &State, injection: &Injection) -> u32 {
-    let is_later_sync = injection.call() == Some(Call::Sync) && injection.nth > 1;
-    match (state, &injection.mode) {
-        (State::Leads, Mode::Stall | Mode::Cut(_)) => STALE_LEADER_BONUS,
-        (State::BacksUp | State::Joins, Mode::PowerLoss | Mode::TornWrite) => DECISIVE_COPY_BONUS,
-        (State::Acts(_), Mode::CrashBefore) if is_later_sync => LATER_COMMIT_BONUS,
-        _ => 0,
     }
 }
 

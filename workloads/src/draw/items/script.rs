@@ -39,6 +39,12 @@ pub(super) struct Script<'a> {
     pub now_us: u64,
     /// The faults that keep nodes away, each with these nodes.
     pub absences: Vec<(u32, Vec<String>)>,
+    /// How often its item has been tried.
+    pub round: u32,
+    /// The positions of the scenes that wait for the system to serve in the ending.
+    pub ending: Vec<usize>,
+    /// Whether the victim's calls are counted from its start, and not from the beginning of its situation.
+    pub counts_from_start: bool,
     /// The first key that no request has used.
     next_key: u64,
 }
@@ -54,7 +60,18 @@ impl<'a> Script<'a> {
         (draft.setting, draft.plan.nodes, draft.actions) = (role, role.nodes.clone(), selection::actions(role, wishes));
         draft.chance = Generator::new(mix(0, &[round.into()]));
         let victim = role.nodes[if situation.is_of_leader() { 0 } else { role.nodes.len() - 1 }].clone();
-        Self { planner, situation, draft, victim, now_us: 0, absences: Vec::new(), next_key: 0 }
+        Self {
+            planner,
+            situation,
+            draft,
+            victim,
+            now_us: 0,
+            absences: Vec::new(),
+            round,
+            ending: Vec::new(),
+            counts_from_start: false,
+            next_key: 0,
+        }
     }
 
     /// The first of these faults that the user allows for this role.
@@ -68,6 +85,16 @@ impl<'a> Script<'a> {
     /// The fault that permits a plain crash with a restart.
     pub fn crash(&self) -> Option<Target> {
         self.allowed(&["kill", "restart"]).filter(|_| self.draft.recovers())
+    }
+
+    /// The fault that permits a crash at a call. A kill may come at any moment, so it may come then.
+    pub fn crash_at_call(&self) -> Option<Target> {
+        let is_of_node = |target: &Target| target.aim.as_ref().is_none_or(|aim| aim.process.is_none());
+        self.allowed(&["crash-at-io"]).or_else(|| self.crash().filter(is_of_node))
+    }
+
+    pub fn power_failure(&self) -> Option<Target> {
+        self.allowed(&["power-failure", "lose-unsynced"])
     }
 
     /// The fault that takes a node away from its peers.
@@ -156,12 +183,21 @@ impl<'a> Script<'a> {
         lifted.into_iter().for_each(|(id, _)| self.lift(id));
     }
 
-    /// Kills a node, and starts it again at once.
+    /// Crashes a node in the mildest way that is allowed, and starts it again at once.
     pub fn restart(&mut self, node: &str) {
-        let (Some(target), node) = (self.crash(), node.to_owned()) else { return };
-        let is_kill = target.fault.name == "kill";
-        self.add(self.now(), target.aim, if is_kill { Kind::Kill { node } } else { Kind::Restart { node } });
-        self.draft.plan.faults.last_mut().expect("it was just added").for_us = is_kill.then_some(TICK_US / 2);
+        let Some(target) = self.crash().or_else(|| self.power_failure().filter(|_| self.draft.recovers())) else {
+            return;
+        };
+        let node = node.to_owned();
+        let kind = match target.fault.name {
+            "kill" => Kind::Kill { node },
+            "restart" => Kind::Restart { node },
+            "power-failure" => Kind::PowerFailure { nodes: vec![node], keep_ppm: 1_000_000, wait_us: 0 },
+            _ => Kind::LoseUnsynced { node, keep_ppm: 1_000_000, wait_us: 0, new_file: false },
+        };
+        let for_us = kind.leaves_down().then_some(TICK_US / 2);
+        self.add(self.now(), target.aim, kind);
+        self.draft.plan.faults.last_mut().expect("it was just added").for_us = for_us;
     }
 
     /// Runs an action on a node.

@@ -53,6 +53,8 @@ pub(super) struct Prelude {
     pub is_long: bool,
     /// Whether the writes go on during the situation.
     pub is_busy: bool,
+    /// Whether a minority misses the writes, so that the victim's copy decides in the ending.
+    pub peer_lags: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +83,12 @@ impl Situation {
         matches!(self.state, State::Recovers | State::Joins | State::FirstStart)
     }
 
+    /// Whether the victim's files may be damaged afterwards. A majority without it has to have every write.
+    pub fn allows_damage(&self) -> bool {
+        let is_needed = matches!(self.state, State::BacksUp | State::IsElected | State::Votes | State::IsNeeded);
+        !is_needed && !self.prelude.peer_lags && !matches!(self.state, State::Leaves | State::FirstStart)
+    }
+
     pub fn proof(&self) -> Option<&'static str> {
         (self.state == State::IsElected).then_some(LEADER)
     }
@@ -104,7 +112,7 @@ impl Situation {
             State::Acts(action) => &format!("runs {}", action.name),
             State::FirstStart => "starts for the first time",
         };
-        let Prelude { writes, restarts, actions, is_long, is_busy } = self.prelude;
+        let Prelude { writes, restarts, actions, is_long, is_busy, peer_lags } = self.prelude;
         let writes = (writes > 0).then(|| format!("{writes} writes"));
         let parts = [
             writes.as_deref(),
@@ -112,6 +120,7 @@ impl Situation {
             actions.then_some("actions"),
             restarts.then_some("restarts"),
             is_busy.then_some("busy"),
+            peer_lags.then_some("a peer lags"),
         ];
         let prelude = Vec::from_iter(parts.into_iter().flatten()).join(", ");
         let prelude = if prelude.is_empty() { prelude } else { format!(" ({prelude})") };
@@ -141,6 +150,7 @@ impl Script<'_> {
             }
         };
         has_state
+            && (!prelude.peer_lags || nodes > 2 && isolates)
             && (!prelude.restarts || self.crash().is_some() && !self.draft.limits_crashes())
             && (!prelude.actions || self.draft.actions.iter().any(|action| action.on == Role::Any))
     }
@@ -163,14 +173,15 @@ impl Script<'_> {
 
     /// The moment from which the victim's calls count.
     pub fn at_first_call(&self) -> When {
-        let is_killed =
-            self.isolation().is_some_and(|target| target.fault.ends_lives()) && !self.present().contains(&self.victim);
-        if self.situation.is_start() || is_killed { self.at(STARTS) } else { self.now() }
+        if self.counts_from_start { self.at(STARTS) } else { self.now() }
     }
 
     /// Writes the plan of a recording, or of this fault. Returns the faults that need an effect, and the scenes of the situation.
     pub fn play(&mut self, injection: Option<&Injection>) -> (Vec<Vec<u32>>, Range<usize>) {
         let down = self.prepare();
+        let is_killed =
+            self.isolation().is_some_and(|target| target.fault.ends_lives()) && !self.present().contains(&self.victim);
+        self.counts_from_start = self.situation.is_start() || is_killed;
         let first = self.draft.plan.scenes.len();
         let mut fault = injection.and_then(|injection| self.arm(injection));
         let awaited = fault.filter(|_| injection.is_some_and(Injection::ends_the_wait));
@@ -217,6 +228,7 @@ impl Script<'_> {
                 self.send(&victim, 2 * FEW, None, true);
                 self.wait(Condition::Served(self.others()), None);
             }
+            _ if self.situation.prelude.peer_lags => self.isolate_only(&self.copies().1),
             _ => {}
         }
         self.play_prelude(&if *state == State::IsDeposed { self.others() } else { leader.to_vec() });

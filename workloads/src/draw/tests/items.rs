@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 
 use super::roles::{one_role, three_roles, wishes};
 use crate::draw::Wishes;
-use crate::draw::items::{Item, ItemPlanner, Recordings, Step};
+use crate::draw::items::{DiskSummary, Item, ItemPlanner, Recordings, Step};
 use crate::faults::name_of;
-use crate::plan::{Ask, Plan};
+use crate::plan::{Ask, Call, IoPoint, Plan};
 use crate::setting::{Action, Role, Setting};
 use crate::workloads::WORKLOADS;
 
 fn planner(setting: Setting, wishes: Wishes) -> ItemPlanner {
     let mut planner = ItemPlanner::new(Setting { bound_ms: 15_000, ..setting }, Wishes { rate: 10, ..wishes }).unwrap();
     (planner.has_disks, planner.has_first_start) = (true, true);
+    let disk = DiskSummary { files: ["*.wal".to_owned()].into(), tearable: vec![IoPoint::after(Call::Sync)] };
+    planner.disks = planner.list(&Recordings::new()).into_iter().map(|item| (item.situation, disk.clone())).collect();
     planner
 }
 
@@ -34,8 +36,13 @@ fn every_item_has_a_plan_within_the_model() {
     minority.features.actions = vec![Action::new("compact", Role::Any)];
     minority.features.roles[0].actions = vec!["compact".to_owned()];
     let sized = [1, 2, 4, 5].map(|nodes| (one_role(nodes), "all"));
-    let others =
-        [(minority, "all,membership"), (three_roles(3), "all"), (three_roles(2), "kill:db.patroni,partition:db/dcs")];
+    let others = [
+        (minority, "all,membership"),
+        (one_role(3), "bitflip,power-failure,partition"),
+        (three_roles(3), "truncate-tail,lose-unsynced"),
+        (three_roles(3), "all"),
+        (three_roles(2), "kill:db.patroni,partition:db/dcs"),
+    ];
     for (setting, nemesis) in sized.into_iter().chain(others) {
         let plans = plans(&planner(setting, wishes(nemesis)));
         assert!(plans.len() > 20, "{nemesis}");

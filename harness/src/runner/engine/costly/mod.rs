@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use serde_json::Value;
 use temblor_checkers::steps::Actor;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
@@ -20,6 +21,7 @@ use super::cause::Cause;
 use super::pool;
 use super::settings::Runner;
 use crate::executor::processes::{Interrupts, provide_descriptors};
+use crate::host::files::read_within;
 use crate::report::violations::blamed;
 use crate::runner::expected::sort;
 use crate::runner::pace::{self, Pace};
@@ -122,6 +124,15 @@ impl<'a> RealSearch<'a> {
         // Two runs without each fault, two for each halving of the requests, and the last ones.
         let runs = 2 * (plan.faults.len() + plan.operations.len().max(1).ilog2() as usize) + CONFIRMATIONS;
         (self.smallest, self.smallest.saturating_mul(runs.div_ceil(self.width()) as u32))
+    }
+
+    /// A similar plan that has the failure, for a past run whose own plan does not show it again.
+    pub(crate) fn failing_neighbour(&mut self, past: &PastRun) -> Option<Plan> {
+        let record: Value = serde_json::from_str(&read_within(&past.folder, "run.json").ok()?).ok()?;
+        let leaders = serde_json::from_value(record["run"]["leaders_at_faults"].clone()).unwrap_or_default();
+        let wait_us = self.runner.settings.system.bound_ms(&past.plan).saturating_mul(1_000);
+        let mut runs = self.clues.suspects.neighbours(&past.plan, &leaders, wait_us);
+        self.first_failing(&runs).map(|at| runs.swap_remove(at).plan)
     }
 
     /// Runs the smallest plan a few more times, as far as the budget allows.

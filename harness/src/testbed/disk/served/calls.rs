@@ -126,6 +126,10 @@ fn matches(wildcard: &Wildcard, path: &str, old_path: Option<&str>) -> bool {
     wildcard.matches_file(path) || old_path.is_some_and(|old| wildcard.matches_file(old))
 }
 
+pub(crate) fn pattern_of_file(path: &str) -> String {
+    pattern_of(path, std::iter::empty()).to_string()
+}
+
 /// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its siblings.
 fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
     let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());

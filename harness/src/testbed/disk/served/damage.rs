@@ -6,16 +6,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use serde_json::Value;
 use temblor_workloads::chance::mix;
 use temblor_workloads::plan::Kind;
 
-use crate::testbed::disk::faults::Disk;
+use crate::testbed::disk::faults::{Disk, Syncs, inflict};
 use crate::testbed::disk::model::{Contents, Ino, Volume};
 
 /// How many files count as written lately.
 const RECENT: usize = 4;
 
-pub(super) struct Exposed<'a> {
+/// Damages a file that fits the pattern, and returns the evidence.
+pub(super) fn apply(
+    fault: (&Kind, Option<&str>),
+    volume: &mut Volume,
+    protected: &BTreeSet<String>,
+    seed: u64,
+) -> Vec<Value> {
+    // One fault at a time: it takes nothing but what it damages.
+    volume.sync_all();
+    let mut exposed = Exposed::to(fault, volume, protected, seed);
+    let evidence = inflict(fault.0, &mut exposed, Syncs { durable: &mut [].into(), is_reported: &|_| false });
+    volume.sync_all();
+    evidence
+}
+
+struct Exposed<'a> {
     volume: &'a mut Volume,
     files: BTreeMap<String, Ino>,
 }

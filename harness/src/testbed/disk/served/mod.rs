@@ -33,15 +33,13 @@ use serde_json::Value;
 use temblor_workloads::plan::{Call, IoPoint, Kind, Profile};
 use temblor_workloads::reboot::Write;
 
-use super::faults::{Syncs, inflict};
 pub(crate) use super::model::{Digest, Footprint};
 use super::mount;
 use super::survival::Survival;
 use crate::host::containment::pass_on;
 use crate::host::memory::map_large_buffers;
 use crate::testbed::machines::interception::DISK_VARIABLE;
-pub(crate) use calls::RecordedCall;
-use damage::Exposed;
+pub(crate) use calls::{RecordedCall, pattern_of_file};
 pub(crate) use examination::{REMEDY, examine};
 use fuse::Mount;
 use injection::Injection;
@@ -108,6 +106,15 @@ impl ServedDisk {
     /// Whether that mount has got any call.
     pub fn is_used(&self) -> bool {
         self.server.lock().is_used
+    }
+
+    /// How many pages have been read, from the first call of this function on.
+    pub fn pages_read(&self) -> usize {
+        self.server.lock().footprint.get_or_insert_default().len()
+    }
+
+    pub fn copy(&self) -> DiskState {
+        self.server.lock().copy()
     }
 
     /// Takes the pages that were read from it.
@@ -247,12 +254,7 @@ impl ServedDisk {
         if let Some(keep_ppm) = kind.keep_ppm() {
             return state.volume.lose_power(Survival::new(seed, keep_ppm), state.tears.remove(&fault));
         }
-        // One fault at a time: it takes nothing but what it damages.
-        state.volume.sync_all();
-        let mut exposed = Exposed::to((kind, file), &mut state.volume, &state.protected, seed);
-        let evidence = inflict(kind, &mut exposed, Syncs { durable: &mut [].into(), is_reported: &|_| false });
-        state.volume.sync_all();
-        evidence
+        damage::apply((kind, file), &mut state.volume, &state.protected, seed)
     }
 }
 

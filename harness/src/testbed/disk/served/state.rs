@@ -7,8 +7,10 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use temblor_workloads::chance::mix;
+use temblor_workloads::plan::Kind;
 
-use super::files;
+use super::calls::pattern_of_file;
+use super::{damage, files};
 use crate::testbed::disk::model::{Digest, Extent, Footprint, ROOT, Tear, Volume};
 use crate::testbed::disk::survival::Survival;
 
@@ -43,6 +45,26 @@ impl DiskState {
         let mut state = self.apart();
         let evidence = state.volume.lose_power(Survival::new(seed_of_fault(seed, fault), keep_ppm), tear);
         (state, evidence)
+    }
+
+    /// What a kill leaves, with this damage to a file that fits the pattern.
+    pub fn damaged(&self, kind: &Kind, pattern: &str) -> Self {
+        let mut state = self.killed();
+        damage::apply((kind, Some(pattern)), &mut state.volume, &self.protected, 0);
+        state
+    }
+
+    /// The patterns of the files in which its node has data.
+    pub fn kinds_of_files(&self) -> BTreeSet<String> {
+        let has_data =
+            |ino| self.volume.get(ino).is_ok_and(|inode| inode.is_file() && inode.file.live.end_of_data() > 0);
+        let paths = self
+            .volume
+            .walk()
+            .into_iter()
+            .filter(|(_, ino)| has_data(*ino))
+            .map(|(path, _)| path.display().to_string());
+        paths.filter(|path| !self.protected.contains(path)).map(|path| pattern_of_file(&path)).collect()
     }
 
     /// The same for equal files, and only for them.

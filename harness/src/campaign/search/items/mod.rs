@@ -1,6 +1,9 @@
 //! The worklist of a real system as a source of plans.
 
+mod queue;
+
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -8,62 +11,28 @@ use temblor_workloads::draw::items::{Item, ItemPlan, ItemPlanner, Step};
 
 use super::learned::{Progress, Recording};
 use super::source::{Chosen, Knowledge, Part, Source, Turn, finished, progress_name};
+use super::suspects::{self, Goal};
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::Definition;
 use crate::campaign::settings::shard::Shard;
+use crate::executor::processes::{Capture, Wanted};
 use crate::host::info;
-use crate::host::sort::SortCold;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::sources::feedback::Choice;
+use crate::runner::sources::screening::{Findings, Screener};
 use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Row, Urgency};
 use crate::systems::needs::{can_serve_disks, leave_out_impossible};
+use queue::Queued;
 
-/// Items get so many times the time of random plans, until all have been tried. Then both get the same.
-const SHARE: u32 = 3;
-/// Of so many turns, one is for the sweep and one for a result of an earlier build, while there are any. Once the basic and the
-/// claimed faults are done, the sweep takes only half of its turns.
-const TURNS: u64 = 6;
-const OLD_RESULT_TURN: u64 = 2;
-const SWEEP_TURN: u64 = 4;
-/// Items up to this rank don't wait for random plans, which get their share later.
-const FIRST: u32 = 7;
 /// The most faults in one plan of the sweep.
 const BATCH: usize = 6;
-/// While a recording is under way, items wait that are so much less promising: it will bring better ones.
-const LOOKAHEAD: u32 = 14;
 /// What a recording adds to its rank under a workload that is not the first. The steps are much the same.
 const OTHER_WORKLOAD: u32 = 16;
 /// Until a run has been timed, its waits are taken to last so many times the patience. Those of a cluster include elections.
 const WAITS_OF_CLUSTER: u32 = 12;
 const WAITS_OF_ONE_NODE: u32 = 3;
-/// With less time left than so many short runs take, a random plan may not fit any more.
-const RUNS_FOR_RANDOM_PLAN: u32 = 3;
-
-/// The groups of the queue, in the order in which they are taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Group {
-    /// Its last run was cut short, which happens most to runs that fail.
-    Unfinished,
-    /// This turn is reserved for the sweep, or for a result of an earlier build. A long list would starve them otherwise.
-    Reserved,
-    Untried,
-    /// Outside its turns, the sweep runs only if no aimed fault is left.
-    Sweep,
-    /// It has a result, or belongs to another shard.
-    Rest,
-}
-
-/// An item that may run now. The fields are compared from top to bottom, and the least comes first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Queued {
-    group: Group,
-    urgency: Urgency,
-    rank: u32,
-    /// Its position in the list.
-    at: usize,
-}
 
 /// The worklist of one combination.
 pub(super) struct Worklist {
@@ -71,7 +40,10 @@ pub(super) struct Worklist {
     context: Context,
     planner: ItemPlanner,
     part: Part,
+    screener: Arc<Screener>,
     items: Vec<(Entry, Item)>,
+    /// Those of the last items, which screening has added.
+    goals: Vec<Goal>,
     /// What they were listed from: the number of recordings, and whether a first start had succeeded.
     listed: Option<(u64, bool)>,
     /// The items that need a plan of their own, because one with several has failed.
@@ -100,13 +72,24 @@ fn key(item: &Item) -> String {
     format!("{}: {}", item.situation, item.text)
 }
 
+/// The key of an item that may be for a kind of recovery. Such an item changes with each better example.
+fn key_for(item: &Item, goal: Option<&Goal>) -> String {
+    goal.map_or_else(|| key(item), |goal| suspects::key(goal.id))
+}
+
 pub(super) fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 impl Worklist {
     /// The worklist of the combination at this position, in the search with this name; `None` if its settings leave no room for one.
-    pub fn of(definition: &Definition, at: usize, shard: Shard, search: &str) -> Result<Option<Self>> {
+    pub fn of(
+        definition: &Definition,
+        at: usize,
+        shard: Shard,
+        search: &str,
+        known: &mut Knowledge,
+    ) -> Result<Option<Self>> {
         let cells = &definition.cells;
         let cell = &cells[at];
         let is_free = cell.wishes.interval_us.is_none() && cell.wishes.requests.is_none() && !cell.has_upgrade();
@@ -121,8 +104,14 @@ impl Worklist {
         let mut planner = planner(cell)?;
         planner.has_disks = can_serve_disks();
         let is_apart = planner.has_only_calls();
+        let name = progress_name(cells, cell, Some(&planner));
+        let earlier = &known.learned.worklists.entry(name.clone()).or_default().screening;
+        let screener =
+            known.screeners.entry(name.clone()).or_insert_with(|| Arc::new(Screener::new(earlier, &build, now())));
         Ok(Some(Self {
-            name: progress_name(cells, cell, Some(&planner)),
+            name,
+            screener: Arc::clone(screener),
+            goals: Vec::new(),
             context: Context {
                 workload: cell.workloads[0].to_owned(),
                 build,
@@ -149,20 +138,58 @@ impl Worklist {
     fn refresh(&mut self, known: &mut Knowledge, cell: &Cell) {
         self.planner.has_first_start = known.memory(cell).start_us().is_some();
         let state = (known.recorded, self.planner.has_first_start);
-        if self.listed.replace(state) == Some(state) {
-            return;
-        }
-        let recordings = self.progress(known).recordings.iter();
-        let recordings = recordings.map(|(name, recording)| (name.clone(), recording.steps.clone())).collect();
-        self.items = self.planner.list(&recordings).into_iter().map(|item| (self.entry(&item), item)).collect();
+        let progress = &*self.progress(known);
+        self.items.truncate(self.items.len() - std::mem::take(&mut self.goals).len());
+        Arc::clone(&self.screener).with_findings(|findings| {
+            if self.listed.replace(state) != Some(state) || self.planner.screened != findings.screened() {
+                self.planner.screened = findings.screened();
+                // The files of an earlier build keep their items until they are recorded again.
+                self.planner.disks = progress.screening.disks.clone();
+                self.planner.disks.extend(findings.disks.clone());
+                let recordings =
+                    progress.recordings.iter().map(|(name, of)| (name.clone(), of.steps.clone())).collect();
+                let items = self.planner.list(&recordings).into_iter();
+                self.items = items.map(|item| (self.entry(&item, progress, findings), item)).collect();
+            }
+            let recordings = Vec::from_iter(self.items.iter().map(|(_, item)| item).filter(|item| item.is_recording()));
+            for (item, goal) in suspects::items(findings, &progress.results, &self.planner, &recordings) {
+                let entry =
+                    Entry { key: suspects::key(goal.id), rank: item.rank, expiry: Expiry::NewBuild, is_own: true };
+                self.items.push((entry, item));
+                self.goals.push(goal);
+            }
+        });
     }
 
-    fn entry(&self, item: &Item) -> Entry {
+    /// The goal of the item at this position, if screening has added it.
+    fn goal(&self, at: usize) -> Option<&Goal> {
+        self.goals.get((at + self.goals.len()).checked_sub(self.items.len())?)
+    }
+
+    /// What has to be kept of the victim's disk in the run of the item at this position.
+    fn capture(&self, at: usize, drawn: &ItemPlan) -> Option<Capture> {
+        let (_, item) = &self.items[at];
+        if self.goal(at).is_some() {
+            return Some(Capture::new(Wanted::AfterFault(drawn.faults[0][0])));
+        }
+        let wanted = Wanted::Points {
+            victim: drawn.victim.clone(),
+            scenes: drawn.scenes.clone(),
+            from_start: drawn.counts_from_start,
+        };
+        (item.is_recording() && !item.is_of_calls() && self.screener.wants(&item.situation))
+            .then(|| Capture::new(wanted))
+    }
+
+    fn entry(&self, item: &Item, progress: &Progress, findings: &Findings) -> Entry {
         let records_steps = item.is_recording() && !item.is_of_calls();
-        let expiry = if records_steps {
+        let lacks_states = self.planner.has_disks
+            && progress.recordings.contains_key(&item.situation)
+            && findings.lacks(&item.situation);
+        let expiry = if records_steps && !lacks_states {
             Expiry::NewBuild
         } else if item.is_sweep() || item.is_recording() {
-            // Tests and clients change more often than their build shows.
+            // Tests and clients change more often than their build shows, and crash states are not saved.
             Expiry::NewSearch
         } else {
             Expiry::Never
@@ -175,62 +202,6 @@ impl Worklist {
         // Every shard needs the recordings.
         let is_own = item.is_recording() || self.part.has(&key);
         Entry { key, rank, expiry, is_own }
-    }
-
-    /// The items that may run now, the next one first.
-    fn queue(&self, known: &Knowledge) -> Vec<Queued> {
-        let results = &known.learned.worklists[&self.name].results;
-        let running = &known.taken[&self.name];
-        let best_running_recording = running.values().flatten().min();
-        let mut queue = Vec::new();
-        for (at, (entry, item)) in self.items.iter().enumerate() {
-            if running.contains_key(&entry.key) {
-                continue;
-            }
-            let Some((urgency, rank)) = results.place(entry, &self.context) else { continue };
-            let Some(group) = self.group(item, urgency) else { continue };
-            let waits_for_recording = match group {
-                Group::Untried => best_running_recording.is_some_and(|best| rank > best + LOOKAHEAD),
-                Group::Rest => best_running_recording.is_some(),
-                _ => false,
-            };
-            if !waits_for_recording {
-                queue.push(Queued { group, urgency, rank, at });
-            }
-        }
-        queue.sort_cold_by_key(|queued| *queued);
-        queue
-    }
-
-    /// The group of an item in this turn; `None` for a plain fault that has been tried, since random plans repeat those.
-    fn group(&self, item: &Item, urgency: Urgency) -> Option<Group> {
-        let turn = self.turns % TURNS;
-        let is_even_round = (self.turns / TURNS).is_multiple_of(2);
-        let is_sweep_due = turn == SWEEP_TURN && (item.rank == 0 || is_even_round);
-        match urgency {
-            Urgency::Unfinished => Some(Group::Unfinished),
-            Urgency::Untried if item.is_sweep() && is_sweep_due => Some(Group::Reserved),
-            Urgency::Untried if item.is_sweep() => Some(Group::Sweep),
-            Urgency::Untried => Some(Group::Untried),
-            _ if item.is_sweep() => None,
-            Urgency::Old if turn == OLD_RESULT_TURN => Some(Group::Reserved),
-            _ => Some(Group::Rest),
-        }
-    }
-
-    /// Whether an item leaves this turn to a random plan, because items have had their share of the time.
-    fn yields(&self, queued: &Queued, turn: &Turn<'_>) -> bool {
-        let (entry, _) = &self.items[queued.at];
-        let is_near_end = turn.left <= RUNS_FOR_RANDOM_PLAN * self.shortest(turn.cell);
-        if entry.rank <= FIRST || is_near_end {
-            return false;
-        }
-        match queued.urgency {
-            Urgency::Unfinished => false,
-            Urgency::Untried | Urgency::Old if self.planner.has_only_calls() => false,
-            Urgency::Untried | Urgency::Old => self.spent_on_items > SHARE * self.spent_on_others,
-            Urgency::Repeated | Urgency::OfOtherShard => self.spent_on_items > self.spent_on_others,
-        }
     }
 
     /// The item at this position, and the queued ones that can share its plan.
@@ -254,13 +225,31 @@ impl Worklist {
         if chosen.items.is_some() { &mut self.spent_on_items } else { &mut self.spent_on_others }
     }
 
-    /// What became of the item with these faults.
-    fn outcome(faults: &[u32], line: &RunLine, observed: &Observed) -> Outcome {
-        let has_effect = |id: &u32| observed.effective.contains(id) || observed.crashes.contains(&u64::from(*id));
+    /// What became of the item at this position in a run.
+    fn outcome(chosen: &Chosen, at: usize, line: &RunLine, observed: &Observed) -> Outcome {
+        let (items, drawn) = chosen.items.as_ref().expect("the run has items");
+        let has_effect = |id: &u32| {
+            observed.effective.contains(id) || !items[at].changes_files() && observed.crashes.contains(&u64::from(*id))
+        };
+        let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
         match line.mark {
-            RunMark::Violation if faults.iter().all(has_effect) => Outcome::Failed,
-            RunMark::Held if faults.iter().all(has_effect) => Outcome::Held,
+            _ if !drawn.faults[at].iter().all(has_effect) || chosen.goal.is_some() && !chosen.has_met_goal => {
+                Outcome::NotMet
+            }
+            RunMark::Violation => Outcome::Failed,
+            RunMark::Held if has_ending => Outcome::Held,
             _ => Outcome::NotMet,
+        }
+    }
+
+    /// Records what became of an item.
+    fn record(&self, known: &mut Knowledge, item: &Item, goal: Option<&Goal>, outcome: Outcome) {
+        self.progress(known).results.record(&key_for(item, goal), &self.context, outcome, now());
+        if let Some(goal) = goal.filter(|_| outcome != Outcome::NotTried) {
+            self.screener.with_findings(|findings| {
+                let own = findings.kinds.all.iter_mut().filter(|kind| kind.id == goal.id);
+                own.for_each(|kind| kind.count_try(outcome >= Outcome::Held));
+            });
         }
     }
 
@@ -305,20 +294,30 @@ impl Source for Worklist {
             let Queued { urgency, at, .. } = *queued;
             let (entry, _) = &self.items[at];
             let items = self.batch(at, &queue);
-            let results = &mut self.progress(known).results;
-            let round = if urgency == Urgency::Untried { 0 } else { results.tries(&entry.key, &self.context) };
+            let goal = self.goal(at).cloned();
+            let results = &self.progress(known).results;
+            let round = if urgency == Urgency::Untried || goal.is_some() {
+                0
+            } else {
+                results.tries(&entry.key, &self.context)
+            };
             let Some(mut drawn) = self.planner.draw(&items, round, turn.seed) else {
-                results.record(&entry.key, &self.context, Outcome::NotMet, now());
+                self.record(known, &items[0], goal.as_ref(), Outcome::NotMet);
                 continue;
             };
             let mut plan = std::mem::take(&mut drawn.plan);
             plan.surroundings.disk = plan.surroundings.disk.map(|disk| turn.cell.system.described_disk(disk));
             let chosen = Chosen::new(Choice::new(finished(turn.cell, plan), Vec::new()), self.shortest(turn.cell));
-            if chosen.expected * 5 / 4 <= turn.left || turn.is_first {
-                let taken = items.iter().map(|item| (key(item), item.is_recording().then_some(entry.rank)));
+            // A suspect fails early if it does, and otherwise the next search finishes its run.
+            let is_urgent = goal.as_ref().is_some_and(|goal| goal.is_urgent);
+            if chosen.expected * 5 / 4 <= turn.left || turn.is_first || is_urgent {
+                let taken =
+                    items.iter().map(|item| (key_for(item, goal.as_ref()), item.is_recording().then_some(entry.rank)));
                 known.taken.entry(self.name.clone()).or_default().extend(taken);
                 self.turns += 1;
                 return Ok(Some(Chosen {
+                    capture: self.capture(at, &drawn).into(),
+                    goal,
                     items: Some((items, drawn)),
                     was_cut: urgency == Urgency::Unfinished,
                     ..chosen
@@ -326,6 +325,10 @@ impl Source for Worklist {
             }
         }
         Ok(None)
+    }
+
+    fn screener(&self) -> Option<Arc<Screener>> {
+        Some(Arc::clone(&self.screener))
     }
 
     fn holds_back(&self, known: &Knowledge) -> bool {
@@ -339,14 +342,17 @@ impl Source for Worklist {
 
     fn end(&mut self, known: &mut Knowledge, cell: &Cell, chosen: &Chosen, result: Option<(&RunLine, &Observed)>) {
         *self.spent_on(chosen) -= chosen.expected;
-        *self.spent_on(chosen) += Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
+        let took = Duration::from_millis(result.map_or(0, |(line, _)| line.took_ms));
+        *self.spent_on(chosen) += took;
+        self.screener.count_run(took);
+        let goal = chosen.goal.as_ref();
         let Some((items, drawn)) = &chosen.items else { return };
         for item in items {
-            known.taken.entry(self.name.clone()).or_default().remove(&key(item));
+            known.taken.entry(self.name.clone()).or_default().remove(&key_for(item, goal));
         }
         let Some((line, observed)) = result else {
             for item in items {
-                self.progress(known).results.record(&key(item), &self.context, Outcome::NotTried, now());
+                self.record(known, item, goal, Outcome::NotTried);
             }
             return;
         };
@@ -357,11 +363,14 @@ impl Source for Worklist {
             self.alone.extend(items.iter().map(key));
             return;
         }
-        for (item, faults) in items.iter().zip(&drawn.faults) {
-            let mut outcome = Self::outcome(faults, line, observed);
-            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && faults.is_empty();
+        for (at, item) in items.iter().enumerate() {
+            let mut outcome = Self::outcome(chosen, at, line, observed);
+            let shows_steps = outcome != Outcome::NotMet || line.mark == RunMark::Idle && drawn.faults[at].is_empty();
             if item.is_recording() && shows_steps {
                 let is_met = self.keep_steps(known, item, drawn, observed);
+                if let Some(recording) = chosen.take_recording(cell).filter(|_| is_met) {
+                    self.screener.add(recording, &self.planner);
+                }
                 if item.is_of_calls() {
                     outcome = outcome.max(Outcome::Held);
                 }
@@ -372,7 +381,7 @@ impl Source for Worklist {
             if let Some(step) = item.step() {
                 known.memory(cell).count_aim(&step.event, outcome >= Outcome::Held);
             }
-            self.progress(known).results.record(&key(item), &self.context, outcome, now());
+            self.record(known, item, goal, outcome);
         }
     }
 

@@ -1,0 +1,145 @@
+//! The items that bring each kind of recovery about in a cluster, and what a search says about its screening.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use temblor_workloads::draw::items::{CrashState, Item, ItemPlanner};
+
+use crate::host::text::{clipped, counted};
+use crate::runner::sources::screening::{Findings, RecoveryKind};
+use crate::runner::sources::worklist::{Outcome, Results};
+
+/// The most runs to bring a kind about, if its recovery fails and if it does not.
+const SUSPECT_TRIES: u32 = 4;
+const TRIES: u32 = 2;
+/// The rank of a kind with a single state. Each doubling of its states adds the second number.
+const RAREST: u32 = 10;
+const PER_DOUBLING: u32 = 2;
+/// The most suspects in a summary, and the longest words for one's failure.
+const NAMED: usize = 5;
+const FAILURE_MAX: usize = 200;
+
+/// The kind of recovery that an item has to bring about.
+#[derive(Clone, Debug)]
+pub(crate) struct Goal {
+    pub id: u32,
+    pub state: CrashState,
+    /// Whether it comes before all other items.
+    pub is_urgent: bool,
+    /// Whether it needs another run.
+    pub is_open: bool,
+}
+
+/// The counts of screening, for `search.json`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Screening {
+    states: u64,
+    /// The recorded crashes and damages that this search did not get to.
+    left: u64,
+    kinds: u64,
+    /// The kinds that a run with a verdict has brought about.
+    kinds_tried: u64,
+    /// The recoveries that failed alone, but in no run.
+    suspects: BTreeSet<String>,
+    /// Why crashes were tried without its help.
+    skipped: BTreeSet<String>,
+}
+
+/// The key of a kind among the results.
+pub(super) fn key(id: u32) -> String {
+    format!("recovery {id:08x}")
+}
+
+fn outcome(kind: &RecoveryKind, findings: &Findings, results: &Results) -> Outcome {
+    match results.outcome(&key(kind.id), &findings.build) {
+        (outcome, false) => outcome,
+        _ => Outcome::NotTried,
+    }
+}
+
+/// An item for each kind whose situation is among these recordings.
+pub(super) fn items(
+    findings: &Findings,
+    results: &Results,
+    planner: &ItemPlanner,
+    recordings: &[&Item],
+) -> Vec<(Item, Goal)> {
+    let item = |kind: &RecoveryKind| {
+        let example = kind.examples.first()?;
+        let recording = recordings.iter().find(|item| item.situation == example.situation)?;
+        let mut item = planner.item_for(recording, &example.state)?;
+        // Few systems claim to survive a crash during their first start.
+        let is_urgent = kind.fails() && kind.tries < TRIES && !item.is_of_first_start();
+        item.fault = "screened state";
+        item.text = format!("{} ({})", item.text, key(kind.id));
+        item.rank = match (is_urgent, kind.fails()) {
+            (true, _) => 0,
+            (_, true) => RAREST,
+            _ => RAREST + PER_DOUBLING * (kind.states.max(1).ilog2() + kind.tries.min(TRIES)),
+        };
+        let tries_max = if kind.fails() { SUSPECT_TRIES } else { TRIES };
+        let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < tries_max;
+        Some((item, Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open }))
+    };
+    findings.kinds.all.iter().filter_map(item).collect()
+}
+
+impl Screening {
+    /// Adds the findings of one worklist. Its sentences begin with `prefix`.
+    pub fn add(&mut self, prefix: &str, findings: &Findings, results: &Results, left: u64) {
+        self.states = self.states.saturating_add(findings.states);
+        self.left += left;
+        self.skipped.extend(findings.skipped.values().map(|why| format!("{prefix}{why}")));
+        for kind in &findings.kinds.all {
+            let outcome = outcome(kind, findings, results);
+            self.kinds += 1;
+            self.kinds_tried += u64::from(outcome >= Outcome::Held);
+            if findings.tells_nothing(kind.role) {
+                self.skipped.insert(format!("{prefix}all states recovered alike"));
+            }
+            let (Some(failure), Some(example)) = (&kind.difference.failure, kind.examples.first()) else { continue };
+            let result = match outcome {
+                Outcome::Failed => continue,
+                Outcome::Held => "a full run with that state held",
+                Outcome::NotMet => "no full run has confirmed that",
+                Outcome::NotTried => "there was no time for a full run",
+            };
+            self.suspects.insert(format!(
+                "{prefix}{}: {}: started alone, the node {}; {result}",
+                example.situation,
+                example.state.in_words(),
+                clipped(failure, FAILURE_MAX)
+            ));
+        }
+    }
+
+    /// Adds those of another shard. Each screens its own recordings.
+    pub fn unite(&mut self, other: Self) {
+        self.states = self.states.saturating_add(other.states);
+        self.left = self.left.saturating_add(other.left);
+        self.kinds = self.kinds.max(other.kinds);
+        self.kinds_tried = self.kinds_tried.max(other.kinds_tried);
+        self.suspects.extend(other.suspects);
+        self.skipped.extend(other.skipped);
+    }
+
+    pub fn sentences(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.states > 0 {
+            lines.push(format!(
+                "screened, without a verdict: {} ({} left), with {}; {} had a full run",
+                counted(self.states, "crash state", "crash states"),
+                self.left,
+                counted(self.kinds, "kind of recovery", "kinds of recovery"),
+                self.kinds_tried
+            ));
+        }
+        lines.extend(self.skipped.iter().map(|why| format!("crashes were tried without the help of screening: {why}")));
+        lines.extend(self.suspects.iter().take(NAMED).map(|suspect| format!("unconfirmed suspect: {suspect}")));
+        if self.suspects.len() > NAMED {
+            lines.push(format!("search.json lists all {} unconfirmed suspects", self.suspects.len()));
+        }
+        lines
+    }
+}

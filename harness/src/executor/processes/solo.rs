@@ -1,0 +1,236 @@
+//! Starts one node of a real system alone on a copy of its disk, and watches its recovery. There is no history and no verdict.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::Signal;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::child::{LifeSetup, NodeProcess};
+use super::events::ControllerEvent;
+use super::logs::{Log, PAUSE};
+use super::orders::introduction;
+use super::sandbox::Sandbox;
+use super::{Captured, Disks, END_TIMEOUT_NS, EVENTS_MAX, Network, Setup, Waits, network, signals, status_text};
+use crate::host::clock::RunClock;
+use crate::host::pattern::{is_stack_frame, template};
+use crate::run::envelope;
+use crate::run::order::Life;
+use crate::store::logs::last_error;
+use crate::systems::daemons::{Extent, Membership, Sign};
+use crate::testbed::disk::served::{DiskState, ServedDisk, pattern_of_file};
+use crate::testbed::images::WritableLayers;
+use crate::testbed::machines::control::Response;
+
+/// The longest time for a recovery, and the most steps that are kept of it.
+const TIME_MAX: Duration = Duration::from_secs(8);
+const STEPS_MAX: usize = 400;
+/// More calls a second are work, such as copying a file, and not the ticks of a timer.
+const BUSY_CALLS: f64 = 100.0;
+const BUSY: &str = "is still busy";
+/// The least idle time of a node that has not got to its files yet. The start of a machine can sleep in the kernel.
+const START_QUIET: Duration = Duration::from_secs(1);
+
+/// The machine of such a node. Its peers are down.
+pub(crate) struct Solo<'a> {
+    setup: &'a Setup<'a>,
+    captured: &'a Captured,
+    network: Network,
+    disks: Disks,
+    sender: mpsc::Sender<ControllerEvent>,
+    events: mpsc::Receiver<ControllerEvent>,
+}
+
+/// What a node did after its start.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Recovery {
+    /// Its exit or its crash, in words and without numbers.
+    pub failure: Option<String>,
+    /// Whether it answered `init`. Only a store that lives in its adapter is asked.
+    pub is_ready: bool,
+    /// The kinds of its log lines and of its calls.
+    pub steps: BTreeSet<String>,
+    pub pages_read: usize,
+    /// The longest wait after which it read more of its files, became ready or exited.
+    pub longest_pause: Duration,
+    pub cpu: Duration,
+}
+
+/// A recovery that is being watched.
+struct Watch {
+    recovery: Recovery,
+    logs: Vec<Log>,
+    /// When it last did something new, and its processor times some time after that.
+    active: Instant,
+    sample: Option<Waits>,
+    /// The number of its calls since then.
+    calls: u64,
+    has_exited: bool,
+}
+
+impl Recovery {
+    pub fn is_endless(&self) -> bool {
+        self.failure.as_deref() == Some(BUSY)
+    }
+}
+
+impl<'a> Solo<'a> {
+    /// Call this within a `LocalSet`.
+    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured) -> Result<Self> {
+        let (sender, events) = mpsc::channel(EVENTS_MAX);
+        let network = network::open(setup, RunClock::start())?;
+        Ok(Self { setup, captured, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
+    }
+
+    /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time `quiet`.
+    /// Returns what it did, and the files that it left.
+    pub async fn recover(&mut self, files: &DiskState, boots: u64, quiet: Duration) -> Result<(Recovery, DiskState)> {
+        let (process, mut watch) = self.start(files, boots)?;
+        let begun = Instant::now();
+        while watch.recovery.failure.is_none() && !watch.is_quiet(&process, quiet) && self.setup.interrupts.count() == 0
+        {
+            let event = timeout(PAUSE, self.events.recv()).await.ok().flatten();
+            watch.read(self.disk());
+            if let Some(event) = event {
+                self.handle(event, &mut watch);
+            }
+            if begun.elapsed() > TIME_MAX {
+                watch.recovery.failure = Some(BUSY.to_owned());
+            }
+        }
+        if !watch.has_exited {
+            // It may have ended by itself just now.
+            let _ = signals::send(process.pid, Signal::SIGKILL);
+            self.disks.release(self.captured.node, process.pid);
+            let gone =
+                async { while !matches!(self.events.recv().await, None | Some(ControllerEvent::Exited { .. })) {} };
+            timeout(Duration::from_nanos(END_TIMEOUT_NS), gone).await.context("the node did not end after SIGKILL")?;
+        }
+        self.disk().end_life();
+        // The next start must not be blamed for these errors.
+        watch.logs.iter().for_each(|(_, log)| drop(std::fs::remove_file(log.path())));
+        WritableLayers::of(&self.setup.folder.file("nodes"), self.name()).erase()?;
+        ensure!(self.setup.interrupts.count() == 0, "interrupted");
+        Ok((watch.recovery, self.disk().copy()))
+    }
+
+    fn start(&self, files: &DiskState, boots: u64) -> Result<(NodeProcess, Watch)> {
+        let Setup { plan, launch, folder, .. } = *self.setup;
+        let Captured { node, ref members, .. } = *self.captured;
+        let place = LifeSetup { node, data: folder.data(self.name()), stderr: folder.stderr(self.name()) };
+        let disk = self.disk();
+        disk.restore(files);
+        drop((disk.calls(), disk.footprint()));
+        let cluster = (Membership { names: &plan.nodes, node, is_new: false }, members);
+        let mut logs = launch.real.as_ref().context("it is not a real system")?.logs_of(
+            cluster,
+            &place.data,
+            place.stderr.clone(),
+        );
+        logs.iter_mut().for_each(|(_, log)| log.skip(Some(disk)));
+        let sandbox = Sandbox::prepare(&self.network, &self.disks, self.setup, (launch, members), node)?;
+        let sandbox = sandbox.context("it is not a machine")?.after(boots);
+        if logs.iter().any(|(daemon, _)| daemon.is_some()) {
+            sandbox.leave_out_adapter()?;
+        }
+        let recovery = Recovery { pages_read: disk.pages_read(), ..Recovery::default() };
+        let process = NodeProcess::start(launch, &place, Some(sandbox), self.sender.clone())?;
+        // The queue of a new process is empty.
+        let _ = process.send(introduction(self.setup, &self.network, node, Life { incarnation: 2, seed: plan.seed }));
+        Ok((process, Watch { recovery, logs, active: Instant::now(), sample: None, calls: 0, has_exited: false }))
+    }
+
+    fn handle(&self, event: ControllerEvent, watch: &mut Watch) {
+        let stderr = self.setup.folder.stderr(self.name());
+        let (status, log) = match event {
+            ControllerEvent::Output { lines, .. } => {
+                let is_ready = |line| envelope::read(line).is_ok_and(|(_, body)| body.kind == "init_ok");
+                if !watch.recovery.is_ready && lines.split(|byte| *byte == b'\n').any(is_ready) {
+                    watch.recovery.is_ready = true;
+                    watch.note_progress();
+                }
+                return;
+            }
+            ControllerEvent::Responded {
+                response: Response::Ended { daemon, status, .. } | Response::Exited { daemon, status },
+                ..
+            } => (status, stderr.with_file_name(format!("{}.{daemon}.log", self.name()))),
+            ControllerEvent::Exited { status, .. } => {
+                watch.has_exited = true;
+                (status_text(status), stderr)
+            }
+            _ => return,
+        };
+        watch.note_progress();
+        let error = last_error(&log, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
+        watch.recovery.failure.get_or_insert(format!("exits with {status}{error}"));
+    }
+
+    fn name(&self) -> &str {
+        &self.setup.plan.nodes[self.captured.node]
+    }
+
+    fn disk(&self) -> &ServedDisk {
+        self.disks.of(self.captured.node).expect("the plan of a capture has disks")
+    }
+}
+
+impl Watch {
+    /// Takes the latest calls and log lines.
+    fn read(&mut self, disk: &ServedDisk) {
+        if std::mem::replace(&mut self.recovery.pages_read, disk.pages_read()) < self.recovery.pages_read {
+            self.note_progress();
+        }
+        let calls = disk.calls();
+        self.calls += calls.values().sum::<u64>();
+        let calls = calls.into_keys().map(|(call, path)| format!("{} {}", call.name(), pattern_of_file(&path)));
+        let mut steps = Vec::from_iter(calls);
+        for sign in self.logs.iter_mut().flat_map(|(_, log)| log.signs(Extent::Lines, Some(disk))) {
+            match sign {
+                Sign::Line(line) if !is_stack_frame(&line) => steps.push(template(&line)),
+                Sign::Hit(hit) if hit.is_forbidden && !hit.is_of_connection => {
+                    let line = hit.lines.first().unwrap_or(&hit.text);
+                    self.recovery.failure.get_or_insert(format!("logs \"{}\"", template(line)));
+                }
+                _ => {}
+            }
+        }
+        for step in steps {
+            if self.recovery.steps.len() < STEPS_MAX && self.recovery.steps.insert(step) {
+                self.note_activity();
+            }
+        }
+    }
+
+    fn note_progress(&mut self) {
+        self.recovery.longest_pause = self.recovery.longest_pause.max(self.active.elapsed());
+        self.note_activity();
+    }
+
+    fn note_activity(&mut self) {
+        self.active = Instant::now();
+        self.sample = None;
+        self.calls = 0;
+    }
+
+    /// Whether it has done nothing new for this long, and is not working on its files, computing or waiting for a processor.
+    fn is_quiet(&mut self, process: &NodeProcess, quiet: Duration) -> bool {
+        let has_begun = self.recovery.is_ready || self.recovery.pages_read > 0;
+        let quiet = if has_begun { quiet } else { quiet.max(START_QUIET) };
+        if self.active.elapsed() < quiet / 2 {
+            return false;
+        }
+        let sample = self.sample.get_or_insert_with(|| Waits::of([process.pid]));
+        self.recovery.cpu = sample.cpu();
+        if Duration::from_nanos(sample.span_ns()) < quiet / 2 {
+            return false;
+        }
+        let is_busy = self.calls as f64 > BUSY_CALLS * quiet.as_secs_f64() || sample.is_busy();
+        if is_busy {
+            self.note_activity();
+        }
+        !is_busy
+    }
+}

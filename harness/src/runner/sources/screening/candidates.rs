@@ -1,0 +1,118 @@
+//! The crash states of a recording, and the faults that would leave each.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use temblor_workloads::draw::items::{CrashState, DiskSummary, Item, ItemPlanner};
+use temblor_workloads::plan::{Crash, IoPoint};
+
+use super::kinds::Example;
+use crate::executor::processes::Captured;
+use crate::testbed::disk::served::{DiskState, RecordedCall};
+
+/// The ways in which a write is torn at one call.
+const TEARS: u32 = 4;
+/// The most kinds of files, and of calls with a tear, that get items.
+const LISTED_MAX: usize = 100;
+/// Few systems claim to survive a crash during their first start, so any other way to a state is preferred.
+const FIRST_START: u32 = 10_000;
+
+/// A state that has not been made yet.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    /// The position of its crash point; `None` for the end of the recording.
+    point: Option<usize>,
+    pub state: CrashState,
+    /// What it has in common with similar states, in any recording.
+    pub class: String,
+    /// The number of similar states before it in its recording.
+    pub depth: u32,
+}
+
+pub(super) fn summary(captured: &Captured) -> DiskSummary {
+    let mut summary = DiskSummary::default();
+    summary.files = captured.last.kinds_of_files().into_iter().take(LISTED_MAX).collect();
+    let mut seen = BTreeSet::new();
+    let firsts = captured.points.calls.iter().filter(|of| of.tearable.is_some() && seen.insert((of.call, &of.pattern)));
+    summary.tearable = firsts.take(LISTED_MAX).map(RecordedCall::point).collect();
+    summary
+}
+
+/// All that the user's faults allow in the situation of this recording.
+pub(super) fn list(captured: &Captured, planner: &ItemPlanner, recording: &Item) -> Vec<Candidate> {
+    let may_lose_power = planner.allows(recording, CrashState::LOSSLESS);
+    let mildest = [Crash::Kill, CrashState::LOSSLESS].into_iter().find(|crash| planner.allows(recording, *crash));
+    let crashes =
+        Vec::from_iter(mildest.into_iter().chain(may_lose_power.then_some(Crash::PowerFailure { keep_ppm: 0 })));
+    let mut all = Vec::new();
+    let mut depths = BTreeMap::new();
+    let mut add = |point, state, class: String| {
+        let depth = *depths.entry(class.clone()).and_modify(|depth| *depth += 1).or_insert(0);
+        all.push(Candidate { point, state, class, depth });
+    };
+    for (at, point) in captured.points.points.iter().enumerate() {
+        let call = &captured.points.calls[point.call];
+        for &crash in &crashes {
+            add(Some(at), CrashState::AtCall { at: call.point(), crash }, format!("{crash:?} {}", point.kind));
+        }
+        for number in (0..TEARS).filter(|_| may_lose_power && call.tearable.is_some()) {
+            add(Some(at), CrashState::torn(&call.point(), number), format!("tear {number} {}", call.label()));
+        }
+    }
+    if let Some(last) = captured.points.calls.last() {
+        for &crash in &crashes {
+            add(None, CrashState::AtCall { at: after(last), crash }, format!("{crash:?} after {}", last.label()));
+        }
+    }
+    for file in summary(captured).files {
+        for state in (0..CrashState::VARIANTS).flat_map(|variant| CrashState::damages(&file, variant)) {
+            if let Some(item) = planner.item_for(recording, &state) {
+                add(None, state, item.text);
+            }
+        }
+    }
+    all
+}
+
+impl Candidate {
+    /// Its files.
+    pub fn disk(&self, captured: &Captured) -> DiskState {
+        let point = self.point.map(|at| &captured.points.points[at]);
+        let before = point.map_or(&captured.last, |point| &point.disk);
+        match &self.state {
+            CrashState::Damaged { file, .. } => before.damaged(&self.state.fault("", 0), file),
+            CrashState::AtCall { at, crash: Crash::PowerFailure { keep_ppm } } => {
+                let tear =
+                    point.zip(at.tear).and_then(|(point, number)| captured.points.calls[point.call].tear(number));
+                // With all or nothing kept, the seed decides nothing.
+                before.without_power((0, 0), *keep_ppm, tear).0
+            }
+            _ => before.killed(),
+        }
+    }
+
+    /// The faults that leave it: before its call, and after the previous one. A rare call is a better aim than a frequent one.
+    pub fn examples(&self, captured: &Captured, recording: &Item) -> Vec<Example> {
+        let calls = &captured.points.calls;
+        let mut states = vec![self.state.clone()];
+        let previous = self.point.and_then(|at| calls[..captured.points.points[at].call].last());
+        if let (CrashState::AtCall { at: IoPoint { tear: None, .. }, crash }, Some(previous)) = (&self.state, previous)
+        {
+            states.insert(0, CrashState::AtCall { at: after(previous), crash: *crash });
+        }
+        let example = |state: CrashState| {
+            let mut rank = if recording.is_of_first_start() { FIRST_START } else { 0 };
+            if let CrashState::AtCall { at, .. } = &state {
+                let alike = calls.iter().filter(|of| of.call == at.call && at.file.as_deref() == Some(&*of.pattern));
+                rank += at.nth + alike.count().max(1).ilog2();
+            }
+            Example { situation: recording.situation.clone(), state, rank }
+        };
+        states.into_iter().map(example).collect()
+    }
+}
+
+fn after(call: &RecordedCall) -> IoPoint {
+    let mut point = call.point();
+    point.after = true;
+    point
+}

@@ -1,0 +1,178 @@
+//! Groups recoveries by how they differ from that of a quiet state.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use temblor_workloads::chance::of_bytes;
+use temblor_workloads::draw::items::CrashState;
+
+use crate::executor::processes::Recovery;
+
+/// The most kinds that start, kinds that fail, examples of one kind, and steps that come by chance.
+const KINDS_MAX: usize = 150;
+const EXAMPLES_MAX: usize = 6;
+const NOISE_MAX: usize = 2_000;
+/// If one of two recoveries of a state has more steps beyond the other, the other was cut short.
+const BY_CHANCE_MAX: usize = 12;
+
+/// How a recovery differs from that of a quiet state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Difference {
+    /// If it fails in a way of its own, its steps don't matter.
+    pub failure: Option<String>,
+    added: BTreeSet<String>,
+    missing: BTreeSet<String>,
+}
+
+/// The states of one role with the same recovery.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RecoveryKind {
+    pub id: u32,
+    pub role: usize,
+    pub difference: Difference,
+    pub states: u64,
+    /// The ways to bring it about, the most reliable first.
+    pub examples: Vec<Example>,
+    /// The number of its runs in a cluster.
+    pub tries: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Example {
+    pub situation: String,
+    pub state: CrashState,
+    /// Lower ranks are more likely to give the same state again.
+    pub rank: u32,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Kinds {
+    pub all: Vec<RecoveryKind>,
+    /// The steps in which two recoveries of one state have differed, such as those of timers.
+    noise: BTreeSet<String>,
+}
+
+impl Difference {
+    /// Whether a recovery in another run is of this kind. It may do more, since that run had other data.
+    pub fn is_shown_by(&self, recovery: &Recovery) -> bool {
+        match &self.failure {
+            Some(failure) if failure == UNREADY => !recovery.is_ready,
+            Some(failure) => recovery.failure.as_ref() == Some(failure),
+            None => self.added.is_subset(&recovery.steps) && self.missing.is_disjoint(&recovery.steps),
+        }
+    }
+}
+
+const UNREADY: &str = "does not become ready";
+
+impl Kinds {
+    pub fn difference(&self, recovery: &Recovery, quiet: &Recovery) -> Difference {
+        let failure = recovery.failure.clone().filter(|_| recovery.failure != quiet.failure);
+        let failure = failure.or_else(|| (quiet.is_ready && !recovery.is_ready).then(|| UNREADY.to_owned()));
+        if failure.is_some() {
+            return Difference { failure, ..Difference::default() };
+        }
+        let only = |one: &Recovery, other: &Recovery| &(&one.steps - &other.steps) - &self.noise;
+        Difference { failure, added: only(recovery, quiet), missing: only(quiet, recovery) }
+    }
+
+    pub fn has(&self, role: usize, difference: &Difference) -> bool {
+        self.all.iter().any(|kind| kind.role == role && kind.difference == *difference)
+    }
+
+    /// Takes two recoveries of one state, and returns what they have in common. Kinds that differ only by chance become one.
+    pub fn reconcile(&mut self, mut one: Recovery, other: Recovery) -> Recovery {
+        if one.failure != other.failure || one.is_ready != other.is_ready {
+            // One was cut short, perhaps by a busy host, so the steps that it lacks are no noise.
+            return if other.failure.is_none() && other.is_ready >= one.is_ready { other } else { one };
+        }
+        if one.steps.len().abs_diff(other.steps.len()) > BY_CHANCE_MAX {
+            return if other.steps.len() > one.steps.len() { other } else { one };
+        }
+        let room = NOISE_MAX.saturating_sub(self.noise.len());
+        self.noise.extend(one.steps.symmetric_difference(&other.steps).take(room).cloned());
+        for mut kind in std::mem::take(&mut self.all) {
+            kind.difference.added.retain(|step| !self.noise.contains(step));
+            kind.difference.missing.retain(|step| !self.noise.contains(step));
+            self.merge(kind);
+        }
+        one.steps.retain(|step| other.steps.contains(step));
+        one
+    }
+
+    /// Adds so many states, and the ways to them.
+    pub fn add(&mut self, role: usize, difference: Difference, states: u64, examples: Vec<Example>) {
+        let id = of_bytes(format!("{role} {difference:?}").as_bytes()) as u32;
+        self.merge(RecoveryKind { id, role, difference, states, examples, tries: 0 });
+    }
+
+    fn merge(&mut self, mut new: RecoveryKind) {
+        let alike = self.all.iter().filter(|kind| kind.fails() == new.fails()).count();
+        match self.all.iter_mut().find(|kind| kind.role == new.role && kind.difference == new.difference) {
+            Some(known) => {
+                known.states = known.states.saturating_add(new.states);
+                new.examples.retain(|example| !known.examples.contains(example));
+                known.examples.append(&mut new.examples);
+                known.sort_examples();
+            }
+            None if alike < KINDS_MAX => {
+                new.sort_examples();
+                self.all.push(new);
+            }
+            None => {}
+        }
+    }
+}
+
+impl RecoveryKind {
+    pub fn fails(&self) -> bool {
+        self.difference.failure.is_some()
+    }
+
+    /// Counts a run in a cluster. Unless that has brought it about, the next one takes another way.
+    pub fn count_try(&mut self, is_met: bool) {
+        self.tries = self.tries.saturating_add(1);
+        if let Some(tried) = self.examples.first_mut().filter(|_| !is_met) {
+            tried.rank = tried.rank.saturating_mul(4).saturating_add(8);
+        }
+        self.sort_examples();
+    }
+
+    fn sort_examples(&mut self) {
+        self.examples.sort_by_key(|example| example.rank);
+        self.examples.truncate(EXAMPLES_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Kinds, Recovery};
+
+    fn recovery(steps: &str, failure: Option<&str>) -> Recovery {
+        let steps = steps.split(' ').map(str::to_owned).collect();
+        Recovery { steps, failure: failure.map(str::to_owned), ..Recovery::default() }
+    }
+
+    #[test]
+    fn only_a_failure_that_the_quiet_state_lacks_is_a_suspect() {
+        let quiet = recovery("open", Some("no peers"));
+        let failure = |words| Kinds::default().difference(&recovery("open", words), &quiet).failure;
+        assert_eq!([None, Some("no peers"), Some("bad log")].map(failure), [None, None, Some("bad log".to_owned())]);
+    }
+
+    #[test]
+    fn kinds_that_differ_by_chance_become_one() {
+        let mut kinds = Kinds::default();
+        for steps in ["open", "open tick", "open repair", "open repair tick", "tick"] {
+            kinds.add(0, kinds.difference(&recovery(steps, None), &recovery("open", None)), 1, Vec::new());
+        }
+        kinds.reconcile(recovery("open repair", None), recovery("open", Some("is still busy")));
+        assert_eq!(kinds.all.len(), 5);
+        kinds.reconcile(recovery("open", None), recovery("open tick", None));
+        assert_eq!(Vec::from_iter(kinds.all.iter().map(|kind| kind.states)), [2, 2, 1]);
+        let shows = |steps| kinds.all[1].difference.is_shown_by(&recovery(steps, None));
+        assert!(shows("open repair compact") && !shows("open"));
+    }
+}

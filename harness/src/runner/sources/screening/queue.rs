@@ -1,0 +1,101 @@
+//! The states that wait to be screened: one of each class in each recording first, and new classes before known ones.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use temblor_workloads::draw::items::Item;
+use temblor_workloads::plan::Plan;
+
+use super::candidates::Candidate;
+use crate::executor::processes::{Captured, Recovery};
+use crate::runner::engine::settings::RunSettings;
+use crate::testbed::disk::served::Digest;
+
+/// The most states for one setup of a machine.
+const BATCH: usize = 10;
+/// The most memory for all recordings, in bytes.
+const MEMORY_MAX: u64 = 500_000_000;
+
+/// A run whose victim's disk was captured.
+#[derive(Debug)]
+pub(crate) struct Recording {
+    pub(super) item: Item,
+    pub(super) settings: RunSettings,
+    pub(super) plan: Plan,
+    pub(super) captured: Captured,
+    /// The recovery of its quiet state, and those of its other states so far.
+    pub(super) quiet: OnceLock<Recovery>,
+    pub(super) screened: Mutex<HashMap<Digest, Recovery>>,
+}
+
+/// A state's place in the order. The fields are compared from top to bottom, and the least comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Place {
+    depth: u32,
+    /// The number of earlier recordings with its class.
+    elsewhere: u32,
+    position: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    open: Vec<(Arc<Recording>, BTreeMap<Place, Candidate>)>,
+    classes: HashMap<String, u32>,
+    /// The states that were given up for lack of memory.
+    pub dropped: u64,
+}
+
+impl Recording {
+    pub fn new(item: Item, settings: RunSettings, plan: Plan, captured: Captured) -> Self {
+        Self { item, settings, plan, captured, quiet: OnceLock::new(), screened: Mutex::default() }
+    }
+}
+
+impl Queue {
+    pub fn add(&mut self, recording: Recording, candidates: Vec<Candidate>) {
+        let mut states = BTreeMap::new();
+        for (position, candidate) in candidates.into_iter().enumerate() {
+            let recordings = self.classes.entry(candidate.class.clone()).or_default();
+            *recordings += u32::from(candidate.depth == 0);
+            states.insert(Place { depth: candidate.depth, elsewhere: *recordings - 1, position }, candidate);
+        }
+        self.open.push((Arc::new(recording), states));
+        self.sort();
+        while self.open.len() > 1 && self.open.iter().map(|(of, _)| of.captured.memory).sum::<u64>() > MEMORY_MAX {
+            self.dropped += self.open.pop().map_or(0, |(_, states)| states.len() as u64);
+        }
+    }
+
+    /// Whether the next state is the first of its class in its recording; `None` if there is none.
+    pub fn is_urgent(&self) -> Option<bool> {
+        Some(self.open.first()?.1.keys().next()?.depth == 0)
+    }
+
+    /// Whether a situation has such a state left.
+    pub fn has_urgent(&self, situation: &str) -> bool {
+        let own = self.open.iter().filter(|(recording, _)| recording.item.situation == situation);
+        own.filter_map(|(_, states)| states.keys().next()).any(|place| place.depth == 0)
+    }
+
+    /// Takes the next states, which are all of one recording.
+    pub fn next(&mut self) -> Option<(Arc<Recording>, Vec<Candidate>)> {
+        let (recording, states) = self.open.first_mut()?;
+        let batch = std::iter::from_fn(|| states.pop_first()).take(BATCH).map(|(_, state)| state).collect();
+        let recording = Arc::clone(recording);
+        self.sort();
+        Some((recording, batch))
+    }
+
+    pub fn remove_role(&mut self, role: usize) {
+        self.open.retain(|(recording, _)| recording.item.role() != role);
+    }
+
+    pub fn len(&self) -> u64 {
+        self.open.iter().map(|(_, states)| states.len() as u64).sum()
+    }
+
+    fn sort(&mut self) {
+        self.open.retain(|(_, states)| !states.is_empty());
+        self.open.sort_by_key(|(_, states)| states.keys().next().copied());
+    }
+}

@@ -1,0 +1,167 @@
+//! The states in which one fault can leave the victim's files, each described so that a plan can bring it about.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::injection::{Injection, Mode};
+use super::script::Script;
+use super::{Item, ItemPlanner, Step, Task};
+use crate::draw::requested::targets::Target;
+use crate::plan::{Aim, Behaviour, Call, Crash, IoPoint, Kind};
+
+/// The faults that damage a single file.
+const DAMAGES: [&str; 3] = ["bitflip", "truncate-tail", "torn-write"];
+/// Where a bit flips, in millionths of the file, and how many bytes go at its end. Headers and last records are handled apart.
+const FLIPS_PPM: [u32; CrashState::VARIANTS as usize] = [500_000, 0, 999_999, 130_000, 870_000];
+const TAILS: [u64; CrashState::VARIANTS as usize] = [150, 1, 5_000, 23, 700];
+
+/// One fault on the victim's files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum CrashState {
+    /// A crash at a call.
+    AtCall {
+        /// The call, counted from the beginning of the situation.
+        at: IoPoint,
+        /// The kind of crash.
+        crash: Crash,
+    },
+    /// Damage to a file at the end of the situation.
+    Damaged {
+        /// The name of the fault.
+        fault: String,
+        /// A pattern for the file.
+        file: String,
+        /// Chooses the place or the size of the damage.
+        variant: u32,
+    },
+}
+
+/// What a recording has shown about the victim's files.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct DiskSummary {
+    /// The patterns of those that have data in the end.
+    pub files: BTreeSet<String>,
+    /// The first call of each kind at which a write could be torn.
+    pub tearable: Vec<IoPoint>,
+}
+
+impl CrashState {
+    /// The number of variants of each damage.
+    pub const VARIANTS: u32 = 5;
+    /// A power failure that happens to lose nothing, unless it is made to tear a write.
+    pub const LOSSLESS: Crash = Crash::PowerFailure { keep_ppm: 1_000_000 };
+
+    /// A power failure that tears one write and loses nothing else.
+    pub fn torn(at: &IoPoint, number: u32) -> Self {
+        Self::AtCall { at: IoPoint { tear: Some(number), after: false, ..at.clone() }, crash: Self::LOSSLESS }
+    }
+
+    /// Each kind of damage to a file.
+    pub fn damages(file: &str, variant: u32) -> impl Iterator<Item = Self> {
+        DAMAGES.into_iter().map(move |fault| Self::Damaged { fault: fault.to_owned(), file: file.to_owned(), variant })
+    }
+
+    /// Its fault. Later rounds tear or damage other places.
+    pub fn fault(&self, node: &str, round: u32) -> Kind {
+        let node = node.to_owned();
+        match self {
+            Self::AtCall { at, crash } => {
+                let tear = at.tear.map(|number| number.wrapping_add(round));
+                Kind::CrashAtIo { node, at: IoPoint { tear, ..at.clone() }, crash: *crash }
+            }
+            Self::Damaged { fault, variant, .. } => {
+                let variant = (variant.wrapping_add(round) % Self::VARIANTS) as usize;
+                match fault.as_str() {
+                    "bitflip" => Kind::Bitflip { node, at_ppm: FLIPS_PPM[variant] },
+                    "truncate-tail" => Kind::TruncateTail { node, bytes: TAILS[variant] },
+                    _ => Kind::TornWrite { node, bytes: TAILS[variant] },
+                }
+            }
+        }
+    }
+
+    /// The kind of its fault: `torn write`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Damaged { .. } => "damage",
+            Self::AtCall { at: IoPoint { tear: Some(_), .. }, .. } => "torn write",
+            Self::AtCall { crash: Crash::Kill, .. } => "crash",
+            Self::AtCall { .. } => "power loss",
+        }
+    }
+
+    /// `crash after rename *.snap`
+    pub fn in_words(&self) -> String {
+        match self {
+            Self::Damaged { fault, file, .. } => format!("{fault} in {file}"),
+            Self::AtCall { at, .. } => {
+                format!(
+                    "{} {} {}",
+                    self.name(),
+                    if at.after { "after" } else { "before" },
+                    step_of(at).in_words(at.nth)
+                )
+            }
+        }
+    }
+
+    /// Whether a crash alone is not enough, because a file has to change.
+    pub(super) fn changes_files(&self) -> bool {
+        !matches!(self, Self::AtCall { at: IoPoint { tear: None, .. }, .. })
+    }
+
+    pub(super) fn injection(&self) -> Injection {
+        let at = if let Self::AtCall { at, .. } = self { Some(at) } else { None };
+        Injection { mode: Mode::Exact(self.clone()), step: at.map(step_of), nth: at.map_or(1, |at| at.nth) }
+    }
+}
+
+fn step_of(at: &IoPoint) -> Step {
+    Step { event: Behaviour::Calls(at.call, at.file.as_deref().unwrap_or("*")).to_string(), times: at.nth }
+}
+
+impl ItemPlanner {
+    /// The item that brings about a state in the situation of a recording; `None` if the user's faults don't allow it.
+    pub fn item_for(&self, recording: &Item, state: &CrashState) -> Option<Item> {
+        Script::new(self, &recording.place, 0, 0).permit_state(state)?;
+        let task = Task::Inject(state.injection());
+        Some(Item { fault: state.name(), text: state.in_words(), task, ..recording.clone() })
+    }
+
+    /// Whether they allow such a crash at a call there.
+    pub fn allows(&self, recording: &Item, crash: Crash) -> bool {
+        self.item_for(recording, &CrashState::AtCall { at: IoPoint::after(Call::Write), crash }).is_some()
+    }
+}
+
+impl Script<'_> {
+    pub fn permit_state(&self, state: &CrashState) -> Option<Target> {
+        match state {
+            _ if !self.planner.has_disks => None,
+            CrashState::AtCall { crash: Crash::Kill, .. } => self.crash_at_call(),
+            CrashState::AtCall { .. } => self.power_failure(),
+            CrashState::Damaged { fault, .. } if self.situation.allows_damage() && DAMAGES.contains(&&**fault) => {
+                // A user who names the files has excluded the others.
+                self.allowed(&[fault]).filter(|target| target.aim.as_ref().is_none_or(|aim| aim.file.is_none()))
+            }
+            CrashState::Damaged { .. } => None,
+        }
+    }
+
+    /// Adds the fault of a state, and returns its id.
+    pub fn inject_state(&mut self, state: &CrashState, target: Target) -> u32 {
+        let kind = state.fault(&self.victim, self.round);
+        match state {
+            CrashState::AtCall { .. } => self.add(self.at_first_call(), target.aim, kind),
+            CrashState::Damaged { file, .. } => {
+                let aim = Aim { file: Some(file.clone()), ..target.aim.unwrap_or_else(|| Aim::at("")) };
+                self.add(self.now(), Some(aim), kind)
+            }
+        }
+    }
+}
