@@ -28,6 +28,9 @@ impl Wildcard {
 
     /// Whether it matches the file's name, or the whole path if the pattern has a slash.
     pub fn matches_file(&self, path: &str) -> bool {
+        if self.0.as_str().starts_with("./") {
+            return self.matches(&format!("./{path}"));
+        }
         let name = path.rsplit('/').next().filter(|_| !self.0.as_str().contains('/'));
         self.matches(name.unwrap_or(path))
     }

@@ -88,7 +88,7 @@ fn torn_record() {
         let ended = temblor.run(&format!("{command} --nemesis power-failure --for 3m --fail-fast --seed 1")).expect(1);
         assert_says(&ended, "JSONDecodeError");
     }
-    assert!(items(&temblor, "torn write", "held").is_empty());
+    assert!(!items(&temblor, "torn write", "held").contains(&"torn write before sync log".to_owned()));
 }
 
 fn trimmed_record() {
@@ -108,8 +108,17 @@ fn damage() {
     let mut listed =
         ["held", "failed", "not-met", "not-tried"].map(|outcome| items(&temblor, "damage", outcome)).concat();
     listed.sort();
-    assert_eq!(listed, ["bitflip in log", "truncate-tail in log"]);
+    assert_eq!(
+        listed,
+        ["bitflip in audit/log", "bitflip in log", "truncate-tail in audit/log", "truncate-tail in log"]
+    );
     assert_ne!(screening(&temblor)["states"], 0);
+    assert_eq!(screening(&temblor)["suspects"], json!([]));
+    let flip = json!({ "bitflip": { "node": "n1", "at_ppm": 0 } });
+    let faults = json!([{ "id": 1, "when": { "at_us": 900_000 }, "on": { "file": "./log" }, "fault": flip }]);
+    temblor.write_plan("store.toml --time-limit 1s --rate 10", &json!({ "faults": faults }));
+    temblor.run("run store.toml --plan plan.json");
+    assert!(temblor.read("results/latest/history.jsonl").contains(r#""files":[{"file":"log""#));
 }
 
 fn longer_wait(flaw: &str, words: &str) {

@@ -48,11 +48,11 @@ fn two_renames() {
         |text| &items.iter().find(|item| item["situation"] == "recovers" && item["item"] == text).unwrap()["outcome"];
     assert_eq!([outcome("crash after rename head"), outcome("crash after rename tail")], ["failed", "held"]);
     assert!(temblor.read("results/latest/index.html").contains("\u{a0}failed</strong>"));
-    let first = read(&temblor, "results/latest/search.json")["worklist"].take();
     temblor.write("store.toml", temblor.read("store.toml").replace("two-renames", "none"));
     temblor.run("campaign night.toml --runs 1 --regressions none");
     let second = read(&temblor, "results/latest/search.json")["worklist"].take();
-    let tried: u64 = ["held", "failed", "not_met"].iter().map(|name| first[name].as_u64().unwrap()).sum();
+    // Another build has other kinds of recovery.
+    let tried = items.iter().filter(|item| item["outcome"] != "not-tried" && item["fault"] != "screened state").count();
     assert_eq!((&second["old"], &second["failed"]), (&json!(tried), &json!(0)));
 }
 

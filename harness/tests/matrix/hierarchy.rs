@@ -168,6 +168,7 @@ fn columns_are_all() -> Result<(), Failed> {
             "reads-omit-refused",
             "lease-kept",
             "majority-serves",
+            "commit-on-quorum",
         ]
         .contains(name)
     });

@@ -9,6 +9,8 @@ import sys
 
 WIDTH = 70
 log = os.open(os.environ["TEMBLOR_DATA_DIR"] + "/log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+os.makedirs(audit := os.environ["TEMBLOR_DATA_DIR"] + "/audit", exist_ok=True)
+os.write(os.open(audit + "/log", os.O_WRONLY | os.O_CREAT | os.O_SYNC), b"never read\n" * 300)
 elements = []
 while len(record := os.read(log, WIDTH)) == WIDTH:
     elements += json.loads(record)

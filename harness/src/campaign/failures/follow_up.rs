@@ -147,7 +147,9 @@ impl Open<'_> {
     fn wait_longer(&mut self, until: Option<Instant>, width: usize) -> Result<bool> {
         let cell = cell_of(self.context.definition, self.run.k);
         let is_wanted = cell.system.search.is_some() && self.regression.found.is_some() && depends_on_wait(&self.cause);
-        if !is_wanted || self.context.is_interrupted() {
+        // Data that no replica has is not late, but gone.
+        let is_loss = self.regression.symptoms.iter().any(|symptom| symptom.property == "acknowledged-survives");
+        if !is_wanted || is_loss || self.context.is_interrupted() {
             return Ok(false);
         }
         progress(&format!("run {}: rerunning its plan with a longer wait", self.run.k));

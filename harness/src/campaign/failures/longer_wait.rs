@@ -1,10 +1,11 @@
 //! Slow or stuck? Repeats a failure of liveness with a much longer wait. That changes no verdict.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::table::{PropertyKind, find};
@@ -22,6 +23,8 @@ use crate::store::history::History;
 /// The wait is so many times as long as it was, or at least the second number if time is short.
 const TIMES: u32 = 6;
 const TIMES_MIN: u32 = 2;
+/// The shape of a node that does not finish its restart. It has a bound of its own.
+const NEVER_READY: &str = "never-ready";
 
 pub(super) struct LongerWait<'a> {
     pub settings: RunSettings,
@@ -50,40 +53,45 @@ pub(super) fn depends_on_wait(cause: &Cause) -> bool {
 impl LongerWait<'_> {
     /// Repeats a run, and returns the result in words.
     pub fn run(mut self, past: &PastRun) -> Result<String> {
-        let (before, waited) = around_heal(&past.folder)?;
+        let (before, waited) = wait_in(&past.folder, self.cause)?;
         let left = self.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
         let times = (TIMES_MIN..=TIMES).rfind(|times| before + waited * *times < left).context("there was no time")?;
         let settle = Duration::from_millis(self.settings.system.bound_ms(&past.plan));
         let plan = Plan { settle_us: Some((settle * times).as_micros() as u64), ..past.plan.clone() };
         let ready_us = self.settings.init_timeout_us.max(self.settings.system.ready_us());
         self.settings.init_timeout_us = ready_us.saturating_mul(times.into());
+        let (bound, longer, since) = if self.cause.shape == NEVER_READY {
+            (Duration::from_micros(ready_us), Duration::MAX, "restart")
+        } else {
+            (settle, settle * times, "heal")
+        };
         let runner = self.settings.runner()?;
         let probe = Probe { saved: self.cause, settings: &runner.settings, plan: &plan, needed: &NeededFaults::Any };
         let goes_on = || (self.goes_on)() && self.until.is_none_or(|until| Instant::now() < until);
         let courses = pool::map(vec![(); self.runs], self.runs, &goes_on, &|(), stop| {
             let finished = runner.run(&plan, self.scratch, stop);
             let run = finished.execution.ok().filter(|_| !finished.is_stopped)?;
-            course(&probe.evidence(&run), &run, settle.min(waited), settle * times)
+            course(&probe, &run, bound, longer)
         })?;
         let courses = Vec::from_iter(courses.into_iter().flatten());
         Ok(match courses.iter().max().context("no run had a verdict")? {
             Course::Stuck(time) => {
-                format!("stuck: with a longer wait, it was not back {:.1} s after the heal", time.as_secs_f64())
+                format!("stuck: with a longer wait, it had not recovered {:.1} s after the {since}", time.as_secs_f64())
             }
             Course::Slow(time) => {
-                format!("slow: with a longer wait, it was back within {:.1} s of the heal", time.as_secs_f64())
+                format!("slow: with a longer wait, it recovered within {:.1} s of the {since}", time.as_secs_f64())
             }
             Course::InTime => {
-                format!("in {} with a longer wait, it was back in time", counted(courses.len(), "run", "runs"))
+                format!("in {} with a longer wait, it recovered in time", counted(courses.len(), "run", "runs"))
             }
         })
     }
 }
 
 /// The course of a run that had the time `longer` in place of `bound`; `None` if it shows nothing.
-fn course(evidence: &Evidence, run: &Execution, bound: Duration, longer: Duration) -> Option<Course> {
-    let (heal, waited) = around_heal(run.folder.path()).ok()?;
-    match evidence {
+fn course(probe: &Probe<'_>, run: &Execution, bound: Duration, longer: Duration) -> Option<Course> {
+    let (heal, waited) = wait_in(run.folder.path(), probe.saved).ok()?;
+    match probe.evidence(run) {
         Evidence::Returned(_) => return Some(Course::Stuck(waited)),
         Evidence::Hidden(_) | Evidence::Undecided(_) => return None,
         _ => {}
@@ -95,17 +103,27 @@ fn course(evidence: &Evidence, run: &Execution, bound: Duration, longer: Duratio
     Some(if back > bound && waited < longer || served > Some(bound) { Course::Slow(back) } else { Course::InTime })
 }
 
-/// How long a run took until its heal, and after it.
-fn around_heal(run: &Path) -> Result<(Duration, Duration)> {
+/// When a run began to wait for the system, and for how long: after its heal or, for this cause, during its longest restart.
+fn wait_in(run: &Path, cause: &Cause) -> Result<(Duration, Duration)> {
     let history = History::open(run)?;
-    let mut times = Vec::new();
+    let awaited = if cause.shape == NEVER_READY { "restart" } else { "heal" };
+    let mut open = BTreeMap::new();
+    let mut waits = Vec::new();
     for line in BufReader::new(history.bytes()?).lines() {
         let line = line.with_context(|| history.failed())?;
-        if line.contains(r#""f":"heal""#) || line.contains(r#""f":"drained""#) {
-            let op: Value = serde_json::from_str(&line)?;
-            times.extend(op["time"].as_u64().filter(|_| op["process"] == "nemesis").map(Duration::from_nanos));
+        if !line.contains(r#""process":"nemesis""#) {
+            continue;
+        }
+        let op: Value = serde_json::from_str(&line)?;
+        let time = Duration::from_nanos(op["time"].as_u64().unwrap_or(0));
+        let key = format!("{} {}", op["value"]["node"], op["value"]["of"]);
+        if op["f"] == "drained" {
+            waits.extend(open.values().map(|begun| (*begun, time.saturating_sub(*begun))));
+        } else if op["f"] == awaited && (op["type"] == "invoke" || awaited == "heal") {
+            open.insert(key, time);
+        } else if op["f"] == awaited {
+            waits.extend(open.remove(&key).map(|begun| (begun, time.saturating_sub(begun))));
         }
     }
-    ensure!(times.len() > 1, "the run has no heal");
-    Ok((times[0], times[times.len() - 1].saturating_sub(times[0])))
+    waits.into_iter().max_by_key(|(_, waited)| *waited).with_context(|| format!("the run has no {awaited}"))
 }

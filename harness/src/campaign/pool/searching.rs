@@ -134,7 +134,9 @@ impl WorkerPool<'_> {
     fn with_screener(&self, searcher: &Searcher, k: u64, work: impl FnOnce(&Screener, &Site<'_>)) -> Result<()> {
         if let Some(screener) = searcher.screener(schedule::cell(k, self.context.definition.cells.len())) {
             let interrupts = self.board().slots.of(k).interrupts.clone();
-            let goes_on = || !self.is_over() && self.left_to_search(&self.board()) > CLOSING;
+            // One slow recovery must not use up a short search.
+            let kept = (self.left_to_search(&self.board()) / 3 * 2).max(CLOSING);
+            let goes_on = || !self.is_over() && self.left_to_search(&self.board()) > kept;
             work(
                 &screener,
                 &Site { scratch: &self.context.folder.make(SCRATCH)?, interrupts: &interrupts, goes_on: &goes_on },

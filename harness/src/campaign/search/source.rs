@@ -87,9 +87,9 @@ pub(crate) struct Chosen {
     pub was_cut: bool,
     /// The items that it tries.
     pub items: Option<(Vec<Item>, ItemPlan)>,
-    /// The kind of recovery that it is for, and whether it has brought that about.
+    /// The kind of recovery that it is for, and whether it has brought that about, if that is known.
     pub goal: Option<Goal>,
-    pub has_met_goal: bool,
+    pub has_met_goal: Option<bool>,
     /// What is kept of its victim's disk.
     pub capture: RefCell<Option<Capture>>,
 }
@@ -141,7 +141,7 @@ impl Chosen {
             was_cut: false,
             items: None,
             goal: None,
-            has_met_goal: false,
+            has_met_goal: None,
             capture: RefCell::new(None),
         }
     }
@@ -160,8 +160,9 @@ impl Chosen {
     /// Finds out whether its run has brought about the kind of recovery that it was for.
     pub(crate) fn check_goal(&mut self, cell: &Cell, screener: &Screener, site: &Site<'_>) {
         if let Some(goal) = &self.goal {
-            self.has_met_goal =
-                self.take_recording(cell).is_some_and(|run| screener.is_of_kind(&run, &goal.state, goal.id, site));
+            self.has_met_goal = self
+                .take_recording(cell)
+                .map_or(Some(false), |run| screener.is_of_kind(&run, &goal.state, goal.id, site));
         }
     }
 

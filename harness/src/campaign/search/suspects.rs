@@ -100,6 +100,7 @@ impl Screening {
             }
             let (Some(failure), Some(example)) = (&kind.difference.failure, kind.examples.first()) else { continue };
             let result = match outcome {
+                _ if !kind.fails() => continue,
                 Outcome::Failed => continue,
                 Outcome::Held => "a full run with that state held",
                 Outcome::NotMet => "no full run has confirmed that",
@@ -128,9 +129,8 @@ impl Screening {
         let mut lines = Vec::new();
         if self.states > 0 {
             lines.push(format!(
-                "screened, without a verdict: {} ({} left), with {}; {} had a full run",
+                "screened, without a verdict: {}, with {}; {} had a full run",
                 counted(self.states, "crash state", "crash states"),
-                self.left,
                 counted(self.kinds, "kind of recovery", "kinds of recovery"),
                 self.kinds_tried
             ));

@@ -6,6 +6,7 @@ mod output;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::Path;
+use std::slice;
 
 use anyhow::{Context, Result};
 use serde_json::json;
@@ -169,8 +170,7 @@ fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Resu
     let verdict = History::open(&past.folder)?.judge(&options(&args.judge)?)?;
     let system = past.system()?;
     let failure = main_cause(&verdict, &system, &past.folder);
-    let broken = Vec::from_iter(failure.iter().map(|cause| cause.property.clone()));
-    system.check_required(args.executor.unwrap_or(past.executor), Some(&broken))?;
+    system.check_required(again(args, past).executor, failure.as_ref().map(|of| slice::from_ref(&of.property)))?;
     let mut expected = system.expected_failures();
     if sort(&expected, &verdict, &past.folder).are_all_expected() {
         expected.clear();

@@ -37,6 +37,7 @@ const START_QUIET: Duration = Duration::from_secs(1);
 pub(crate) struct Solo<'a> {
     setup: &'a Setup<'a>,
     captured: &'a Captured,
+    goes_on: &'a dyn Fn() -> bool,
     network: Network,
     disks: Disks,
     sender: mpsc::Sender<ControllerEvent>,
@@ -78,10 +79,10 @@ impl Recovery {
 
 impl<'a> Solo<'a> {
     /// Call this within a `LocalSet`.
-    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured) -> Result<Self> {
+    pub fn open(setup: &'a Setup<'a>, captured: &'a Captured, goes_on: &'a dyn Fn() -> bool) -> Result<Self> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let network = network::open(setup, RunClock::start())?;
-        Ok(Self { setup, captured, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
+        Ok(Self { setup, captured, goes_on, network, disks: Disks::open(setup.plan, false, &sender)?, sender, events })
     }
 
     /// Starts the node on these files after so many losses of power, and kills it once it has been idle for the time `quiet`.
@@ -89,8 +90,7 @@ impl<'a> Solo<'a> {
     pub async fn recover(&mut self, files: &DiskState, boots: u64, quiet: Duration) -> Result<(Recovery, DiskState)> {
         let (process, mut watch) = self.start(files, boots)?;
         let begun = Instant::now();
-        while watch.recovery.failure.is_none() && !watch.is_quiet(&process, quiet) && self.setup.interrupts.count() == 0
-        {
+        while watch.recovery.failure.is_none() && !watch.is_quiet(&process, quiet) && (self.goes_on)() {
             let event = timeout(PAUSE, self.events.recv()).await.ok().flatten();
             watch.read(self.disk());
             if let Some(event) = event {
@@ -112,7 +112,7 @@ impl<'a> Solo<'a> {
         // The next start must not be blamed for these errors.
         watch.logs.iter().for_each(|(_, log)| drop(std::fs::remove_file(log.path())));
         WritableLayers::of(&self.setup.folder.file("nodes"), self.name()).erase()?;
-        ensure!(self.setup.interrupts.count() == 0, "interrupted");
+        ensure!((self.goes_on)(), "interrupted");
         Ok((watch.recovery, self.disk().copy()))
     }
 

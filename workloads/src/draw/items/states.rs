@@ -72,7 +72,12 @@ impl CrashState {
         match self {
             Self::AtCall { at, crash } => {
                 let tear = at.tear.map(|number| number.wrapping_add(round));
-                Kind::CrashAtIo { node, at: IoPoint { tear, ..at.clone() }, crash: *crash }
+                // A later call was counted among those on files of that name in any directory.
+                let file = at
+                    .file
+                    .as_deref()
+                    .map(|file| if tear.is_some() && at.nth == 1 { anchored(file) } else { file.to_owned() });
+                Kind::CrashAtIo { node, at: IoPoint { tear, file, ..at.clone() }, crash: *crash }
             }
             Self::Damaged { fault, variant, .. } => {
                 let variant = (variant.wrapping_add(round) % Self::VARIANTS) as usize;
@@ -121,6 +126,11 @@ impl CrashState {
     }
 }
 
+/// The pattern for this path alone, and not for files with the same name in other directories.
+fn anchored(file: &str) -> String {
+    format!("./{file}")
+}
+
 fn step_of(at: &IoPoint) -> Step {
     Step { event: Behaviour::Calls(at.call, at.file.as_deref().unwrap_or("*")).to_string(), times: at.nth }
 }
@@ -159,7 +169,7 @@ impl Script<'_> {
         match state {
             CrashState::AtCall { .. } => self.add(self.at_first_call(), target.aim, kind),
             CrashState::Damaged { file, .. } => {
-                let aim = Aim { file: Some(file.clone()), ..target.aim.unwrap_or_else(|| Aim::at("")) };
+                let aim = Aim { file: Some(anchored(file)), ..target.aim.unwrap_or_else(|| Aim::at("")) };
                 self.add(self.now(), Some(aim), kind)
             }
         }

@@ -233,10 +233,9 @@ impl Worklist {
         };
         let has_ending = drawn.ending.iter().all(|scene| *scene < observed.scenes && !observed.expired.contains(scene));
         match line.mark {
-            _ if !drawn.faults[at].iter().all(has_effect) || chosen.goal.is_some() && !chosen.has_met_goal => {
-                Outcome::NotMet
-            }
+            _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
             RunMark::Violation => Outcome::Failed,
+            _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
             RunMark::Held if has_ending => Outcome::Held,
             _ => Outcome::NotMet,
         }

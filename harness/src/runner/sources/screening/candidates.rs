@@ -15,6 +15,8 @@ const TEARS: u32 = 4;
 const LISTED_MAX: usize = 100;
 /// Few systems claim to survive a crash during their first start, so any other way to a state is preferred.
 const FIRST_START: u32 = 10_000;
+/// A node may refuse a damaged file, so a crash that leads to the same recovery says more.
+const DAMAGED: u32 = 5_000;
 
 /// A state that has not been made yet.
 #[derive(Debug)]
@@ -104,6 +106,8 @@ impl Candidate {
             if let CrashState::AtCall { at, .. } = &state {
                 let alike = calls.iter().filter(|of| of.call == at.call && at.file.as_deref() == Some(&*of.pattern));
                 rank += at.nth + alike.count().max(1).ilog2();
+            } else {
+                rank += DAMAGED;
             }
             Example { situation: recording.situation.clone(), state, rank }
         };

@@ -23,7 +23,9 @@ pub(crate) use recoveries::Site;
 /// Screening gets this part of the time of runs for the first state of each class, and this part for the others.
 const URGENT_PART: u32 = 2;
 const OTHER_PART: u32 = 5;
-/// A batch is charged this time until it has ended, so that not all threads take one at once.
+/// The most states for one setup of a machine.
+const BATCH: usize = 10;
+/// The longest time for a batch. It is charged in advance, so that not all threads take one at once.
 const ADVANCE: Duration = Duration::from_secs(4);
 /// If so many states have all recovered alike, the crashes of the worklist wait no longer.
 const ALIKE_MAX: u64 = 60;
@@ -147,13 +149,14 @@ impl Screener {
         if state.spent * if is_urgent { URGENT_PART } else { OTHER_PART } > state.spent_on_runs {
             return false;
         }
-        let (recording, batch) = state.queue.next().expect("it has a state");
+        let recording = state.queue.front().expect("it has a state");
         state.spent += ADVANCE;
         drop(state);
 
         let begun = Instant::now();
-        let result = self.screen(&recording, &batch, site);
-        let is_cut_short = !(site.goes_on)() || site.interrupts.count() > 0;
+        let turns = (0..BATCH).take_while(|done| *done == 0 || begun.elapsed() < ADVANCE);
+        let result = self.screen(&recording, turns.map_while(|_| self.state().queue.pop(&recording)), site);
+        let is_cut_short = !site.has_time();
         let state = &mut *self.state();
         state.spent = state.spent + begun.elapsed() - ADVANCE;
         match result {

@@ -11,8 +11,6 @@ use crate::executor::processes::{Captured, Recovery};
 use crate::runner::engine::settings::RunSettings;
 use crate::testbed::disk::served::Digest;
 
-/// The most states for one setup of a machine.
-const BATCH: usize = 10;
 /// The most memory for all recordings, in bytes.
 const MEMORY_MAX: u64 = 500_000_000;
 
@@ -77,13 +75,17 @@ impl Queue {
         own.filter_map(|(_, states)| states.keys().next()).any(|place| place.depth == 0)
     }
 
-    /// Takes the next states, which are all of one recording.
-    pub fn next(&mut self) -> Option<(Arc<Recording>, Vec<Candidate>)> {
-        let (recording, states) = self.open.first_mut()?;
-        let batch = std::iter::from_fn(|| states.pop_first()).take(BATCH).map(|(_, state)| state).collect();
-        let recording = Arc::clone(recording);
+    /// The recording of the next state.
+    pub fn front(&self) -> Option<Arc<Recording>> {
+        self.open.first().map(|(recording, _)| Arc::clone(recording))
+    }
+
+    /// Takes the next state of a recording.
+    pub fn pop(&mut self, recording: &Arc<Recording>) -> Option<Candidate> {
+        let (_, states) = self.open.iter_mut().find(|(its, _)| Arc::ptr_eq(its, recording))?;
+        let (_, state) = states.pop_first()?;
         self.sort();
-        Some((recording, batch))
+        Some(state)
     }
 
     pub fn remove_role(&mut self, role: usize) {

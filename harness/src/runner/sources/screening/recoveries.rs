@@ -27,15 +27,26 @@ pub(crate) struct Site<'a> {
     pub goes_on: &'a dyn Fn() -> bool,
 }
 
+impl Site<'_> {
+    pub(super) fn has_time(&self) -> bool {
+        (self.goes_on)() && self.interrupts.count() == 0
+    }
+}
+
 impl Screener {
     /// Screens these states. An error says why their role can't be screened.
-    pub(super) fn screen(&self, recording: &Recording, batch: &[Candidate], site: &Site<'_>) -> Result<()> {
+    pub(super) fn screen(
+        &self,
+        recording: &Recording,
+        batch: impl Iterator<Item = Candidate>,
+        site: &Site<'_>,
+    ) -> Result<()> {
         let Recording { item, captured, screened, .. } = recording;
         let screened = || screened.lock().expect("a panic ends the process");
         with_solo(recording, site, async |solo| {
             let idle = self.idle_time(solo, recording).await?;
             let quiet = self.quiet_recovery(solo, recording, idle).await?;
-            for candidate in batch.iter().take_while(|_| (site.goes_on)()) {
+            for candidate in batch {
                 let disk = candidate.disk(captured);
                 // A node without files would be set up anew.
                 if disk.is_empty() {
@@ -49,6 +60,8 @@ impl Screener {
                 };
                 if is_new && !self.with_findings(|of| of.kinds.has(item.role(), &of.kinds.difference(&recovery, quiet)))
                 {
+                    // A repair may sleep for a while.
+                    let idle = if quiet.is_ready && !recovery.is_ready { idle + 2 * FIRST_QUIET } else { idle };
                     let again = recover(solo, &disk, boots(&candidate.state), idle).await?;
                     recovery = self.with_findings(|findings| findings.kinds.reconcile(recovery, again));
                 }
@@ -68,12 +81,22 @@ impl Screener {
         })
     }
 
-    /// Whether a run that was aimed at this state has left its victim with files of the kind with this id.
-    pub fn is_of_kind(&self, run: &Recording, aim: &CrashState, id: u32, site: &Site<'_>) -> bool {
-        let idle = self.state().quiet.get(&run.item.role()).copied().unwrap_or(FIRST_QUIET);
-        let recovery = with_solo(run, site, async |solo| recover(solo, &run.captured.last, boots(aim), idle).await);
-        let kinds = &self.state().findings.kinds.all;
-        recovery.is_ok_and(|recovery| kinds.iter().any(|kind| kind.id == id && kind.difference.is_shown_by(&recovery)))
+    /// Whether a run that was aimed at this state has left its victim with files of the kind with this id; `None` if there was
+    /// no time to find out.
+    pub fn is_of_kind(&self, run: &Recording, aim: &CrashState, id: u32, site: &Site<'_>) -> Option<bool> {
+        let idle = self.state().quiet.get(&run.item.role()).copied().unwrap_or(QUIET_MIN);
+        let result = with_solo(run, site, async |solo| {
+            for idle in [idle, idle + FIRST_QUIET] {
+                let recovery = recover(solo, &run.captured.last, boots(aim), idle).await?;
+                if self.with_findings(|of| {
+                    of.kinds.all.iter().any(|kind| kind.id == id && kind.difference.is_shown_by(&recovery))
+                }) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        result.ok().or_else(|| site.has_time().then_some(false))
     }
 
     /// For how long a node of this role has to be idle. The first start of a role also shows whether screening suits it.
@@ -125,7 +148,7 @@ fn boots(state: &CrashState) -> u64 {
 /// Starts the node, and once more if it has changed its files: a repair may leave damage that only the next start meets.
 async fn recover(solo: &mut Solo<'_>, disk: &DiskState, boots: u64, idle: Duration) -> Result<Recovery> {
     let (mut recovery, left) = solo.recover(disk, boots, idle).await?;
-    if left.digest() != disk.digest() && !left.is_empty() {
+    if left.digest() != disk.digest() && !left.is_empty() && !recovery.is_endless() {
         let (second, _) = solo.recover(&left, boots, idle).await?;
         if let Some(failure) = second.failure.filter(|failure| recovery.failure.as_ref() != Some(failure)) {
             let first = recovery.failure.as_deref().unwrap_or("starts");
@@ -154,5 +177,5 @@ fn with_solo<T>(
         init_timeout_us: settings.init_timeout_us,
         interrupts: site.interrupts,
     };
-    block_on(async { work(&mut Solo::open(&setup, captured)?).await })
+    block_on(async { work(&mut Solo::open(&setup, captured, &|| site.has_time())?).await })
 }

@@ -52,6 +52,13 @@ impl<'a> Exposed<'a> {
             has_data && !protected.contains(path) && pattern.is_none_or(|pattern| super::is_meant(pattern, path))
         };
         let mut files: Vec<(String, Ino)> = all.filter(is_exposed).collect();
+        // `./*.log` also fits `audit.log`, but a search means the numbered ones.
+        let is_of_kind = |path: &str| {
+            pattern.and_then(|it| it.strip_prefix("./")).is_some_and(|kind| super::pattern_of_file(path) == kind)
+        };
+        if files.iter().any(|(path, _)| is_of_kind(path)) {
+            files.retain(|(path, _)| is_of_kind(path));
+        }
         if !is_wipe && !files.is_empty() {
             files = vec![files.swap_remove(victim(kind, volume, &files, seed))];
         }

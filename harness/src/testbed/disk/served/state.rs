@@ -47,10 +47,10 @@ impl DiskState {
         (state, evidence)
     }
 
-    /// What a kill leaves, with this damage to a file that fits the pattern.
+    /// What a kill leaves, with this damage to a file of this kind.
     pub fn damaged(&self, kind: &Kind, pattern: &str) -> Self {
         let mut state = self.killed();
-        damage::apply((kind, Some(pattern)), &mut state.volume, &self.protected, 0);
+        damage::apply((kind, Some(&format!("./{pattern}"))), &mut state.volume, &self.protected, 0);
         state
     }
 
