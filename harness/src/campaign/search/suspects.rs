@@ -12,9 +12,13 @@ use crate::runner::sources::worklist::{Outcome, Results};
 /// The most runs to bring a kind about, if its recovery fails and if it does not.
 const SUSPECT_TRIES: u32 = 4;
 const TRIES: u32 = 2;
-/// The rank of a kind with a single state. Each doubling of its states adds the second number.
-const RAREST: u32 = 10;
-const PER_DOUBLING: u32 = 2;
+/// The rank of a kind with a single state. Kinds have turns of their own, and leave the others to stalls, cuts and errors.
+const RAREST: u32 = 24;
+/// The penalty for each doubling of its states, and for each earlier kind of its situation.
+const PER_DOUBLING: u32 = 1;
+const PER_SIMILAR: u32 = 3;
+/// The penalty for a kind that was missed, that only combines the steps of earlier ones, or that only a first start has.
+const UNPROMISING: u32 = 8;
 /// The most suspects in a summary, and the longest words for one's failure.
 const NAMED: usize = 5;
 const FAILURE_MAX: usize = 200;
@@ -65,6 +69,8 @@ pub(super) fn items(
     planner: &ItemPlanner,
     recordings: &[&Item],
 ) -> Vec<(Item, Goal)> {
+    let mut steps = BTreeSet::new();
+    let mut situations = Vec::new();
     let item = |kind: &RecoveryKind| {
         let example = kind.examples.first()?;
         let recording = recordings.iter().find(|item| item.situation == example.situation)?;
@@ -73,11 +79,13 @@ pub(super) fn items(
         let is_urgent = kind.fails() && kind.tries < TRIES && !item.is_of_first_start();
         item.fault = "screened state";
         item.text = format!("{} ({})", item.text, key(kind.id));
-        item.rank = match (is_urgent, kind.fails()) {
-            (true, _) => 0,
-            (_, true) => RAREST,
-            _ => RAREST + PER_DOUBLING * (kind.states.max(1).ilog2() + kind.tries.min(TRIES)),
-        };
+        let has_new_step = kind.difference.added.iter().filter(|step| steps.insert((*step).clone())).count() > 0;
+        let doubts =
+            kind.tries.min(TRIES) + u32::from(!has_new_step && !kind.fails()) + u32::from(item.is_of_first_start());
+        let similar = situations.iter().filter(|situation| **situation == item.situation).count() as u32;
+        situations.extend(has_new_step.then(|| item.situation.clone()));
+        let rank = RAREST + PER_DOUBLING * kind.states.max(1).ilog2() + PER_SIMILAR * similar + UNPROMISING * doubts;
+        item.rank = if is_urgent { 0 } else { rank };
         let tries_max = if kind.fails() { SUSPECT_TRIES } else { TRIES };
         let is_open = outcome(kind, findings, results) < Outcome::Held && kind.tries < tries_max;
         Some((item, Goal { id: kind.id, state: example.state.clone(), is_urgent, is_open }))

@@ -238,6 +238,9 @@ impl Listing<'_> {
             if situation.state == State::FirstStart && script.nodes().len() > 1 {
                 rank += FORMING_CLUSTER;
             }
+            if situation.state == State::Leads && matches!(injection.mode, Mode::Stall | Mode::Cut(_)) {
+                rank = rank.saturating_sub(priority::STALE_LEADER_BONUS);
+            }
             if is_screened && injection.only_leaves_a_state() {
                 rank += priority::SCREENED;
             }

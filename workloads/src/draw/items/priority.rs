@@ -1,8 +1,7 @@
 //! The rank of an item: how likely its fault is to show something that no earlier item has shown. Lower is better.
 //!
 //! A rank is a sum. It begins with a base for the kind of fault and step. Penalties are added for steps that are common, late or slow
-//! to reach, and for items that resemble better ones. No rank is there for the sake of a particular bug:
-//! each such exception pushes other bugs back.
+//! to reach, and for items that resemble better ones. Don't add a rule for one particular bug: it pushes others back.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +44,9 @@ const SECOND_OCCURRENCE: u32 = 8;
 const PER_LATER_OCCURRENCE: u32 = 3;
 /// The penalty for similar items grows with their square up to this many, so that no situation takes all the time.
 const SIMILAR_MAX: u32 = 8;
+
+/// A leader that is slow or half cut off may go on acting as one, while any other node only falls behind.
+pub(super) const STALE_LEADER_BONUS: u32 = 8;
 
 /// The rank of a fault at a step. `depth` counts the more promising occurrences of that step.
 pub(super) fn of(injection: &Injection, depth: u32) -> u32 {

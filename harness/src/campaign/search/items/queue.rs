@@ -10,12 +10,12 @@ use crate::runner::sources::worklist::{Outcome, Urgency};
 const SHARE: u32 = 3;
 /// Of so many turns, one is for the sweep and one for a result of an earlier build, while there are any. Once the basic and the
 /// claimed faults are done, the sweep takes only half of its turns.
-const TURNS: u64 = 6;
+const TURNS: u64 = 8;
 const OLD_RESULT_TURN: u64 = 2;
 const SWEEP_TURN: u64 = 4;
 /// These turns are for the situations that have no recording yet, and for the kinds of recovery.
 const RECORDING_TURNS: [u64; 2] = [0, 3];
-const RECOVERY_TURN: u64 = 1;
+const RECOVERY_TURNS: [u64; 2] = [1, 5];
 /// Items up to this rank don't wait for random plans, which get their share later.
 const FIRST: u32 = 7;
 /// While a recording is under way, items wait that are so much less promising: it will bring better ones.
@@ -96,7 +96,7 @@ impl Worklist {
         match urgency {
             Urgency::Unfinished => Some(Group::Unfinished),
             Urgency::Untried if self.goal(at).is_some_and(|goal| goal.is_urgent) => Some(Group::Suspect),
-            Urgency::Untried if turn == RECOVERY_TURN && self.goal(at).is_some() => Some(Group::Reserved),
+            Urgency::Untried if RECOVERY_TURNS.contains(&turn) && self.goal(at).is_some() => Some(Group::Reserved),
             Urgency::Untried if RECORDING_TURNS.contains(&turn) && is_unrecorded() => Some(Group::Reserved),
             Urgency::Untried if item.is_sweep() && is_sweep_due => Some(Group::Reserved),
             Urgency::Untried if item.is_sweep() => Some(Group::Sweep),

@@ -21,7 +21,7 @@ const BY_CHANCE_MAX: usize = 12;
 pub(crate) struct Difference {
     /// If it fails in a way of its own, its steps don't matter.
     pub failure: Option<String>,
-    added: BTreeSet<String>,
+    pub added: BTreeSet<String>,
     missing: BTreeSet<String>,
 }
 
