@@ -26,12 +26,12 @@ measurements=(
   "calls-throughput calls throughput"
 )
 for bug in etcd-commit-out-of-range etcd-defragment-loses-writes zookeeper-truncated-writes zookeeper-older-epoch; do
-  measurements+=("$bug known_bugs $bug 2 4")
+  measurements+=("$bug known_bugs $bug 1 10")
 done
 for bug in postgresql-not-serializable mariadb-lost-update etcd-stale-read etcd-single-node etcd-expired-lock etcd-delete-lost \
   nats-replicas-differ etcd-watch-goes-back nats-power-failure nats-damaged-file \
   etcd-revoked-leases etcd-revision-used-twice etcd-torn-join nats-one-power-failure; do
-  measurements+=("$bug known_bugs $bug 1 4")
+  measurements+=("$bug known_bugs $bug 1 10")
 done
 
 if [ "${1:-}" = --list ]; then
