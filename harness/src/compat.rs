@@ -101,27 +101,21 @@ pub(crate) mod nested {
     moved!(said: crate::run::node_output::{*, NodeOutput as Said});
     moved!(pulse: crate::report::html::latency::*, super::Pulse);
 
-    #[doc(hidden)]
     #[deprecated(note = "use `MachineSpec`")]
     pub use crate::testbed::machines::MachineSpec as Blueprint;
 
-    #[doc(hidden)]
     #[deprecated(note = "use `SwitchSettings`")]
     pub use crate::testbed::machines::SwitchSettings as SwitchboardSettings;
 
-    #[doc(hidden)]
     #[deprecated(note = "use `PROVISIONING_FAILED`")]
     pub use crate::testbed::machines::PROVISIONING_FAILED as UNFURNISHED;
 
-    #[doc(hidden)]
     #[deprecated(note = "use `StartCheck`")]
     pub use crate::executor::processes::StartCheck as Rehearsal;
 
-    #[doc(hidden)]
     #[deprecated(note = "use `check_start`")]
     pub use crate::executor::processes::check_start as rehearse;
 
-    #[doc(hidden)]
     #[deprecated(note = "use `of_start_check`")]
     pub use crate::cli::doctor::of_start_check as of_rehearsal;
 

@@ -48,7 +48,7 @@ pub struct Recurrence {
 #[derive(Debug)]
 pub enum NewPlans {
     /// One broke the same promise.
-    Recurrence(Recurrence),
+    Relapse(Recurrence),
     /// None did, but they broke these other promises.
     Kept(BTreeSet<String>),
 }
@@ -86,7 +86,7 @@ impl Regression {
                     continue;
                 }
             };
-            return Ok(NewPlans::Recurrence(Recurrence { sentence, command: self.command(settings, seed) }));
+            return Ok(NewPlans::Relapse(Recurrence { sentence, command: self.command(settings, seed) }));
         }
         Ok(NewPlans::Kept(others))
     }

@@ -28,7 +28,6 @@ pub(crate) use images::images;
 pub use limits::{NodesAllowed, nodes_allowed};
 pub use machines::machines;
 
-#[doc(hidden)]
 #[allow(deprecated, reason = "released names")]
 pub use crate::compat::nested::of_rehearsal;
 

@@ -92,7 +92,6 @@ use output::Still;
 use socket::Socket;
 use traps::Traps;
 
-#[doc(hidden)]
 #[allow(deprecated, reason = "released names")]
 pub use crate::compat::nested::{Rehearsal, rehearse};
 

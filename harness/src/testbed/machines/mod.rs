@@ -63,7 +63,6 @@ pub(crate) use provision::{BOOT_ID, BOOT_VARIABLE, HOSTS_VARIABLE, become_user, 
 pub(crate) use provision::{seen_inside, user_inside};
 pub(crate) use tap::NetworkServices;
 
-#[doc(hidden)]
 #[allow(deprecated, reason = "released names")]
 pub use crate::compat::nested::{Blueprint, SwitchboardSettings, UNFURNISHED};
 
