@@ -165,7 +165,7 @@ impl Listing<'_> {
                 items.extend(self.permitted(situation, self.injections(situation, steps)));
             }
             items.extend(self.permitted(situation, self.tears(candidate, &shorter)));
-            items.extend(self.permitted(situation, self.damages(candidate, &shorter)));
+            items.extend(self.permitted(situation, self.damages(candidate, &shorter, at as u32)));
         }
         items
     }
@@ -184,23 +184,22 @@ impl Listing<'_> {
         tears
     }
 
-    /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it.
-    fn damages(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>]) -> Vec<RankedInjection> {
-        let ordinary =
-            self.candidates.iter().filter(|other| is_service(&other.situation) && !is_service(&candidate.situation));
+    /// Each kind of damage to each kind of file: in ordinary service, and after the work that first creates it. The files that
+    /// requests change get it again after each prelude, since a log may only be able to repair recent data.
+    fn damages(&self, candidate: &Candidate<'_>, shorter: &[&Candidate<'_>], variant: u32) -> Vec<RankedInjection> {
+        let service = || self.candidates.iter().filter(|other| is_service(&other.situation));
+        let ordinary = service().filter(|_| !is_service(&candidate.situation));
         let known = Vec::from_iter(shorter.iter().copied().chain(ordinary).filter_map(|other| other.disk));
         let mut damages = Vec::new();
         for file in candidate.disk.iter().flat_map(|disk| &disk.files) {
-            if known.iter().any(|disk| disk.files.contains(file)) {
+            let has_grown = candidate.situation.prelude.writes > 0 && service().any(|other| other.changes(file));
+            if !has_grown && known.iter().any(|disk| disk.files.contains(file)) {
                 continue;
             }
-            let is_changed = [Call::Write, Call::Rename]
-                .iter()
-                .any(|call| candidate.has(&Behaviour::Calls(*call, file).to_string()));
-            for state in CrashState::damages(file, 0) {
+            let penalty = if has_grown || candidate.changes(file) { 0 } else { priority::ORDINARY };
+            for state in CrashState::damages(file, variant % CrashState::VARIANTS) {
                 let injection = state.injection();
-                let rank = priority::of(&injection, 0) + if is_changed { 0 } else { priority::ORDINARY };
-                damages.push(RankedInjection { rank, injection });
+                damages.push(RankedInjection { rank: priority::of(&injection, 0) + penalty, injection });
             }
         }
         damages
@@ -240,6 +239,9 @@ impl Listing<'_> {
             }
             if situation.state == State::Leads && matches!(injection.mode, Mode::Stall | Mode::Cut(_)) {
                 rank = rank.saturating_sub(priority::STALE_LEADER_BONUS);
+            }
+            if situation.state == State::BacksUp && injection.mode == Mode::PowerLoss && injection.is_at_end() {
+                rank = priority::OF_DECIDING_COPY;
             }
             if is_screened && injection.only_leaves_a_state() {
                 rank += priority::SCREENED;
@@ -368,6 +370,10 @@ impl Listing<'_> {
 impl Candidate<'_> {
     fn has(&self, event: &str) -> bool {
         self.steps.is_some_and(|steps| steps.iter().any(|step| step.event == event))
+    }
+
+    fn changes(&self, file: &str) -> bool {
+        [Call::Write, Call::Rename].iter().any(|call| self.has(&Behaviour::Calls(*call, file).to_string()))
     }
 }
 

@@ -45,6 +45,8 @@ const PER_LATER_OCCURRENCE: u32 = 3;
 /// The penalty for similar items grows with their square up to this many, so that no situation takes all the time.
 const SIMILAR_MAX: u32 = 8;
 
+/// The most basic test of durability: the power fails just after a write that no other follower has.
+pub(super) const OF_DECIDING_COPY: u32 = BETWEEN_PARTS;
 /// A leader that is slow or half cut off may go on acting as one, while any other node only falls behind.
 pub(super) const STALE_LEADER_BONUS: u32 = 8;
 

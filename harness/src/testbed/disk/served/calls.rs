@@ -133,7 +133,9 @@ pub(crate) fn pattern_of_file(path: &str) -> String {
 /// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its siblings.
 fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
     let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let own = template(&Vec::from_iter(path.split('/').map(|part| if is_hash(part) { "0" } else { part })).join("/"));
+    // Part by part first, or short directories before a random one could pass for base64.
+    let parts = path.split('/').map(|part| if is_hash(part) { "*".to_owned() } else { template(part) });
+    let own = template(&Vec::from_iter(parts).join("/"));
     match known.find(|of| of.pattern.contains("tmp_") && of.pattern.ends_with("_*") && of.wildcard.matches(path)) {
         Some(sibling) => Arc::clone(&sibling.pattern),
         None => {
@@ -142,6 +144,17 @@ fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc
             } else {
                 "*".into()
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_random_directory_does_not_take_its_parents_with_it() {
+        for id in ["aB3dEfGh", "0x9KqLmZ", "Tz4Pq8Rw"] {
+            let path = format!("data/$SYS/_js_/S-R3F-{id}/msgs/1.blk");
+            assert_eq!(super::pattern_of_file(&path), "data/$SYS/_js_/S-*/msgs/*.blk");
         }
     }
 }
