@@ -53,7 +53,7 @@ pub(super) fn shrink(
         Some(_) => past.plan.clone(),
         None => keep(&path, &past.plan).map(|()| past.plan.clone())?,
     };
-    let Smallest { plan: smallest, tried, lacked_time, evidence } = on_processes(&mut search, first);
+    let Smallest { plan: smallest, tried, lacked_time, evidence } = smallest_or_neighbour(&mut search, first, past);
     // Once a smaller plan has failed, an error no longer hides it.
     unwritten.take().or(search.error.take_if(|_| evidence.is_none())).map_or(Ok(()), Err)?;
     let took = format!("{} and {:.1} s", counted(tried, "run", "runs"), budget.used().as_secs_f64());
@@ -87,6 +87,18 @@ pub(super) fn shrink(
     }
     search.error.take().iter().for_each(complain);
     Ok(Exit::Violation)
+}
+
+/// Shrinks this plan or, if its failure never returns, a similar one that has it.
+fn smallest_or_neighbour(search: &mut RealSearch<'_>, first: Plan, past: &PastRun) -> Smallest {
+    let smallest = on_processes(search, first);
+    if smallest.evidence.is_some() || smallest.lacked_time || search.error.is_some() {
+        return smallest;
+    }
+    match search.failing_neighbour(past) {
+        Some(neighbour) => on_processes(search, neighbour),
+        None => Smallest { tried: search.tried, ..smallest },
+    }
 }
 
 /// Replaces the empty folder `to`.
