@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::test_output::FailureKind;
+use super::failure_kinds::FailureKind;
 use crate::host::pattern::template;
 use crate::host::text::{clipped, harmless, wrap};
 

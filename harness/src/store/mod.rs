@@ -7,6 +7,7 @@ pub mod diff;
 pub(crate) mod error_line;
 pub(crate) mod event_logs;
 pub mod export;
+pub(crate) mod failure_kinds;
 pub mod folder;
 pub(crate) mod free_space;
 pub mod history;

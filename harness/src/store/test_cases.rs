@@ -7,13 +7,16 @@ use std::path::Path;
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
-use super::test_output::{FailureKind, TEXT_MAX, cause, crash};
+use super::failure_kinds::FailureKind;
+use super::test_output::{TEXT_MAX, cause, crash, first_line, messages, without_frames};
 use crate::host::files::open_regular;
 
 /// The most bytes of all files, the deepest folder, and the most bytes of a failure's text that are searched.
 const BYTES_MAX: u64 = 64 << 20;
 const DEPTH_MAX: usize = 8;
-const BODY_MAX: usize = 64 << 10;
+const BODY_MAX: usize = 4 << 20;
+/// So many characters show that a failure's text has the same message as its attribute.
+const COMPARED: usize = 40;
 
 /// What the files say.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +48,9 @@ pub(crate) struct CaseFailure {
     pub message: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cause: String,
+    /// Its messages at full length, for `fail-on`.
+    #[serde(skip)]
+    pub texts: Vec<String>,
     pub kind: FailureKind,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crash: Option<&'static str>,
@@ -224,20 +230,30 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     if body.contains("ERR_TEST_FAILURE") {
         type_name = cause(body).unwrap_or_default();
     }
-    let cause = says_nothing
-        .then(|| cause(body))
-        .flatten()
-        .unwrap_or_else(|| message.lines().next().unwrap_or_default().to_owned());
-    let kind = FailureKind::of(&cause, &type_name, tag.local_name().as_ref() == b"failure");
+    let whole = without_frames(&whole_attribute(tag, "message"));
+    let mut texts = messages(body);
+    // Some runners cut the attribute short, or give only its first line.
+    let beginning = String::from_iter(first_line(&whole).chars().take(COMPARED));
+    let last = texts.last().filter(|text| says_nothing || text.contains(&beginning)).cloned();
+    if !says_nothing {
+        texts = Vec::from_iter(last.clone());
+    }
+    let main = last.filter(|_| says_nothing).unwrap_or_else(|| whole.clone());
+    let (cause, kind) =
+        (first_line(&main), FailureKind::of(&main, &type_name, tag.local_name().as_ref() == b"failure"));
+    texts.push(whole);
     // A case may assert something about a crash of its own child.
     let is_of_runner = type_name == "test abort" || message == "test failed";
     let crash = crash(None, &format!("{message} {body}")).filter(|_| is_of_runner);
-    CaseFailure { message, cause, kind: if is_of_runner { FailureKind::Error } else { kind }, crash }
+    CaseFailure { message, cause, texts, kind: if is_of_runner { FailureKind::Error } else { kind }, crash }
 }
 
 fn attribute(tag: &BytesStart<'_>, name: &str) -> String {
-    let value = tag.try_get_attribute(name).ok().flatten().map(|found| unescaped(&found.value));
-    value.unwrap_or_default().chars().take(TEXT_MAX).collect()
+    whole_attribute(tag, name).chars().take(TEXT_MAX).collect()
+}
+
+fn whole_attribute(tag: &BytesStart<'_>, name: &str) -> String {
+    tag.try_get_attribute(name).ok().flatten().map(|found| unescaped(&found.value)).unwrap_or_default()
 }
 
 fn unescaped(bytes: &[u8]) -> String {
@@ -278,6 +294,30 @@ mod tests {
         assert!(
             ["", "ok 1", "<testsuite errors='1'><testcase/></testsuite>"].iter().all(|xml| read(xml).contains("Err"))
         );
+    }
+
+    #[test]
+    fn the_whole_message_is_kept_without_the_source_that_a_trace_quotes() {
+        let long = format!("AssertionError: lists differ\n{}] : a write is gone", "-  'order',\n".repeat(9_000));
+        let trace =
+            "Traceback (most recent call last):\n  File &quot;a.py&quot;, line 1\n    check(a, 'never failed')\n";
+        for (message, body) in [
+            (&*long, "    assert a, 'never failed'\nE   AssertionError: lists differ"),
+            (&format!("{trace}{long}"), ""),
+            ("lists differ", &format!("{trace}{long}")),
+            ("", &format!("{long}\n  11 | expect(a, 'never failed')")),
+        ] {
+            let mut junit = Junit::default();
+            junit
+                .parse(format!("<testcase><failure message=\"{message}\">{body}</failure></testcase>").as_bytes())
+                .unwrap();
+            let failure = junit.failed().next().unwrap().1;
+            assert_eq!(
+                ["a write is gone", "never failed"].map(|text| failure.texts.concat().contains(text)),
+                [true, false]
+            );
+            assert!(serde_json::json!(failure).to_string().len() < 1_000);
+        }
     }
 
     // The files are what each runner wrote for a few small tests of ours, without stacks and output.

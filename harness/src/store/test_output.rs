@@ -1,23 +1,13 @@
-//! Finds the line that says why a test failed, and tells a failed assertion from a broken connection.
+//! Finds the message that says why a test failed.
 
 use super::event_logs::reader::without_colours;
-
-use serde::{Deserialize, Serialize};
+use super::failure_kinds::exception_type;
+use crate::host::pattern::is_stack_frame;
 
 /// The longest name or message, in characters.
 pub(crate) const TEXT_MAX: usize = 300;
 /// The signals that no correct program gets, by their numbers.
 const CRASHES: [(u32, &str); 4] = [(4, "SIGILL"), (7, "SIGBUS"), (8, "SIGFPE"), (11, "SIGSEGV")];
-/// What clients say of a server that is away, in lower case and without spaces.
-const OF_CONNECTIONS: &str = "connectionrefused connectionreset connectionaborted connectionclosed connectionisclosed connectionerror \
-    connectionexception connectionlost connectionterminated connecterror connectexception socketexception closedtheconnection \
-    lostconnection couldnotconnect cannotconnect can'tconnect failedtoconnect unabletoconnect notconnected disconnected brokenpipe \
-    econnrefused econnreset etimedout ehostunreach enetunreach writeepipe sockethangup socketclosed fetchfailed noroutetohost \
-    networkisunreachable hostunreachable timedout timeouterror timeoutexception i/otimeout deadlineexceeded unexpectedeof \
-    unexpectedendoffile emptyreply isloadingthedataset systemisstartingup systemisshuttingdown";
-/// How runners mark a failed assertion, in the same form.
-const OF_ASSERTIONS: [&str; 6] =
-    ["assertion", "comparisonfailure", "expectationnotmet", "didnotraise", "expect(", "notequal"];
 /// How the lines begin that follow a cause and say nothing about it.
 const TRAILERS: [&str; 24] = [
     "at ",
@@ -45,57 +35,84 @@ const TRAILERS: [&str; 24] = [
     "removing",
     "finished",
 ];
+/// How the first line after a message begins, unless it is of a stack trace.
+const AFTER_MESSAGES: [&str; 12] =
+    ["----", "====", "____", "--- FAIL", "--- PASS", "=== ", "FAIL", "failures:", "stack:", "# ", "❯ ", "Node.js v"];
 /// The words of a runner's summary.
 const OF_SUMMARIES: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
     deselected warning warnings total in of and done bye ok s ms time duration summary suites";
 
-/// What kind of failure a message shows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum FailureKind {
-    Assertion,
-    #[default]
-    Error,
-    Connection,
+/// The line of some output that says why it failed: the last exception, panic or assertion, or else the last line with a message.
+pub(crate) fn cause(output: &str) -> Option<String> {
+    messages(output).pop().map(|message| first_line(&message))
 }
 
-impl FailureKind {
-    /// The kind for a cause and its type. Without a sign of another, what a runner calls a failure is one of an assertion.
-    pub fn of(cause: &str, type_name: &str, is_failure: bool) -> Self {
-        let text = format!("{cause}{type_name}").to_lowercase().replace(' ', "");
-        let is_thrown = is_exception(cause)
-            || is_exception(type_name)
-            || ["::unwrap()", "panic:", "Err("].iter().any(|sign| cause.contains(sign));
-        match OF_CONNECTIONS.split_whitespace().any(|sign| text.contains(sign)) {
-            _ if text.starts_with("assert") || OF_ASSERTIONS.iter().any(|sign| text.contains(sign)) => Self::Assertion,
-            true => Self::Connection,
-            false if is_failure && !is_thrown => Self::Assertion,
-            false => Self::Error,
+/// The line of a message that reports show.
+pub(crate) fn first_line(message: &str) -> String {
+    message.lines().next().unwrap_or_default().trim().chars().take(TEXT_MAX).collect()
+}
+
+/// The whole messages of the failures in some output, without their stack traces. The last one begins with the cause.
+pub(crate) fn messages(output: &str) -> Vec<String> {
+    let output = without_colours(output);
+    let lines = Vec::from_iter(output.split(['\n', '\r']).filter(|line| !line.trim().is_empty()));
+    let before = |at: usize| at.checked_sub(1).map_or("", |before| lines[before].trim());
+    let starts = Vec::from_iter((0..lines.len()).filter_map(|at| Some((at, marked(lines[at].trim(), before(at))?))));
+    let mut messages = Vec::new();
+    for (nth, (at, first)) in starts.iter().enumerate() {
+        let end = starts.get(nth + 1).map_or(lines.len(), |(next, _)| *next);
+        // A traceback may quote a docstring that names an exception.
+        if lines[*at].starts_with(' ') && end < lines.len() && !first.contains("_test.go:") {
+            continue;
+        }
+        let is_of_pytest = lines[*at].trim().starts_with("E  ");
+        let rest = lines[at + 1..end].iter().map_while(|line| match line.trim() {
+            text if is_of_pytest => text.strip_prefix('E').filter(|rest| rest.is_empty() || rest.starts_with("  ")),
+            text => (!ends_message(text)).then_some(text),
+        });
+        messages.push(Vec::from_iter([*first].into_iter().chain(rest).map(str::trim)).join("\n"));
+    }
+    if messages.is_empty() {
+        let last = lines.iter().rfind(|line| !is_trailer(line.trim())).or(lines.last());
+        messages.extend(last.map(|line| line.trim().to_owned()));
+    }
+    messages
+}
+
+/// A message without the frames of a traceback in it, which quote assertions that did not fail.
+pub(crate) fn without_frames(message: &str) -> String {
+    let mut frame_indent = None;
+    let is_message = |line: &&str| {
+        let indent = line.len() - line.trim_start().len();
+        frame_indent = frame_indent.filter(|of_frame| indent > *of_frame);
+        frame_indent = frame_indent.or(line.trim_start().starts_with("File \"").then_some(indent));
+        frame_indent.is_none()
+    };
+    Vec::from_iter(message.lines().filter(is_message)).join("\n")
+}
+
+/// The beginning of a message, if this line has one.
+fn marked<'l>(line: &'l str, before: &str) -> Option<&'l str> {
+    match line.strip_prefix("E  ") {
+        Some(message) => (!before.starts_with("E  ") && before != "E").then_some(message),
+        // In TAP, the type follows the message.
+        None if before == "error: |-" => Some(line),
+        None if line.starts_with("error: '") => Some(line["error: ".len()..].trim_matches('\'')),
+        None => {
+            let is_panic = before.contains(" panicked at ") && before.ends_with(':') || line.starts_with("panic: ");
+            let line = line.trim_start_matches("cause: ");
+            let is_of_go = line.split(' ').next()?.contains("_test.go:") && line.contains(": ");
+            (is_panic || exception_type(line).is_some() || is_of_go).then_some(line)
         }
     }
 }
 
-/// The line of some output that says why it failed: the last exception, panic or assertion, or else the last line with a message.
-pub(crate) fn cause(output: &str) -> Option<String> {
-    let output = without_colours(output);
-    let lines = Vec::from_iter(output.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()));
-    let marked = |at: usize| {
-        let (line, before) = (lines[at], at.checked_sub(1).map_or("", |before| lines[before]));
-        match line.strip_prefix("E  ") {
-            Some(message) => (!before.starts_with("E  ") && before != "E").then_some(message),
-            // In TAP, the type follows the message.
-            None if before == "error: |-" => Some(line),
-            None if line.starts_with("error: '") => Some(line["error: ".len()..].trim_matches('\'')),
-            None => {
-                let is_panic = before.contains(" panicked at ") && before.ends_with(':') || line.starts_with("panic: ");
-                let line = line.trim_start_matches("cause: ");
-                (is_panic || is_exception(line) || line.split(' ').next()?.contains("_test.go:") && line.contains(": "))
-                    .then_some(line)
-            }
-        }
-    };
-    let last = || lines.iter().rfind(|line| !is_trailer(line)).or(lines.last()).copied();
-    (0..lines.len()).rev().find_map(marked).or_else(last).map(|line| line.trim().chars().take(TEXT_MAX).collect())
+/// Whether a line comes after a message: it is of a stack trace, of quoted source, or of the runner.
+fn ends_message(line: &str) -> bool {
+    let number = line.trim_start_matches(['>', ' ']).split_once('|').map(|(number, _)| number.trim());
+    number.is_some_and(|number| number.parse::<u32>().is_ok())
+        || AFTER_MESSAGES.iter().any(|start| line.starts_with(start))
+        || is_stack_frame(line)
 }
 
 /// The signal that ended a test. A shell or a container reports it as an exit code; Mocha's code is its number of failures.
@@ -116,17 +133,6 @@ pub(crate) fn crash(signal: Option<u32>, text: &str) -> Option<&'static str> {
     CRASHES.into_iter().find(is_it).map(|(_, name)| name)
 }
 
-/// Whether a line begins with the name of an exception.
-fn is_exception(line: &str) -> bool {
-    let (name, rest) =
-        line.split_at(line.find(|c: char| !c.is_alphanumeric() && !"._".contains(c)).unwrap_or(line.len()));
-    let is_named = name.ends_with("Error")
-        || name.ends_with("Exception")
-        || name.contains("exceptions.")
-        || name.contains("errors.");
-    is_named && (rest.is_empty() || rest.starts_with(':') || rest.starts_with(" ["))
-}
-
 fn is_trailer(line: &str) -> bool {
     let line = line.to_lowercase();
     let mut words = line.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty());
@@ -136,8 +142,8 @@ fn is_trailer(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::FailureKind::{self, Assertion, Connection, Error};
     use super::{cause, crash, signal};
+    use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
 
     #[test]
     fn the_cause_is_found_above_summaries_and_stacks() {

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 use super::executions::Execution;
 use crate::host::pattern::contains;
 use crate::run::recorder::Type;
+use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
-use crate::store::test_output::{FailureKind, TEXT_MAX, cause, crash, signal};
+use crate::store::test_output::{TEXT_MAX, crash, first_line, messages, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The status of a workload that was still running in the end, as it should be.
@@ -17,6 +18,8 @@ pub(super) const RUNNING: &str = "running";
 /// The most failed cases of one op, and the most bytes for them.
 const CASES_MAX: usize = 200;
 const CASE_BYTES_MAX: usize = 512 << 10;
+/// So many characters of a long message come before the text that `fail-on` has matched.
+const BEFORE_MATCH: usize = 40;
 /// How many skipped cases a reason names.
 const NAMED: usize = 5;
 
@@ -132,6 +135,9 @@ impl Results {
             case["name"] = json!(name);
             if cases.len() < named.len() {
                 case["counts"] = true.into();
+                if let Some(cause) = cause_with_match(&of.test, name, failure) {
+                    case["cause"] = cause.into();
+                }
             }
             bytes += case.to_string().len();
             cases.extend((bytes <= CASE_BYTES_MAX).then_some(case));
@@ -148,9 +154,13 @@ impl Results {
     /// The same for a failure without a failed case.
     fn add_output(&mut self, of: &Execution, (status, output): (&str, &str), value: &mut Value) {
         // A traceback quotes source code, so other lines may have the message of an assertion that was never evaluated.
-        let cause = cause(output).unwrap_or_default();
-        let mut failure =
-            CaseFailure { kind: FailureKind::of(&cause, "", false), cause, message: String::new(), crash: None };
+        let mut texts = messages(output);
+        if of.junit.is_some() {
+            texts.drain(..texts.len().saturating_sub(1));
+        }
+        let last = texts.last().map_or("", String::as_str);
+        let (cause, kind) = (first_line(last), FailureKind::of(last, "", false));
+        let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
         let is_message = |line: &&str| {
             !line.starts_with([' ', '>'])
                 && of.test.fail_on.iter().any(|text| !contains("", text) && contains(line, text))
@@ -162,6 +172,7 @@ impl Results {
         }
         if line.is_some() || is_named(&of.test, "", &failure) {
             value["counts"] = true.into();
+            failure.cause = cause_with_match(&of.test, "", &failure).unwrap_or(failure.cause);
         } else if value.get("crash").is_none() {
             self.add_load(of, "", if failure.cause.is_empty() { status } else { &failure.cause }, failure.kind);
         }
@@ -184,11 +195,19 @@ impl Results {
 }
 
 /// Whether `fail-on` names a failure. A case alone does not name its broken connections, which a correct system causes too.
-fn is_named(test: &TestLayout, case: &str, CaseFailure { message, cause, kind, .. }: &CaseFailure) -> bool {
+fn is_named(test: &TestLayout, case: &str, CaseFailure { texts, kind, .. }: &CaseFailure) -> bool {
     test.fail_on.iter().any(|pattern| match contains(&format!("{case}: "), pattern) {
         true => *kind != FailureKind::Connection,
-        false => [cause, message].iter().any(|text| contains(&format!("{case}: {text}"), pattern)),
+        false => texts.iter().any(|text| contains(&format!("{case}: {text}"), pattern)),
     })
+}
+
+/// The cause with the text of `fail-on` that has matched, if that is further on in the message.
+fn cause_with_match(test: &TestLayout, case: &str, CaseFailure { cause, texts, .. }: &CaseFailure) -> Option<String> {
+    let found_in = |text: &String| test.fail_on.iter().find(|pattern| contains(&format!("{case}: {text}"), pattern));
+    let pattern = texts.iter().find_map(found_in).filter(|_| found_in(cause).is_none())?;
+    let beginning = String::from_iter(cause.chars().take(BEFORE_MATCH));
+    Some(format!("{beginning} ... {pattern}").chars().take(TEXT_MAX).collect())
 }
 
 fn unread(of: &Execution) -> Option<String> {

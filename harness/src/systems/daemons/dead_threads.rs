@@ -1,6 +1,6 @@
 //! What Python and Java log when a thread dies of an exception.
 
-use crate::store::test_output::FailureKind;
+use crate::store::failure_kinds::FailureKind;
 
 /// How the first line begins.
 pub(super) const HEADING: &str = "Exception in thread ";
