@@ -24,8 +24,12 @@ impl Hit {
     pub fn of(hit: &Value, names: &Names) -> Option<Self> {
         let node = |key: &str| names.find(hit[key].as_str()?);
         let text = |path: &str| Some(shortened(hit.pointer(path)?.as_str()?).replace('\n', " "));
-        let (link, at_ns, name, got) =
-            ((node("from")?, node("to")?), hit["at_ns"].as_u64()?, text("/name")?, text("/got")?);
+        let (link, at_ns, name, got) = (
+            (node("from")?, node("to")?),
+            hit["at_ns"].as_u64()?,
+            text("/full_name").or(text("/name"))?,
+            text("/got")?,
+        );
         let parts = [
             text("/reply").map(|reply| format!("the true reply is {reply}")),
             Some(format!("the caller gets {got}")),

@@ -32,6 +32,11 @@ pub(crate) fn template(text: &str) -> String {
     }
 }
 
+/// That of a path. Its parts come first, or short directories before a random one could pass for base64.
+pub(crate) fn template_of_path(path: &str) -> String {
+    template(&Vec::from_iter(path.split('/').map(template)).join("/"))
+}
+
 fn masked(text: &str) -> String {
     let (mut template, mut at, is_id) = (String::new(), 0, ids::with_signs(text));
     // Where the last `*` ends, while no word has followed it.

@@ -40,6 +40,9 @@ pub struct Surroundings {
     /// Whether all TCP connections between machines pass through the proxy for `call`, even without such a fault.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub proxy_calls: bool,
+    /// What the seeds of a description's tests follow from. Absent: the plan's seed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub test_seed: Option<u64>,
     /// Whether each node gets a machine of its own in real time, as with `--machines`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub machines: bool,

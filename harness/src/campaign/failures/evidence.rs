@@ -210,7 +210,5 @@ fn steps(plan: &Plan, fault: &Fault, observed: &Observed) -> Vec<Step> {
             spots.map(|spot| (spot.after_start_us, &*spot.behaviour, spot.times.try_into().unwrap_or(u32::MAX))),
         );
     }
-    let calls = observed.calls.iter().filter(|(scene, ..)| scenes.contains(scene));
-    events.extend(calls.map(|(_, event, times)| (0, event.as_str(), *times)));
-    Step::of_events(events.into_iter())
+    [Step::of_events(events.into_iter()), observed.calls.steps(&scenes)].concat()
 }

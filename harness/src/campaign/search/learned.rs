@@ -13,6 +13,7 @@ use temblor_workloads::plan::Plan;
 
 use crate::host::exit::usage;
 use crate::host::files::{read_text, replace};
+use crate::run::coverage::calls::CALLS_MAX;
 use crate::runner::sources::feedback::Memory;
 use crate::runner::sources::screening::Findings;
 use crate::runner::sources::worklist::Results;
@@ -21,8 +22,8 @@ use crate::runner::sources::worklist::Results;
 const FORMAT: u32 = 1;
 /// Its greatest size, in bytes.
 pub(super) const FILE_MAX: u64 = 512 << 20;
-/// The most steps of a recording.
-pub(super) const STEPS_MAX: usize = 500;
+/// The most steps of a recording, other than remote calls.
+const STEPS_MAX: usize = 500;
 /// The copy in the folder of a shard, for `temblor merge`.
 pub(super) const OF_SHARD: &str = "learned.json";
 
@@ -64,8 +65,14 @@ impl Default for Learned {
 }
 
 impl Recording {
-    /// Adds another one. That of a newer build replaces it.
+    /// Adds another one. That of a newer build replaces it, and so does a newer one of remote calls, which counts them.
     pub fn unite(&mut self, other: Self) {
+        if self.has_calls() || other.has_calls() {
+            if other.at >= self.at {
+                *self = other;
+            }
+            return;
+        }
         if self.build == other.build {
             // Which line of a group comes first is a matter of chance.
             let is_new =
@@ -75,6 +82,10 @@ impl Recording {
             *self = other;
         }
         self.steps.truncate(STEPS_MAX);
+    }
+
+    fn has_calls(&self) -> bool {
+        self.steps.iter().any(|step| !step.calls.is_empty())
     }
 }
 
@@ -126,10 +137,11 @@ pub(crate) fn read(path: &Path) -> Result<Learned> {
     if learned.format != FORMAT {
         return Err(wrong(format!("it has format {}, but this temblor reads format {FORMAT}", learned.format)));
     }
-    if let Some((name, _)) =
-        learned.worklists.values().flat_map(|of| &of.recordings).find(|(_, of)| of.steps.len() > STEPS_MAX)
-    {
-        return Err(wrong(format!("the recording {name:?} has more than {STEPS_MAX} steps")));
+    for (name, recording) in learned.worklists.values().flat_map(|of| &of.recordings) {
+        let most = if recording.has_calls() { CALLS_MAX } else { STEPS_MAX };
+        if recording.steps.iter().map(|step| step.calls.len().max(1)).sum::<usize>() > most {
+            return Err(wrong(format!("the recording {name:?} has more than {most} steps")));
+        }
     }
     match learned.systems.iter().find(|(_, memory)| !memory.is_plausible()) {
         Some((name, _)) => Err(wrong(format!("{name:?} has an impossible time or count"))),

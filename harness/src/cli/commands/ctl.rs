@@ -120,7 +120,7 @@ fn field((key, text): (&str, &str)) -> (String, Value) {
 fn field_of_call((key, text): (&str, &str)) -> (String, Value) {
     let plain = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_else(|_| text.into());
     let value = match (key, text.split_once(':'), plain(text)) {
-        ("name" | "during", _, value) if !value.is_string() => text.into(),
+        ("name" | "during" | "payload", _, value) if !value.is_string() => text.into(),
         ("caller", _, Value::Number(status)) => json!({ "status": status }),
         ("caller", Some(("bytes", count)), _) => json!({ "bytes": plain(count) }),
         ("hold", Some(("action", name)), _) => json!({ "action": name }),

@@ -56,7 +56,7 @@ impl Hit {
     pub(crate) fn of(hit: &Value) -> Option<Self> {
         Some(Self {
             from: text(&hit["from"])?,
-            name: text(&hit["name"])?,
+            name: text(&hit["full_name"]).or(text(&hit["name"]))?,
             first: Attempt::of(hit)?,
             got: text(&hit["got"])?,
             got_ns: hit["got_ns"].as_u64(),

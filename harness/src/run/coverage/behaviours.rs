@@ -10,7 +10,7 @@ use serde_json::json;
 use temblor_workloads::draw::{Spot, Stage};
 use temblor_workloads::plan::{Behaviour, Call};
 
-use crate::host::pattern::{contains, folded, is_stack_frame, template};
+use crate::host::pattern::{contains, folded, is_stack_frame, template, template_of_path};
 use crate::run::conductor::Conductor;
 use crate::run::nodes::state;
 use crate::run::phases::awaited::Awaited;
@@ -55,8 +55,8 @@ pub(crate) struct Observed {
     pub scenes: usize,
     /// The positions of the scenes that began although none of their conditions held.
     pub expired: Vec<usize>,
-    /// The remote calls of a run that records them: the scene, the step and its count.
-    pub calls: Vec<(usize, String, u32)>,
+    /// The remote calls of a run that records them.
+    pub calls: super::calls::RemoteCalls,
     pub awaited: Option<Awaited>,
 }
 
@@ -239,7 +239,7 @@ impl Conductor<'_> {
             steps: self.sightings.steps.iter().map(step).collect(),
             scenes: self.phases.scenes_begun(),
             expired: self.sightings.expired.clone(),
-            calls: self.nemesis.calls().steps(),
+            calls: self.nemesis.calls().recorded.clone(),
             awaited: self.sightings.awaited.clone(),
         })
     }
@@ -247,8 +247,10 @@ impl Conductor<'_> {
 
 /// The template of a path. A name like `tmp123` keeps its letters, or a fault at it would hit any file beside it.
 fn file_pattern(path: &str) -> String {
-    let (pattern, stem) =
-        (template(path), path.rsplit('/').next().unwrap_or(path).trim_end_matches(|c: char| c.is_ascii_digit()));
+    let (pattern, stem) = (
+        template_of_path(path),
+        path.rsplit('/').next().unwrap_or(path).trim_end_matches(|c: char| c.is_ascii_digit()),
+    );
     let is_word = (3..8).contains(&stem.len())
         && stem.bytes().all(|byte| byte.is_ascii_lowercase())
         && stem.bytes().any(|byte| byte > b'f');

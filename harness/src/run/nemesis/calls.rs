@@ -3,31 +3,27 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use temblor_workloads::draw::items::RemoteCall;
 use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 use temblor_workloads::plan::{Fault, Kind, When};
 
 use super::{AWAITED_NS, Active, What};
-use crate::host::pattern::folded;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
+use crate::run::coverage::calls::{CALLS_MAX, Circumstances, RemoteCalls};
 use crate::run::nemesis::fault_ids;
 use crate::run::order::Places;
 use crate::run::schedule::{ScheduleEntry, position};
-use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit, Route};
+use crate::testbed::machines::calls::{CallNotice, CallOrder, Hit, SeenCall};
 
 /// The longest wait for another client's write, in ns. Its adapter may make it wait for the very call that is held.
 const WRITE_NS: u64 = 3_000_000_000;
 /// The ids of the actions begin so far above those of the plan, beyond those of scripts.
 const ID_GAP: usize = 10_000;
-/// The most kinds of call in all scenes of a recording.
-const SEEN_MAX: usize = 20_000;
 
 /// The remote calls of a run.
 #[derive(Debug, Default)]
 pub(in crate::run) struct Calls {
-    /// How often each came in each scene.
-    seen: BTreeMap<(usize, RemoteCall), u32>,
+    pub recorded: RemoteCalls,
     /// The evidence of the faults that have ended, by their ids.
     pub hits: BTreeMap<u32, Value>,
     actions: usize,
@@ -51,26 +47,6 @@ enum Wait {
         until_ns: u64,
     },
     Action(u32),
-}
-
-impl Calls {
-    /// The scene, the event and the count of each step. Many siblings among paths count once.
-    pub fn steps(&self) -> Vec<(usize, String, u32)> {
-        let path = |call: &'_ RemoteCall| {
-            call.name.split(' ').nth(1).filter(|path| path.starts_with('/')).unwrap_or_default().to_owned()
-        };
-        let paths = Vec::from_iter(self.seen.keys().map(|(_, call)| path(call)));
-        let steps = self.seen.iter().zip(&paths).zip(folded(&Vec::from_iter(paths.iter().map(String::as_str))));
-        steps
-            .map(|((((scene, call), times), path), folded)| {
-                let mut call = call.clone();
-                if folded.matches('/').count() == path.matches('/').count() {
-                    call.name = call.name.replacen(path, &folded, 1);
-                }
-                (*scene, call.event(), *times)
-            })
-            .collect()
-    }
 }
 
 impl Conductor<'_> {
@@ -99,13 +75,9 @@ impl Conductor<'_> {
     pub(in crate::run) fn noticed_call(&mut self, now_ns: u64, notice: CallNotice) {
         self.set_time(now_ns);
         match notice {
-            CallNotice::Seen { route: Route { from, to, port }, during, name, times }
-                if self.is_in_main_phase() && self.nemesis.calls.seen.len() < SEEN_MAX =>
-            {
-                let (mut call, role) =
-                    (RemoteCall::default(), |node| self.layout.roles[self.layout.role_of(node)].name.clone());
-                (call.roles, call.port, call.during, call.name) = ((role(from), role(to)), port, during, name);
-                *self.nemesis.calls.seen.entry((self.phases.scenes_begun(), call)).or_default() += times;
+            CallNotice::Seen(call) if self.is_in_main_phase() => self.record_call(*call),
+            CallNotice::Answered { id, latest, likeness, access } => {
+                self.nemesis.calls.recorded.answer(id, likeness, latest, access)
             }
             CallNotice::Held { id, caller } => self.begin_hold(id, caller),
             CallNotice::Written(id)
@@ -115,6 +87,18 @@ impl Conductor<'_> {
             }
             CallNotice::Ended { id, hit } => self.conclude_call(id, hit),
             _ => {}
+        }
+    }
+
+    fn record_call(&mut self, call: SeenCall) {
+        let role = |node| self.layout.roles[self.layout.role_of(node)].name.clone();
+        let circumstances = Circumstances {
+            scene: self.phases.scenes_begun(),
+            roles: (role(call.route.from), role(call.route.to)),
+            tests: self.own_tests.running_names(),
+        };
+        if self.nemesis.calls.recorded.add(call, circumstances) {
+            self.report.notes.push(format!("only the first {CALLS_MAX} remote calls were recorded"));
         }
     }
 
@@ -230,9 +214,12 @@ fn shortfall(fault: &Call, hit: &Hit, has_waited: bool) -> Option<&'static str> 
     let all = [
         (is_late && hit.late_ns.is_none(), "the server closed the connection before the late call was due"),
         (is_late && hit.reply.is_none(), "the server did not answer the late call in time"),
+        (hit.unfinished, "the server's reply had not ended"),
         (waits && !has_waited, "the write or action that it waited for did not succeed"),
         (
-            waits && fault.caller != Response::Silence && hit.got.as_deref() == Some("no reply"),
+            fault.hold != Some(Hold::Lift)
+                && fault.caller != Response::Silence
+                && hit.got.as_deref() == Some("no reply"),
             "the caller gave up while its reply was held",
         ),
     ];

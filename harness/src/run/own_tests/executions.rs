@@ -140,7 +140,8 @@ impl Conductor<'_> {
     pub(in crate::run) fn execute(&mut self, test: TestLayout, node: usize, slot: Result<Slot, (u64, Vec<String>)>) {
         self.own_tests.executions.count += 1;
         let (id, client) = (self.own_tests.executions.count, self.requests.new_client());
-        let seed = (mix(self.task.plan.seed, &[self.own_tests.executions.count.into()]) >> 33) as u32;
+        let seed = self.task.plan.surroundings.test_seed.unwrap_or(self.task.plan.seed);
+        let seed = (mix(seed, &[self.own_tests.executions.count.into()]) >> 33) as u32;
         let (name, when, judges) = (&test.name, test.when, test.judges);
         let mut value = json!({ "node": self.name(node), "name": name, "when": when, "judges": judges, "seed": seed });
         if !test.fail_on.is_empty() {

@@ -97,6 +97,11 @@ impl OwnTests {
         self.executions.missed_limit_us
     }
 
+    /// The name of the test of each running execution.
+    pub fn running_names(&self) -> Vec<String> {
+        self.executions.running.values().map(|execution| execution.test.name.clone()).collect()
+    }
+
     /// The number of commands that scripts have running.
     pub fn script_commands(&self) -> usize {
         self.executions.running.values().filter(|execution| execution.slot.is_err()).count()

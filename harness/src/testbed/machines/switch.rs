@@ -13,7 +13,7 @@ use super::calls::Diversion;
 use super::connections::{Connections, ResetTarget, RouterFrame};
 use super::journal::{PacketJournal, PacketOutcome};
 use super::link::{Forwarding, MachineLink};
-use super::packet::{EVERYONE, HEADERS, PacketHeaders};
+use super::packet::{EVERYONE, Endpoint, HEADERS, PacketHeaders};
 use super::sniffer::Sniffer;
 use super::tap::Tap;
 use super::traffic::Traffic;
@@ -123,7 +123,8 @@ impl Switch {
         let in_ns = self.clock.now_ns();
         let (is_twin, machine) = (machine >= self.taps.len(), machine % self.taps.len());
         match PacketHeaders::read(frame).filter(|packet| packet.from.machine == machine) {
-            Some(packet) if self.bypasses_link(&packet, is_twin, frame) => {}
+            Some(packet) if self.is_behind_proxy(&packet, is_twin) => self.carry_behind_proxy(&packet, is_twin, frame),
+            Some(packet) if is_twin && !self.is_proxied(packet.to, packet.from, &packet) => {}
             None if is_twin => {}
             // Each kernel drops what is not for its groups, and the sender's makes its own copy.
             Some(mut packet) if packet.to.machine == EVERYONE => {
@@ -137,21 +138,51 @@ impl Switch {
         }
     }
 
-    /// Passes a frame between the proxy and a server, where no fault applies, or drops a stray one of a twin. Returns whether it did.
-    fn bypasses_link(
-        &self,
-        &PacketHeaders { from, to, segment, .. }: &PacketHeaders,
-        is_twin: bool,
-        frame: &[u8],
-    ) -> bool {
-        let Some(diversion) = self.diversion.as_ref().filter(|_| segment.is_some()) else { return is_twin };
-        match (is_twin, diversion.has(to, from)) {
-            (true, true) | (false, false) => return false,
-            (false, true) => _ = diversion.twins[to.machine].write(frame),
-            (true, false) if diversion.has(from, to) => _ = self.taps[to.machine].as_ref().map(|tap| tap.write(frame)),
-            (true, false) => {}
+    /// Whether a packet belongs to a connection from `caller` to `server` that the proxy has.
+    fn is_proxied(&self, caller: Endpoint, server: Endpoint, packet: &PacketHeaders) -> bool {
+        packet.segment.is_some() && self.diversion.as_ref().is_some_and(|diversion| diversion.has(caller, server))
+    }
+
+    /// Whether it is between the proxy and a server.
+    fn is_behind_proxy(&self, packet: &PacketHeaders, is_twin: bool) -> bool {
+        let (caller, server) = if is_twin { (packet.from, packet.to) } else { (packet.to, packet.from) };
+        self.is_proxied(caller, server, packet)
+    }
+
+    /// Handles such a frame. Only cuts apply: its data meets all other faults between the caller and the proxy.
+    fn carry_behind_proxy(&mut self, packet: &PacketHeaders, is_twin: bool, frame: &[u8]) {
+        let &PacketHeaders { from, to, segment, .. } = packet;
+        let at = self.place(from.machine, to.machine);
+        // The proxy only passes on a reset that has reached it, such as that of a fault.
+        let is_reset_of_proxy = is_twin && segment.is_some_and(|segment| segment.resets);
+        let cut = self.links[at].policy.cut_between([from.port, to.port]).filter(|_| !is_reset_of_proxy);
+        let Some((id, mode)) = cut else { return self.pass_behind_proxy(from, to, frame) };
+        let what = match (mode, &mut self.diversion) {
+            (PartitionMode::Reset, _) | (_, None) => {
+                self.reset(packet, Some((id, at)));
+                // The caller may have no connection yet, so the proxy has to see this one.
+                return self.pass_behind_proxy(from, to, frame);
+            }
+            (_, Some(diversion)) => {
+                diversion.block((from, to), frame, mode == PartitionMode::Hold);
+                if mode == PartitionMode::Hold { FrameFate::Held } else { FrameFate::Dropped }
+            }
+        };
+        let (in_ns, bytes) = (self.clock.now_ns(), (frame.len() - HEADERS) as u64);
+        self.links[at].policy.bite(id, 1);
+        self.traffic.iter_mut().for_each(|traffic| traffic.note(packet, in_ns));
+        self.journal.add(packet, in_ns, bytes, PacketOutcome { what, fault: Some(id), out_ns: None });
+    }
+
+    fn pass_behind_proxy(&self, from: Endpoint, to: Endpoint, frame: &[u8]) {
+        let tap = match &self.diversion {
+            Some(diversion) if diversion.has(to, from) => Some(&diversion.twins[to.machine]),
+            Some(diversion) if diversion.has(from, to) => self.taps[to.machine].as_ref(),
+            _ => None,
+        };
+        if let Some(tap) = tap {
+            tap.write(frame);
         }
-        true
     }
 
     /// Puts a frame on the link to one receiver.
@@ -256,6 +287,13 @@ impl Switch {
                 let late = self.connections.late(bite.from, bite.to);
                 self.send_all(late);
             }
+        }
+        let is_cut = |from: Endpoint, to: Endpoint| {
+            self.links[from.machine * count + to.machine].policy.cut_between([from.port, to.port]).is_some()
+        };
+        for (from, to, frame) in self.diversion.as_mut().map(|diversion| diversion.unblock(is_cut)).unwrap_or_default()
+        {
+            self.pass_behind_proxy(from, to, &frame);
         }
         bites
     }

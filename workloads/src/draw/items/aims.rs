@@ -1,6 +1,6 @@
 //! Aims a fault of a saved plan at other steps, because the program no longer takes the step that it waited for.
 
-use super::{RemoteCall, Step};
+use super::{Access, RemoteCall, Step};
 use crate::faults::{Call, Effect, View};
 use crate::plan::{Anchor, Behaviour, Fault, IoPoint, Kind, Seen, When};
 
@@ -24,7 +24,10 @@ impl Fault {
     pub fn aimed_at(&self, steps: &[Step]) -> Vec<Self> {
         let own = self.clone().io_point().map(|point| point.call);
         let mut steps = Vec::from_iter(steps);
-        steps.sort_by_key(|step| step.call().map(|(call, _)| call) != own);
+        steps.sort_by_cached_key(|step| match RemoteCall::of(step) {
+            Some(call) => Some(call.name) != self.step(),
+            None => step.call().map(|(call, _)| call) != own,
+        });
         steps.into_iter().flat_map(|step| self.at_step(step)).filter(|fault| fault != self).collect()
     }
 
@@ -59,10 +62,13 @@ impl Fault {
                 }
             }
         } else if let View::Added { effect: Effect::Call(own), links } = self.fault.view() {
-            let Some(RemoteCall { name, port, during, .. }) = RemoteCall::of(step) else { return all };
-            for nth in occurrences(own.nth, step.times) {
-                let call =
-                    Call { name: Some(name.clone()), port: Some(port), during: during.clone(), nth, ..own.clone() };
+            let Some(kind) = RemoteCall::of(step) else { return all };
+            // The call that the fault was for may now be any of those that can write.
+            let writes = step.calls.iter().filter(|call| call.access != Access::Reads && own.payload.is_some());
+            let mut chosen = occurrences(own.nth, step.times);
+            chosen.extend(Vec::from_iter(writes.map(|call| call.nth).filter(|nth| !chosen.contains(nth))));
+            for nth in chosen {
+                let call = kind.aim(&own, nth);
                 all.push(Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() });
             }
         } else if let Some(event) = fault.awaited_event()

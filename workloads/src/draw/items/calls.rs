@@ -1,38 +1,50 @@
 //! The items of remote calls. One recording sends requests one at a time, or runs the tests once; each item repeats that with one fault.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-
-use serde::{Deserialize, Serialize};
 
 use super::script::Script;
 use super::situations::{Situation, State};
-use super::{Item, ItemPlanner, Recordings, Step, Task};
+use super::{Access, Item, ItemPlanner, Occurrence, Recordings, RemoteCall, Step, Task};
 use crate::chance::mix;
-use crate::faults::{Call, Effect, Hold, Response};
+use crate::faults::{Call, Delivery, Effect, Hold, Response};
 use crate::plan::{Condition, Kind, Link, Plan};
 use crate::setting::Crashes;
 
-/// The situations of the two recordings, and what their steps begin with.
+/// The situations of the two recordings.
 const SITUATION: &str = "makes calls";
 const FIRST_SITUATION: &str = "handles its first request";
-const PREFIX: &str = "call:";
 /// The fewest requests, and the longest wait for the tests, in us.
 const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
+/// Tests that make random choices have to make those of the recording.
+const TEST_SEED: u64 = 1;
+/// In this round, an item goes by the position of its call alone. Its payload may have another shape in each run.
+pub(super) const BY_POSITION: u32 = 1;
+/// The most calls of a kind that was recorded with a count alone.
+const COUNTED_MAX: u32 = 100;
+
 /// A repeated read does no harm.
-const READING: u32 = 24;
-/// A call of an unknown protocol may be a mere handshake.
-const UNKNOWN: u32 = 4;
-/// HTTP libraries retry by themselves more often than the drivers of databases do.
-const NOT_HTTP: u32 = 1;
+const READING: u32 = 34;
+/// A transaction that loses its connection is rolled back.
+const STAGED: u32 = 3;
 /// A conditional write is how stores commit, so other writes come after it.
 const UNCONDITIONAL: u32 = 1;
-/// For each more promising fault of the same call, so that all calls get their best fault early.
+/// For a call whose kind has come before, and for one whose context has too.
+const KNOWN_KIND: u32 = 1;
+const KNOWN_CONTEXT: u32 = 3;
+/// After so many calls that are all alike, further ones fall back by one for each doubling.
+const ALIKE_MAX: u32 = 64;
+/// This many of the best faults are tried at every call that may write. The others are tried once for each kind.
+const BEST_FAULTS: usize = 2;
+/// For the second of them at the first call of a kind.
+const SECOND_BEST: u32 = 2;
+/// All other faults wait until the best one has been tried at every call.
+const RARER: u32 = 8;
+/// For each more promising fault of the same call.
 const PER_BETTER_FAULT: u32 = 2;
-/// For each earlier occurrence of the call, which probably ran the same code.
-const PER_OCCURRENCE: u32 = 20;
-/// Later occurrences meet other data, which matters most for this many of the best faults.
-const BEST_FAULTS: usize = 3;
+/// For a fault that waits for another client, if the recording showed none.
+const NO_RIVAL: u32 = 60;
 /// The rank of the recording of the first request, which the likeliest faults of the others precede.
 const FIRST_RANK: u32 = 4;
 
@@ -45,58 +57,22 @@ pub(super) enum Requests {
     Later,
 }
 
-/// A kind of remote call, as a step of a recording.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct RemoteCall {
-    /// The roles of the caller and of the server.
-    pub roles: (String, String),
-    /// The server's port.
-    pub port: u16,
-    /// The type of the latest request to an adapter.
-    pub during: Option<String>,
-    /// Its name.
-    pub name: String,
+/// The fault of an item.
+#[derive(Clone, Debug)]
+pub(super) struct Aimed {
+    fault: Call,
+    links: Vec<Link>,
+    /// That of its call among all with its name.
+    position: u32,
 }
 
-impl RemoteCall {
-    /// What stands between the roles in the situation of its items.
-    pub const ARROW: &str = " -> ";
-
-    /// Its name as a step.
-    pub fn event(&self) -> String {
-        format!("{PREFIX}{}", serde_json::json!(self))
-    }
-
-    pub(super) fn of(step: &Step) -> Option<Self> {
-        serde_json::from_str(step.event.strip_prefix(PREFIX)?).ok()
-    }
-
-    fn is_http(&self) -> bool {
-        self.name.contains(" /")
-    }
-
-    /// The rank of its best fault.
-    fn rank(&self) -> u32 {
-        if Call::only_reads(&self.name) {
-            return READING;
+impl Aimed {
+    pub fn kind(&self, by_position: bool) -> Kind {
+        let mut fault = self.fault.clone();
+        if by_position {
+            (fault.payload, fault.nth) = (None, self.position);
         }
-        let mut rank = 0;
-        if self.name.contains("turn ") {
-            rank += UNKNOWN;
-        }
-        if !self.is_http() {
-            rank += NOT_HTTP;
-        }
-        if !self.name.contains(" if-") {
-            rank += UNCONDITIONAL;
-        }
-        rank
-    }
-
-    fn in_words(&self) -> String {
-        let during = self.during.as_ref().map_or(String::new(), |request| format!(", during {request}"));
-        format!("{}{}{}:{} {}{during}", self.roles.0, Self::ARROW, self.roles.1, self.port, self.name)
+        Kind::added(&Effect::Call(fault), self.links.clone())
     }
 }
 
@@ -118,43 +94,42 @@ impl ItemPlanner {
         if calls.iter().any(|(_, call, _)| call.during.is_some()) {
             items.push(recording(FIRST_SITUATION, FIRST_RANK, Requests::First));
         }
+        // Of the reads with one name, the first stands for all.
+        let mut read = BTreeSet::new();
         for (step, call, requests) in calls {
-            items.extend(self.items_of(&call, step.times, requests));
+            let mut occurrences = occurrences(step, &call);
+            occurrences.retain(|occurrence| occurrence.access != Access::Reads || read.insert(call.in_words()));
+            items.extend(self.items_of(&call, &occurrences, requests));
         }
         items
     }
 
-    /// The items of a call that was recorded so many times.
-    fn items_of(&self, call: &RemoteCall, times: u32, requests: Requests) -> Vec<Item> {
+    /// The items for these calls of one kind.
+    fn items_of(&self, call: &RemoteCall, occurrences: &[Occurrence], requests: Requests) -> Vec<Item> {
         let Some(links) = self.links_of(call) else { return Vec::new() };
-        let reads = Call::only_reads(&call.name);
-        let mut faults = self.faults_for(call, reads);
-        if !call.is_http() {
-            faults.retain(|(_, fault)| !matches!(fault.caller, Response::Status(_)));
-        }
+        let mut accesses = BTreeSet::new();
+        let mut contexts = BTreeMap::new();
         let mut items = Vec::new();
-        for (better_faults, (name, fault)) in faults.into_iter().enumerate() {
-            let text = match &fault.hold {
-                Some(Hold::Action(action)) => name.replace("an action", action),
-                _ => name.to_owned(),
-            };
-            let mut occurrences = vec![1];
-            if better_faults < BEST_FAULTS && !reads {
-                occurrences.extend([times.div_ceil(2).max(1), times.max(1)]);
-                occurrences.dedup();
-            }
-            for (depth, nth) in (0..).zip(occurrences) {
-                let fault = Call {
-                    name: Some(call.name.clone()),
-                    port: Some(call.port),
-                    during: call.during.clone(),
-                    nth,
-                    ..fault.clone()
+        for occurrence in occurrences {
+            let is_first = accesses.insert(occurrence.access);
+            let alike = *contexts.entry(occurrence.context).and_modify(|count| *count += 1).or_insert(0);
+            let mut faults = self.faults_for(call, occurrence.access == Access::Reads);
+            faults.truncate(if is_first { usize::MAX } else { BEST_FAULTS });
+            faults.retain(|(_, fault)| call.is_http1() || !matches!(fault.caller, Response::Status(_)));
+            for (better_faults, (name, fault)) in (0..).zip(faults) {
+                let mut rank = rank_of(call, occurrence, (!is_first).then_some(alike));
+                rank += match better_faults {
+                    0 => 0,
+                    1 if is_first && call.is_http1() => SECOND_BEST,
+                    _ => RARER + better_faults * PER_BETTER_FAULT,
                 };
-                let task = Task::Call(Some(Kind::added(&Effect::Call(fault), links.clone())), requests);
-                let text = if nth > 1 { format!("{text} at #{nth}") } else { text.clone() };
-                let rank = call.rank() + better_faults as u32 * PER_BETTER_FAULT + depth * PER_OCCURRENCE;
-                items.push(item(call.in_words(), name, text, rank, task));
+                if fault.hold == Some(Hold::Write) && occurrence.is_alone && call.during.is_none() {
+                    rank += NO_RIVAL;
+                }
+                let fault = call.aim(&fault, occurrence.nth);
+                let text = text_of(name, &fault, occurrence.position);
+                let aimed = Aimed { fault, links: links.clone(), position: occurrence.position };
+                items.push(item(call.in_words(), name, text, rank, Task::Call(Some(aimed), requests)));
             }
         }
         items
@@ -199,9 +174,55 @@ impl ItemPlanner {
             && self.setting.role(&call.roles.0).is_ok_and(|role| role.faulty_max > 0);
         more.extend(may_crash.then(|| ("done, but killed", Call { caller: Response::Kill, ..Call::default() })));
         more.retain(|(_, fault)| !reads || fault.caller == Response::Reply);
+        if call.is_to_s3 && call.is_conditional() && !reads {
+            let conflict = Call { server: Delivery::Never, caller: Response::Status(409), ..Call::default() };
+            more.push(("lost, and 409", conflict));
+        }
+        // A closed connection suits every protocol, and is what most clients retry.
+        all.sort_by_key(|(_, fault)| *fault != Call::default());
         all.splice(BEST_FAULTS..BEST_FAULTS, more);
         all
     }
+}
+
+/// The rank of the best fault at a call. Unless it is the first of its kind, so many earlier ones were `alike`.
+fn rank_of(call: &RemoteCall, occurrence: &Occurrence, alike: Option<u32>) -> u32 {
+    let base = match occurrence.access {
+        Access::Reads => READING,
+        Access::Stages => UNCONDITIONAL + STAGED,
+        Access::Writes if call.is_conditional() => 0,
+        Access::Writes => UNCONDITIONAL,
+    };
+    match alike {
+        None => base,
+        Some(0) => base + KNOWN_KIND,
+        Some(count) => base + KNOWN_CONTEXT + (1 + count / ALIKE_MAX).ilog2(),
+    }
+}
+
+/// `done, but closed at #3 (payload 5c1e07aa)`. A result must not pass to another call that takes its position.
+fn text_of(name: &str, fault: &Call, position: u32) -> String {
+    let mut text = match &fault.hold {
+        Some(Hold::Action(action)) => name.replace("an action", action),
+        _ => name.to_owned(),
+    };
+    if fault.payload.is_some() || position > 1 {
+        text += &format!(" at #{position}");
+    }
+    if let Some(payload) = fault.payload.as_ref().filter(|hash| hash.bytes().any(|digit| digit != b'0')) {
+        text += &format!(" (payload {payload})");
+    }
+    text
+}
+
+/// The calls of a step. One from an earlier release has only their number.
+fn occurrences(step: &Step, call: &RemoteCall) -> Vec<Occurrence> {
+    if !step.calls.is_empty() {
+        return step.calls.clone();
+    }
+    let access = if Call::only_reads(&call.name) { Access::Reads } else { Access::Writes };
+    let counted = |nth| Occurrence { nth, position: nth, access, ..Occurrence::default() };
+    (1..=step.times.clamp(1, COUNTED_MAX)).map(counted).collect()
 }
 
 fn item(situation: String, fault: &'static str, text: String, rank: u32, task: Task) -> Item {
@@ -220,7 +241,7 @@ fn recorded(recordings: &Recordings) -> Vec<(&Step, RemoteCall, Requests)> {
 
 impl Script<'_> {
     /// Writes the plan of the recording, or of this fault. Returns its id, and the scenes whose calls count.
-    pub fn play_calls(&mut self, fault: Option<&Kind>, requests: Requests) -> (Vec<Vec<u32>>, Range<usize>) {
+    pub fn play_calls(&mut self, fault: Option<Kind>, requests: Requests) -> (Vec<Vec<u32>>, Range<usize>) {
         let (nodes, has_requests) = (self.planner.setting.serving(), !self.draft.has_no_requests());
         let answered =
             |script: &mut Self| script.wait_for(vec![Condition::Answered(nodes.clone())], 4 * script.settle_us());
@@ -228,9 +249,9 @@ impl Script<'_> {
             self.wait_until_it_works(false);
             answered(self);
         }
-        let (first, id) =
-            (self.draft.plan.scenes.len(), fault.map(|kind| self.draft.add(self.now(), None, kind.clone())));
-        self.draft.plan.surroundings.proxy_calls = fault.is_none();
+        let (first, id) = (self.draft.plan.scenes.len(), fault.map(|kind| self.draft.add(self.now(), None, kind)));
+        self.draft.plan.surroundings.proxy_calls = id.is_none();
+        self.draft.plan.surroundings.test_seed = Some(TEST_SEED);
         self.now_us += 1;
         let count = match requests {
             _ if !has_requests => 0,

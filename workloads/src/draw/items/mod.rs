@@ -14,6 +14,7 @@ mod injection;
 mod listing;
 mod preludes;
 mod priority;
+mod remote;
 mod script;
 mod situations;
 mod states;
@@ -27,12 +28,12 @@ use super::requested::selection;
 use super::requested::targets::Target;
 use super::{DrawError, Wishes};
 use crate::faults::VERSION;
-use crate::plan::{Kind, Plan};
+use crate::plan::Plan;
 use crate::setting::Setting;
 use crate::validity;
 use crate::workloads::Workload;
-pub use calls::RemoteCall;
 use injection::{Injection, Mode};
+pub use remote::{Access, Occurrence, RemoteCall};
 use script::Script;
 use situations::{Situation, State};
 pub use states::{CrashState, DiskSummary};
@@ -80,7 +81,7 @@ enum Task {
     Record,
     Inject(Injection),
     /// The fault of a remote call, or the recording of all such calls.
-    Call(Option<Kind>, calls::Requests),
+    Call(Option<calls::Aimed>, calls::Requests),
     /// The fault at this position among the targets, at no particular step.
     Sweep {
         target: usize,
@@ -106,6 +107,8 @@ pub struct ItemPlan {
     pub ending: Vec<usize>,
     /// Whether the victim's calls are counted from its next start.
     pub counts_from_start: bool,
+    /// Whether its fault may hit another call than the recorded one, so that the item can fail, but not hold.
+    pub is_approximate: bool,
 }
 
 impl Item {
@@ -197,11 +200,15 @@ impl ItemPlanner {
     /// requests as the recording.
     pub fn draw(&self, items: &[Item], round: u32, seed: u64) -> Option<ItemPlan> {
         let first = items.first()?;
-        let mut script = Script::new(self, &first.place, round, seed);
+        let is_approximate = matches!(first.task, Task::Call(Some(_), _)) && round == calls::BY_POSITION;
+        // Calls are counted, so their requests stay the same.
+        let mut script = Script::new(self, &first.place, if first.is_of_calls() { 0 } else { round }, seed);
         let (faults, scenes) = match &first.task {
             Task::Record => script.play(None),
             Task::Inject(injection) => script.play(Some(injection)),
-            Task::Call(fault, requests) => script.play_calls(fault.as_ref(), *requests),
+            Task::Call(fault, requests) => {
+                script.play_calls(fault.as_ref().map(|fault| fault.kind(is_approximate)), *requests)
+            }
             Task::Sweep { .. } => (script.sweep(items), 0..0),
         };
         let counts_from_start = script.counts_from_start;
@@ -219,6 +226,7 @@ impl ItemPlanner {
             scenes,
             ending,
             counts_from_start,
+            is_approximate,
             proof: first.place.proof().filter(|_| first.is_recording()),
         })
     }

@@ -132,7 +132,11 @@ fn anchored(file: &str) -> String {
 }
 
 fn step_of(at: &IoPoint) -> Step {
-    Step { event: Behaviour::Calls(at.call, at.file.as_deref().unwrap_or("*")).to_string(), times: at.nth }
+    Step {
+        event: Behaviour::Calls(at.call, at.file.as_deref().unwrap_or("*")).to_string(),
+        times: at.nth,
+        calls: Vec::new(),
+    }
 }
 
 impl ItemPlanner {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Occurrence;
 use crate::plan::{Behaviour, Call};
 
 /// Logs are read at intervals, so a fault can't come between two lines that are closer than this, us.
@@ -18,6 +19,9 @@ pub struct Step {
     pub event: String,
     /// How often it came.
     pub times: u32,
+    /// For a kind of remote call, each of those times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub calls: Vec<Occurrence>,
 }
 
 impl Step {
@@ -30,7 +34,7 @@ impl Step {
         for (at_us, event, times) in events {
             match steps.iter_mut().find(|(_, step)| step.event == event) {
                 Some((_, step)) => step.times = step.times.saturating_add(times),
-                None => steps.push((at_us, Self { event: event.to_owned(), times })),
+                None => steps.push((at_us, Self { event: event.to_owned(), times, calls: Vec::new() })),
             }
         }
         let is_silent = !steps.iter().any(|(_, step)| step.call().is_some() || step.is_line());

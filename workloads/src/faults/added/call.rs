@@ -19,6 +19,12 @@ pub struct Call {
     /// The name of the call, in which `*` is any text. Absent: any call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Whether `name` is the call's full name, and no pattern.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exact: bool,
+    /// The hash of the shape of its payload, as a search has recorded it. Absent: any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload: Option<String>,
     /// The server's port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
@@ -89,6 +95,8 @@ impl Default for Call {
     fn default() -> Self {
         Self {
             name: None,
+            exact: false,
+            payload: None,
             port: None,
             during: None,
             nth: 1,
@@ -133,7 +141,7 @@ impl Definition for Call {
         name: Self::NAME,
         class: "connection",
         what: "one remote call is lost, delayed, or gets a wrong reply; used only if you select it by name",
-        parameters: "links, name, port, during, nth, server, caller, hold",
+        parameters: "links, name, exact, payload, port, during, nth, server, caller, hold",
         evidence: "the call, the server's reply, what the caller received, and the retry",
         within: fair_loss,
     };
@@ -152,10 +160,15 @@ impl Definition for Call {
     }
 
     fn check(&self) -> Result<(), String> {
+        let is_hexadecimal = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let mistake = match self.caller {
             _ if self.nth == 0 => "nth must be at least 1",
             _ if self.name.as_ref().is_some_and(|name| name.is_empty() || name.len() > NAME_MAX) => {
                 "the name must be 1 to 1000 bytes long"
+            }
+            _ if self.exact && self.name.is_none() => "`exact` needs a `name`",
+            _ if self.payload.as_deref().is_some_and(|hash| hash.len() != 8 || !hash.bytes().all(is_hexadecimal)) => {
+                "`payload` must be 8 lowercase hexadecimal digits"
             }
             Response::Status(..400 | 600..) => "the status must be an error code from 400 to 599",
             Response::Bytes(_) | Response::Slices | Response::Reply if self.server != Delivery::Now => {

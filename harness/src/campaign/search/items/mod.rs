@@ -236,7 +236,7 @@ impl Worklist {
             _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
             RunMark::Violation => Outcome::Failed,
             _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
-            RunMark::Held if has_ending => Outcome::Held,
+            RunMark::Held if has_ending && !drawn.is_approximate => Outcome::Held,
             _ => Outcome::NotMet,
         }
     }
@@ -255,9 +255,8 @@ impl Worklist {
     /// Keeps the steps of a recording. Returns whether its situation has come about.
     fn keep_steps(&self, known: &mut Knowledge, item: &Item, drawn: &ItemPlan, observed: &Observed) -> bool {
         let seen = observed.steps.iter().filter(|step| step.node == drawn.victim && drawn.scenes.contains(&step.scene));
-        let calls = observed.calls.iter().filter(|(scene, ..)| drawn.scenes.contains(scene));
         let steps = match item.is_of_calls() {
-            true => Step::of_events(calls.map(|(_, event, times)| (0, &**event, *times))),
+            true => observed.calls.steps(&drawn.scenes),
             false => Step::of_events(seen.map(|step| (step.at_us, &*step.event, step.times))),
         };
         let is_met = observed.scenes >= drawn.scenes.end
@@ -295,7 +294,7 @@ impl Source for Worklist {
             let items = self.batch(at, &queue);
             let goal = self.goal(at).cloned();
             let results = &self.progress(known).results;
-            let round = if urgency == Urgency::Untried || goal.is_some() {
+            let round = if urgency == Urgency::Untried && !items[0].is_of_calls() || goal.is_some() {
                 0
             } else {
                 results.tries(&entry.key, &self.context)

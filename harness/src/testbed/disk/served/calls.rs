@@ -8,7 +8,7 @@ use temblor_workloads::plan::{Call, IoPoint};
 
 use super::injection::Io;
 use super::points::Progress;
-use crate::host::pattern::template;
+use crate::host::pattern::template_of_path;
 use crate::host::wildcard::Wildcard;
 use crate::testbed::disk::model::{Ino, Tear, Volume};
 
@@ -133,9 +133,8 @@ pub(crate) fn pattern_of_file(path: &str) -> String {
 /// The template of a path. A hash or a temporary name now and then looks like a word, and then gets the pattern of its siblings.
 fn pattern_of<'c>(path: &str, mut known: impl Iterator<Item = &'c Count>) -> Arc<str> {
     let is_hash = |part: &str| part.len() == 2 && part != "db" && part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    // Part by part first, or short directories before a random one could pass for base64.
-    let parts = path.split('/').map(|part| if is_hash(part) { "*".to_owned() } else { template(part) });
-    let own = template(&Vec::from_iter(parts).join("/"));
+    let parts = path.split('/').map(|part| if is_hash(part) { "0" } else { part });
+    let own = template_of_path(&Vec::from_iter(parts).join("/"));
     match known.find(|of| of.pattern.contains("tmp_") && of.pattern.ends_with("_*") && of.wildcard.matches(path)) {
         Some(sibling) => Arc::clone(&sibling.pattern),
         None => {

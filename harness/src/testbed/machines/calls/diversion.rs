@@ -15,6 +15,8 @@ const PROXIED: u8 = 1;
 const DIRECT: u8 = 2;
 /// After so many new connections, those are forgotten that had ended the time before.
 const GENERATION: u64 = 8_192;
+/// The most frames that wait of one connection. TCP sends the others again.
+const HELD_MAX: usize = 32;
 
 pub(in crate::testbed::machines) struct Diversion {
     /// By the positions of their machines.
@@ -22,6 +24,8 @@ pub(in crate::testbed::machines) struct Diversion {
     /// The links whose new connections are diverted, each from the caller to the server.
     pub links: BTreeSet<(usize, usize)>,
     flows: BTreeMap<(Endpoint, Endpoint), Flow>,
+    /// What cuts have kept from passing between the proxy and servers, by sender and receiver.
+    blocked: BTreeMap<(Endpoint, Endpoint), Vec<Vec<u8>>>,
     opened: u64,
     proxy: UnboundedSender<Opening>,
 }
@@ -54,7 +58,7 @@ impl Opening {
 
 impl Diversion {
     pub(super) fn new(twins: Vec<Arc<Tap>>, proxy: UnboundedSender<Opening>) -> Self {
-        Self { twins, links: BTreeSet::new(), flows: BTreeMap::new(), opened: 0, proxy }
+        Self { twins, links: BTreeSet::new(), flows: BTreeMap::new(), blocked: BTreeMap::new(), opened: 0, proxy }
     }
 
     /// Whether the proxy has the connection that `caller` has opened.
@@ -87,6 +91,23 @@ impl Diversion {
             _ => return false,
         }
         true
+    }
+
+    /// Keeps a frame until its cut ends: all that it holds, or else the last one, which then wakes the connection.
+    pub fn block(&mut self, ends: (Endpoint, Endpoint), frame: &[u8], is_held: bool) {
+        let frames = self.blocked.entry(ends).or_default();
+        frames.truncate(if is_held { HELD_MAX - 1 } else { 0 });
+        frames.push(frame.to_vec());
+    }
+
+    /// Takes those that are no longer cut, each with its sender and receiver.
+    pub fn unblock(&mut self, is_cut: impl Fn(Endpoint, Endpoint) -> bool) -> Vec<(Endpoint, Endpoint, Vec<u8>)> {
+        let free: BTreeMap<_, _>;
+        (self.blocked, free) =
+            std::mem::take(&mut self.blocked).into_iter().partition(|((from, to), _)| is_cut(*from, *to));
+        free.into_iter()
+            .flat_map(|((from, to), frames)| frames.into_iter().map(move |frame| (from, to, frame)))
+            .collect()
     }
 
     /// Silences the twin of a machine that has lost its power.

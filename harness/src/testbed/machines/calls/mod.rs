@@ -5,18 +5,18 @@
 //! ```
 //!
 //! A *twin* is a second network namespace with the address of its machine. So both ends see the true address and port, and no packet is
-//! rewritten. The caller's SYN waits until the server has accepted, so a refusal stays a refusal.
+//! rewritten. The caller's SYN waits until the server has accepted, so a refusal stays a refusal. A cut applies on both sides of
+//! the proxy, so that neither end gets acknowledgements.
 
 mod diversion;
-mod framing;
-mod names;
-mod parser;
+mod protocols;
 mod proxy;
 mod registry;
 mod relay;
+mod target;
 #[cfg(test)]
 mod tests;
 
 pub(super) use diversion::Diversion;
 pub(super) use proxy::CallProxy;
-pub(crate) use registry::{CallNotice, CallOrder, Hit, Route};
+pub(crate) use registry::{CallNotice, CallOrder, Hit, SeenCall};

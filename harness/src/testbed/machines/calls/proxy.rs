@@ -15,8 +15,10 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::diversion::{Diversion, Opening};
+use super::protocols::{CALLER, SERVER};
 use super::registry::{Registry, Route};
-use super::relay::{CALLER, End, Relay, SERVER};
+use super::relay::Relay;
+use super::target::End;
 use crate::host::clock::RunClock;
 use crate::testbed::machines::packet::Endpoint;
 use crate::testbed::machines::veth::{Namespace, Veth};

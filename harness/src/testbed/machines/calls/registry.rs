@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use temblor_workloads::draw::items::Access;
 use temblor_workloads::faults::{Call, Delivery, Hold, Response};
 
-use super::names;
-use super::parser::Head;
+use super::protocols::{Head, Identity, likeness};
 
-/// The longest wait for the reply to a late call, once its fault is lifted, in ns.
+/// The longest wait for a reply once its fault is lifted, in ns.
 const LATE_NS: u64 = 4_000_000_000;
-/// The most kinds of call that wait to be taken.
-const SEEN_MAX: usize = 2_000;
+/// No calls are recorded while so many notices wait to be taken.
+const NOTICES_MAX: usize = 40_000;
+/// So many bytes tell a call from others with its name.
+const CONTENT_MAX: usize = 2_048;
 
 /// The positions of a caller and its server, and the server's port.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Route {
     pub from: usize,
     pub to: usize,
@@ -37,12 +39,13 @@ pub(crate) enum CallOrder {
 /// What the proxy reports.
 #[derive(Clone, Debug)]
 pub(crate) enum CallNotice {
-    /// So many calls with this name came after a request of this type.
-    Seen {
-        route: Route,
-        during: Option<String>,
-        name: String,
-        times: u32,
+    Seen(Box<SeenCall>),
+    /// The call with this id has got a reply. The ids of all calls that began meanwhile are at most `latest`.
+    Answered {
+        id: u64,
+        latest: u64,
+        likeness: u64,
+        access: Access,
     },
     Held {
         id: u32,
@@ -57,13 +60,31 @@ pub(crate) enum CallNotice {
     },
 }
 
+/// A call that has begun, in a run that records them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SeenCall {
+    /// Its position among all calls, and that of the one before it on its connection.
+    pub id: u64,
+    pub previous: Option<u64>,
+    pub route: Route,
+    /// The type of the latest request to an adapter.
+    pub during: Option<String>,
+    pub identity: Identity,
+    pub is_turn: bool,
+}
+
 /// The evidence of a fault.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Hit {
     #[serde(flatten)]
     pub route: Route,
     name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub full_name: Option<String>,
     at_ns: u64,
+    /// Whether it struck before the reply had ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reply: Option<String>,
     pub got: Option<String>,
@@ -84,13 +105,18 @@ pub(crate) struct Retry {
 /// A call that waits for its reply.
 #[derive(Clone, Debug)]
 pub(super) struct OpenCall {
-    pub route: Route,
-    pub name: String,
-    pub at_ns: u64,
-    pub operation: u64,
-    pub during: Option<String>,
-    /// Its path and the beginning of its payload, by which its retry is known.
-    pub content: Vec<u8>,
+    /// Its id, if it is recorded.
+    id: Option<u64>,
+    route: Route,
+    identity: Identity,
+    at_ns: u64,
+    operation: u64,
+    /// Its retry is known by these: its path, the beginning of its payload, and what a protocol makes of them.
+    line: Option<String>,
+    content: Vec<u8>,
+    fingerprint: Option<u64>,
+    /// Whether the end of its request has yet to come.
+    pub is_partial: bool,
 }
 
 #[derive(Debug, Default)]
@@ -98,10 +124,10 @@ pub(in crate::testbed::machines) struct Registry {
     pub(super) now_ns: u64,
     /// How many requests adapters have got, and the type of the last one.
     pub(super) operation: u64,
-    pub(super) during: Option<String>,
+    during: Option<String>,
     pub(super) faults: BTreeMap<u32, Armed>,
     pub records: bool,
-    seen: BTreeMap<(Route, Option<String>, String), u32>,
+    recorded: u64,
     pub(super) notices: Vec<CallNotice>,
 }
 
@@ -116,6 +142,8 @@ pub(super) struct Armed {
     /// Its call, while a connection has it or once it has struck.
     pub hit: Option<Hit>,
     pub call: Option<OpenCall>,
+    /// Whether a call like it has been answered since.
+    pub is_repeated: bool,
     pub is_held: bool,
     pub is_released: bool,
     /// Whether its connection still has to do something.
@@ -142,13 +170,7 @@ impl Registry {
 
     /// What has happened since the last time.
     pub fn take_notices(&mut self) -> Vec<CallNotice> {
-        let Self { faults, notices, seen, now_ns, .. } = self;
-        notices.extend(std::mem::take(seen).into_iter().map(|((route, during, name), times)| CallNotice::Seen {
-            route,
-            during,
-            name,
-            times,
-        }));
+        let Self { faults, notices, now_ns, .. } = self;
         faults.retain(|&id, armed| {
             let is_over = armed.lifted_ns.is_some_and(|lifted_ns| !armed.is_pending || *now_ns > lifted_ns + LATE_NS);
             let why = match armed.hit {
@@ -168,13 +190,12 @@ impl Registry {
     }
 
     /// Counts a call. Returns the fault that hits it, if its connection is free for one.
-    pub(super) fn begin(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
+    pub(super) fn choose(&mut self, route: Route, head: &Head, is_free: bool) -> Option<(u32, Call)> {
         let mut chosen = None;
-        for (id, armed) in self.faults.iter_mut().filter(|(_, of)| {
-            of.hit.is_none() && of.lifted_ns.is_none() && of.is_for(route, head, self.during.as_ref())
-        }) {
+        for (id, armed) in self.faults.iter_mut().filter(|(_, of)| of.hit.is_none() && of.lifted_ns.is_none()) {
+            let Some(name) = armed.name_of(route, head, self.during.as_ref()) else { continue };
             let mut fault = armed.fault.clone();
-            if matches!(fault.caller, Response::Status(_)) && head.line.is_none() {
+            if matches!(fault.caller, Response::Status(_)) && !head.is_http1() {
                 // A generated fault can't know the protocol.
                 (fault.caller, armed.lacked_http) = (Response::Close, true);
                 if fault.name.is_some() {
@@ -182,8 +203,11 @@ impl Registry {
                 }
             }
             armed.counted = armed.counted.saturating_add(1);
-            if armed.counted >= fault.nth && is_free && chosen.is_none() {
-                armed.hit = Some(Hit { route, name: head.name.clone(), at_ns: self.now_ns, ..Hit::default() });
+            // An exact fault means one call, and no later one takes its place.
+            let is_due = armed.counted == fault.nth || armed.counted > fault.nth && !fault.exact;
+            if is_due && is_free && chosen.is_none() {
+                let full_name = head.identity.full_name.clone().filter(|full| full != name);
+                armed.hit = Some(Hit { route, name: name.to_owned(), full_name, at_ns: self.now_ns, ..Hit::default() });
                 armed.is_pending = fault.server != Delivery::Now;
                 chosen = Some((*id, fault));
             }
@@ -191,50 +215,109 @@ impl Registry {
         chosen
     }
 
+    /// Takes a call that begins. If it is recorded, it becomes the `previous` one of its connection.
+    pub(super) fn open(&mut self, route: Route, head: Head, previous: &mut Option<u64>) -> OpenCall {
+        let Head { identity, line, fingerprint, .. } = head;
+        let mut id = None;
+        if self.records && identity.full_name.is_some() && self.notices.len() < NOTICES_MAX {
+            self.recorded += 1;
+            id = Some(self.recorded);
+            self.notices.push(CallNotice::Seen(Box::new(SeenCall {
+                id: self.recorded,
+                previous: previous.replace(self.recorded),
+                route,
+                during: self.during.clone(),
+                identity: identity.clone(),
+                is_turn: line.is_none(),
+            })));
+        }
+        let (at_ns, operation) = (self.now_ns, self.operation);
+        OpenCall { id, route, identity, at_ns, operation, line, content: Vec::new(), fingerprint, is_partial: true }
+    }
+
     /// Takes the server's reply to any call.
     pub(super) fn answered(&mut self, call: &OpenCall, reply: &str) {
-        // A last word that gets no reply is no call.
-        if self.records && self.seen.len() < SEEN_MAX {
-            *self.seen.entry((call.route, call.during.clone(), call.name.clone())).or_default() += 1;
+        let access = call.identity.access;
+        if let Some(id) = call.id {
+            let likeness = likeness(&call.content);
+            self.notices.push(CallNotice::Answered { id, latest: self.recorded, likeness, access });
         }
-        for (id, Armed { fault, hit, call: first, is_held, .. }) in &mut self.faults {
+        let is_accepted = call.line.is_none() || reply.starts_with('2') || reply == "OK";
+        let has_written = is_accepted && access != Access::Reads && call.identity.full_name.is_some();
+        for (id, Armed { fault, hit, call: first, is_held, is_repeated, .. }) in &mut self.faults {
             let (Some(hit), Some(first)) = (hit, first) else { continue };
-            if *is_held
-                && fault.hold == Some(Hold::Write)
-                && call.at_ns > first.at_ns
-                && call.route.port == first.route.port
-                && !Call::only_reads(&call.name)
-                && call.content != first.content
-                && (reply.starts_with('2') || !call.name.contains(" /"))
-            {
+            if call.at_ns <= first.at_ns {
+                continue;
+            }
+            let is_rival = has_written && call.route.port == first.route.port && !call.has_content_of(first);
+            if *is_held && fault.hold == Some(Hold::Write) && is_rival {
                 self.notices.push(CallNotice::Written(*id));
             }
+            if call.route.from != first.route.from || hit.got.is_none() || call.at_ns < hit.got_ns {
+                continue;
+            }
             // A retry may have a new id or time in it, or be encrypted.
-            let is_same = call.content == first.content
-                || call.name == first.name && call.operation == first.operation && call.operation > 0;
-            if is_same
-                && call.route.from == first.route.from
-                && hit.got.is_some()
-                && call.at_ns >= hit.got_ns
-                && call.at_ns > first.at_ns
-            {
+            let is_of_same_request = call.identity.name() == first.identity.name()
+                && call.operation == first.operation
+                && call.operation > 0;
+            if is_of_same_request || call.has_content_of(first) {
                 hit.retry.get_or_insert_with(|| Retry {
                     to: call.route.to,
                     at_ns: call.at_ns,
                     reply: reply.to_owned(),
                 });
             }
+            *is_repeated |= hit.retry.is_some() || (&call.line, &call.content) == (&first.line, &first.content);
         }
     }
 }
 
+impl OpenCall {
+    pub fn add(&mut self, payload: &[u8]) {
+        self.content.extend(payload.iter().take(CONTENT_MAX - self.content.len()));
+    }
+
+    pub fn note_write(&mut self) {
+        self.identity.access = Access::Writes;
+    }
+
+    fn has_content_of(&self, other: &Self) -> bool {
+        if self.fingerprint.is_some() {
+            return self.fingerprint == other.fingerprint;
+        }
+        if self.line.is_none() {
+            return self.content == other.content;
+        }
+        // A server of HTTP may reply before it has all of a request.
+        let is_part_of = |part: &Self, whole: &Self| part.is_partial && whole.content.starts_with(&part.content);
+        (&self.line, self.identity.name()) == (&other.line, other.identity.name())
+            && (self.content == other.content || is_part_of(self, other) || is_part_of(other, self))
+    }
+}
+
 impl Armed {
-    fn is_for(&self, Route { from, to, port }: Route, head: &Head, during: Option<&String>) -> bool {
-        let is_named = |pattern: &String| head.line.as_ref() == Some(pattern) || names::matches(pattern, &head.name);
-        self.links.contains(&(from, to))
+    /// The caller has been waiting since this time. That stands as the evidence if it gives up first.
+    pub fn keep_waiting(&mut self, since_ns: u64) {
+        self.is_pending = true;
+        if let Some(hit) = self.hit.as_mut().filter(|hit| hit.got.is_none()) {
+            (hit.got, hit.got_ns) = (Some("no reply".to_owned()), since_ns);
+        }
+    }
+
+    /// Whether it has been lifted, and must strike now to do so at all.
+    pub fn is_running_out(&self, now_ns: u64) -> bool {
+        self.lifted_ns.is_some_and(|lifted_ns| now_ns > lifted_ns + LATE_NS / 2)
+    }
+
+    /// The name under which it counts a call, if it does.
+    fn name_of<'h>(&self, Route { from, to, port }: Route, head: &'h Head, during: Option<&String>) -> Option<&'h str> {
+        let (fault, identity) = (&self.fault, &head.identity);
+        let fits = self.links.contains(&(from, to))
             && (self.ports.is_empty() || self.ports.contains(&port))
-            && self.fault.port.is_none_or(|its| its == port)
-            && self.fault.during.as_ref().is_none_or(|its| Some(its) == during)
-            && self.fault.name.as_ref().is_none_or(is_named)
+            && fault.port.is_none_or(|its| its == port)
+            && fault.during.as_ref().is_none_or(|its| Some(its) == during)
+            && fault.payload.as_ref().is_none_or(|its| *its == identity.payload());
+        let by_path = identity.short_name.as_deref().filter(|_| !fault.exact && fault.name == head.line);
+        by_path.or_else(|| identity.name_for(fault.name.as_deref(), fault.exact)).filter(|_| fits)
     }
 }

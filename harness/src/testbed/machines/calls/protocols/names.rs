@@ -1,10 +1,12 @@
-//! The names of calls. They go into histories, so they have no value of a header or a query, and only known words of a payload.
+//! The names of calls. They go into histories, so of a header, a query or a payload they have only what names the operation.
 
 use httparse::Header;
+use temblor_workloads::draw::items::Access;
 
 use super::framing::values;
+use super::identity::{Identity, access_of};
+use super::payload::{self, is_identifier};
 use crate::host::pattern::template;
-use crate::host::wildcard::Wildcard;
 
 /// The keys of a query that say which operation it is, in S3 and its like. Any other key could be a secret.
 const KEYS: &str =
@@ -23,8 +25,54 @@ pub(super) fn path(target: &str) -> &str {
     if path.starts_with('/') { path } else { path.match_indices('/').nth(2).map_or("/", |(at, _)| &path[at..]) }
 }
 
+/// What the head of a request in HTTP/1.1 shows.
+pub(super) fn of_request(method: &str, target: &str, headers: &[Header<'_>]) -> Identity {
+    let text = |name| values(headers, name).find_map(|value| str::from_utf8(value).ok());
+    let name = of_http(method, target, headers);
+    let operation = text("x-amz-target").filter(|operation| is_identifier(operation));
+    let is_signed_for_s3 = text("authorization").is_some_and(|signature| signature.contains("/s3/aws4_request"))
+        || target.contains("%2Fs3%2Faws4_request");
+    Identity {
+        full_name: Some(operation.map_or_else(|| name.clone(), |operation| format!("{name} ({operation})"))),
+        short_name: Some(name),
+        shape: 0,
+        access: access_of(method),
+        is_to_s3: operation.is_none() && (is_signed_for_s3 || text("x-amz-content-sha256").is_some()),
+    }
+}
+
+/// The same in HTTP/2: `gRPC shop.Till/Charge`, `HTTP/2 POST /orders`.
+pub(super) fn of_stream(method: &str, target: &str, headers: &[Header<'_>]) -> Identity {
+    let identity = of_request(if is_identifier(method) { method } else { "*" }, target, headers);
+    let is_grpc = values(headers, "content-type").any(|kind| kind.starts_with(b"application/grpc"));
+    let name = match target.strip_prefix('/').and_then(|path| path.split_once('/')) {
+        Some((service, method)) if is_grpc && is_identifier(service) && is_identifier(method) => {
+            format!("gRPC {service}/{method}")
+        }
+        _ => format!("HTTP/2 {}", identity.name()),
+    };
+    Identity { full_name: Some(name), short_name: None, ..identity }
+}
+
+/// Adds what the whole body of a request shows.
+pub(super) fn add_body(identity: &mut Identity, body: &[u8], is_graphql: bool) {
+    let mut operation = payload::read(body);
+    if let Some(name) =
+        str::from_utf8(body).ok().filter(|_| is_graphql).and_then(|text| payload::of_graphql(text, None))
+    {
+        operation.name = name;
+    }
+    identity.shape = operation.shape;
+    if !operation.name.is_empty() && identity.full_name == identity.short_name {
+        identity.full_name = Some(format!("{} ({})", identity.name(), operation.name));
+    }
+    if operation.access == Access::Reads {
+        identity.access = Access::Reads;
+    }
+}
+
 /// `PUT /bucket/log/*.json if-none-match`
-pub(super) fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
+fn of_http(method: &str, target: &str, headers: &[Header<'_>]) -> String {
     let is_version = |part: &str| matches!(part.as_bytes(), [b'v', b'0'..=b'9']);
     let parts = path(target).split('/').map(|part| {
         if is_version(part) {
@@ -68,10 +116,4 @@ pub(super) fn verb(payload: &[u8]) -> Option<String> {
     text.split(|c: char| !c.is_ascii_alphabetic())
         .find(|word| VERBS.split(' ').any(|verb| verb == *word))
         .map(str::to_owned)
-}
-
-/// Whether a pattern stands for a name. In one with a path, `*` stays within its part.
-pub(super) fn matches(pattern: &str, name: &str) -> bool {
-    let has_form = || ['/', ' ', '?'].iter().all(|sign| pattern.matches(*sign).count() == name.matches(*sign).count());
-    (!pattern.contains(" /") || has_form()) && Wildcard::new(pattern).matches(name)
 }

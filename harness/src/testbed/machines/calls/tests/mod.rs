@@ -1,7 +1,12 @@
+mod names;
+mod streams;
+
 use serde_json::{Value, json};
 
+use super::protocols::{CALLER, Identity, SERVER};
 use super::registry::{CallNotice, CallOrder, Registry, Route};
-use super::relay::{CALLER, End, Relay, SERVER};
+use super::relay::Relay;
+use super::target::End;
 
 const ROUTE: Route = Route { from: 0, to: 1, port: 80 };
 const POST: &str = "POST /orders/17?token=secret HTTP/1.1\r\nAuthorization: secret\r\nContent-Length: 6\r\n\r\nsecret";
@@ -25,6 +30,16 @@ fn output(relay: &mut Relay, side: usize) -> String {
     String::from_utf8(std::mem::take(&mut relay.output[side])).unwrap()
 }
 
+fn wait(relay: &mut Relay, ms: u64, registry: &mut Registry) {
+    registry.now_ns += ms * 1_000_000;
+    relay.advance(registry);
+}
+
+fn recorded(registry: &mut Registry) -> Vec<Identity> {
+    let seen = |notice| if let CallNotice::Seen(call) = notice { Some(call.identity) } else { None };
+    registry.take_notices().into_iter().filter_map(seen).collect()
+}
+
 fn evidence(registry: &mut Registry) -> Value {
     registry.obey(1, CallOrder::Lift);
     let Some(CallNotice::Ended { hit, .. }) = registry.take_notices().pop() else { return Value::Null };
@@ -34,7 +49,7 @@ fn evidence(registry: &mut Registry) -> Value {
 #[test]
 fn traffic_passes_byte_for_byte_however_it_is_split() {
     let exchanges = [
-        (&*format!("{POST}{GET}"), &*format!("{OK}HTTP/1.1 304 No\r\nContent-Length: 9\r\n\r\n")),
+        (&*format!("\r\n{POST}\r\n{GET}\r\n"), &*format!("{OK}HTTP/1.1 304 No\r\nContent-Length: 9\r\n\r\n")),
         ("HEAD /v1/b HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n"),
         (
             "PUT http://me:secret@host/c/5.json?uploads&secret HTTP/1.1\r\nIf-Match: secret\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -54,13 +69,9 @@ fn traffic_passes_byte_for_byte_however_it_is_split() {
             text.as_bytes().chunks(size).for_each(|piece| send(&mut relay, side, piece, &mut registry));
             assert_eq!(output(&mut relay, 1 - side), *text);
         }
-        let names = registry
-            .take_notices()
-            .into_iter()
-            .filter_map(|of| if let CallNotice::Seen { name, .. } = of { Some(name) } else { None });
         assert_eq!(
-            Vec::from_iter(names),
-            ["GET /a", "GET /ws", "HEAD /v1/b", "POST /orders/*", "PUT /c/*.json?uploads if-match", "turn 1"]
+            Vec::from_iter(recorded(&mut registry).iter().map(Identity::name)),
+            ["POST /orders/*", "GET /a", "HEAD /v1/b", "PUT /c/*.json?uploads if-match", "GET /ws", "turn 1"]
         );
     }
 }
@@ -70,6 +81,8 @@ fn what_only_begins_like_http_passes_too() {
     for text in [
         "PING",
         "GET key\r\n",
+        "\n",
+        "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf",
         "POST / HTTP/1.1\r\nContent-Length: x\r\n\r\n",
         "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
     ] {
@@ -112,7 +125,7 @@ fn a_late_call_arrives_after_its_retry_and_before_its_fault_ends() {
     send(&mut second, SERVER, OK, &mut registry);
     first.advance(&mut registry);
     assert_eq!((&*output(&mut first, SERVER), evidence(&mut registry)), (POST, Value::Null));
-    send(&mut first, SERVER, "HTTP/1.1 412 No\r\n\r\n", &mut registry);
+    send(&mut first, SERVER, "HTTP/1.1 412 No\r\nContent-Length: 0\r\n\r\n", &mut registry);
     let hit = evidence(&mut registry);
     assert_eq!([&hit["got"], &hit["retry"]["reply"], &hit["reply"]], ["500", "200", "412"]);
 }
@@ -131,6 +144,7 @@ fn other_protocols_go_by_turns_and_get_no_status() {
             let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({ "name": name, "caller": caller })));
             send(&mut relay, CALLER, text, &mut registry);
             send(&mut relay, SERVER, "ok", &mut registry);
+            wait(&mut relay, 200, &mut registry);
             assert_eq!([SERVER, CALLER].map(|side| output(&mut relay, side)), [text, passed]);
             assert!(evidence(&mut registry).to_string().contains(said), "{name}");
         }
@@ -144,4 +158,45 @@ fn a_connection_that_lost_a_pipelined_call_ends_even_if_its_fault_is_lifted_earl
     assert_eq!(evidence(&mut registry), "the call was still under way");
     relay.advance(&mut registry);
     assert_eq!(relay.end_for(CALLER), Some(End::Reset));
+}
+
+#[test]
+fn a_fault_waits_for_the_end_of_a_reply_of_any_size_but_not_for_ever() {
+    for (rest, ms, unfinished) in [("0\r\n\r\n", 0, json!(null)), ("1\r\na\r\n", 2_000, json!(true))] {
+        let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({})));
+        send(&mut relay, CALLER, POST, &mut registry);
+        let chunk = format!("200000\r\n{}\r\n", "a".repeat(2 << 20));
+        send(
+            &mut relay,
+            SERVER,
+            format!("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{chunk}"),
+            &mut registry,
+        );
+        wait(&mut relay, 4_000, &mut registry);
+        assert!(relay.end_for(CALLER).is_none() && relay.reads(SERVER));
+        send(&mut relay, SERVER, rest, &mut registry);
+        wait(&mut relay, ms, &mut registry);
+        assert_eq!((relay.end_for(CALLER), &evidence(&mut registry)["unfinished"]), (Some(End::Close), &unfinished));
+    }
+}
+
+#[test]
+fn a_retry_that_is_refused_before_its_body_is_in_the_evidence_and_another_write_is_not() {
+    let put = "PUT /key HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 3\r\n\r\n";
+    for (body, retry) in [("", json!("412")), ("two", json!(null))] {
+        let (mut first, mut second, mut registry) = (Relay::new(ROUTE), Relay::new(ROUTE), armed(json!({})));
+        send(&mut first, CALLER, [put, "one"].concat(), &mut registry);
+        send(&mut first, SERVER, OK, &mut registry);
+        send(&mut second, CALLER, [put, body].concat(), &mut registry);
+        send(&mut second, SERVER, "HTTP/1.1 412 No\r\n\r\n", &mut registry);
+        assert_eq!(evidence(&mut registry)["retry"]["reply"], retry);
+    }
+}
+
+#[test]
+fn a_conflict_has_the_code_that_s3_gives_it() {
+    let (mut relay, mut registry) =
+        (Relay::new(ROUTE), armed(json!({ "server": "never", "caller": { "status": 409 } })));
+    send(&mut relay, CALLER, POST, &mut registry);
+    assert!(output(&mut relay, CALLER).contains("<Code>ConditionalRequestConflict</Code>"));
 }

@@ -35,6 +35,17 @@ impl Body {
         matches!(self, Self::Sized(0))
     }
 
+    /// The payload among those of these bytes that it takes next.
+    pub fn payload<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+        let left = match self {
+            Self::Sized(left) => *left,
+            Self::Chunk(left) => left.saturating_sub(2),
+            Self::UntilClose => u64::MAX,
+            Self::ChunkSize(_) | Self::Trailer(_) => 0,
+        };
+        &bytes[..(bytes.len() as u64).min(left) as usize]
+    }
+
     /// Takes some of these bytes, and returns how many; `None` if they are no such body.
     pub fn take(&mut self, bytes: &[u8]) -> Option<usize> {
         let count = match self {

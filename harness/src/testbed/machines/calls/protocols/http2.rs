@@ -1,0 +1,198 @@
+//! Finds the streams in cleartext HTTP/2 (RFC 9113). It only reads: no byte is changed or held back.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use loona_hpack::Decoder;
+
+use super::{CALLER, Head, Piece, StreamEvent, names};
+
+/// The bytes before the caller's first frame, and those of a frame's header.
+const PREFACE: usize = 24;
+const HEADER: usize = 9;
+/// Types of frames.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const PUSH_PROMISE: u8 = 5;
+const CONTINUATION: u8 = 9;
+/// Their flags.
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+const PADDED: u8 = 8;
+const PRIORITY: u8 = 32;
+/// Beyond these, the streams are no longer read: the bytes of a block of headers and of their table, and open streams.
+const BLOCK_MAX: usize = 256 << 10;
+const TABLE_MAX: usize = 1 << 20;
+const OPEN_MAX: usize = 10_000;
+/// The most headers that are kept of a block, and the most bytes of each.
+const FIELDS_MAX: usize = 200;
+const FIELD_MAX: usize = 2_048;
+const GRPC_STATUSES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+    RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+
+#[derive(Debug)]
+pub(super) struct Http2 {
+    sides: [Side; 2],
+    /// The streams whose replies have not ended, each with its status so far.
+    open: BTreeMap<u32, String>,
+    latest: u32,
+}
+
+#[derive(Default)]
+struct Side {
+    header: Vec<u8>,
+    /// The frame whose payload is coming, and how much of that is left.
+    frame: Option<(Frame, usize)>,
+    /// The payload so far of a frame with headers, and the block of headers so far with its first frame.
+    payload: Vec<u8>,
+    block: Option<(Frame, Vec<u8>)>,
+    decoder: Decoder<'static>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Frame {
+    kind: u8,
+    flags: u8,
+    stream: u32,
+}
+
+type Fields = Vec<(String, Vec<u8>)>;
+
+impl fmt::Debug for Side {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Side").field("frame", &self.frame).finish_non_exhaustive()
+    }
+}
+
+impl Frame {
+    fn ends_stream(self) -> bool {
+        self.kind == RST_STREAM || matches!(self.kind, DATA | HEADERS) && self.flags & END_STREAM != 0
+    }
+
+    fn has_headers(self) -> bool {
+        matches!(self.kind, HEADERS | PUSH_PROMISE | CONTINUATION)
+    }
+}
+
+impl Http2 {
+    pub fn new() -> Self {
+        let mut sides = <[Side; 2]>::default();
+        sides[CALLER].frame = Some((Frame { kind: u8::MAX, flags: 0, stream: 0 }, PREFACE));
+        sides.iter_mut().for_each(|side| side.decoder.set_max_allowed_table_size(TABLE_MAX));
+        Self { sides, open: BTreeMap::new(), latest: 0 }
+    }
+
+    /// Passes on the bytes of a side up to the end of a frame. Returns how many; `None` if they are no HTTP/2.
+    pub fn take<'b>(&mut self, side: usize, bytes: &'b [u8], pieces: &mut Vec<Piece<'b>>) -> Option<usize> {
+        let piece =
+            |count| if side == CALLER { Piece::Request(&bytes[..count]) } else { Piece::Reply(&bytes[..count]) };
+        let own = &mut self.sides[side];
+        let begin = if own.frame.is_some() { 0 } else { own.read_header(bytes) };
+        let Some((frame, left)) = own.frame.take() else {
+            pieces.push(piece(begin));
+            return Some(begin);
+        };
+        let payload = &bytes[begin..bytes.len().min(begin + left)];
+        own.frame = (payload.len() < left).then_some((frame, left - payload.len()));
+        let mut whole = own.frame.is_none().then_some(frame);
+        if frame.has_headers() {
+            whole = None;
+            if let Some((first, fields)) = own.read_block(frame, payload)?.filter(|(first, _)| first.kind == HEADERS) {
+                self.read_fields(side, first.stream, &fields, pieces)?;
+                whole = Some(first);
+            }
+        }
+        let event = |event| Piece::Stream(frame.stream, event);
+        match frame.kind {
+            DATA if side == CALLER => pieces.push(event(StreamEvent::Payload(payload))),
+            DATA | HEADERS | RST_STREAM if side != CALLER && begin > 0 => {
+                pieces.push(event(StreamEvent::ReplyFrame { is_last: frame.ends_stream() }));
+            }
+            _ => {}
+        }
+        pieces.push(piece(begin + payload.len()));
+        pieces.extend(whole.filter(|frame| frame.ends_stream()).and_then(|frame| self.end(side, frame)).map(event));
+        Some(begin + payload.len())
+    }
+
+    fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, pieces: &mut Vec<Piece<'_>>) -> Option<()> {
+        let text = |name: &str| str::from_utf8(&fields.iter().find(|(its, _)| its == name)?.1).ok();
+        if side == CALLER && stream > self.latest {
+            self.latest = stream;
+            self.open.insert(stream, String::new());
+            let headers = Vec::from_iter(fields.iter().map(|(name, value)| httparse::Header { name, value }));
+            let (method, target) = (text(":method")?, text(":path").unwrap_or("/"));
+            let line = Some(format!("{method} {}", names::path(target)));
+            let identity = names::of_stream(method, target, &headers);
+            pieces.push(Piece::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
+        } else if let Some(status) = self.open.get_mut(&stream).filter(|_| side != CALLER) {
+            let code = |name| text(name)?.parse::<usize>().ok();
+            let of_grpc = code("grpc-status").map(|code| GRPC_STATUSES.split(' ').nth(code).unwrap_or("UNKNOWN"));
+            if let Some(new) = of_grpc.map(str::to_owned).or(code(":status").map(|code| code.to_string())) {
+                *status = new;
+            }
+        }
+        (self.open.len() <= OPEN_MAX).then_some(())
+    }
+
+    /// The event for the last frame of a side.
+    fn end(&mut self, side: usize, frame: Frame) -> Option<StreamEvent<'static>> {
+        if side == CALLER && frame.kind != RST_STREAM {
+            return Some(StreamEvent::RequestEnd);
+        }
+        let status = self.open.remove(&frame.stream)?;
+        Some(match frame.kind {
+            RST_STREAM if side == CALLER => StreamEvent::Cancelled,
+            RST_STREAM => StreamEvent::Answer("RST_STREAM".to_owned()),
+            _ => StreamEvent::Answer(status),
+        })
+    }
+}
+
+impl Side {
+    /// Returns how many of these bytes belong to the header of the next frame.
+    fn read_header(&mut self, bytes: &[u8]) -> usize {
+        let count = bytes.len().min(HEADER - self.header.len());
+        self.header.extend(&bytes[..count]);
+        if let Some(&[a, b, c, kind, flags, ref stream @ ..]) = self.header.first_chunk::<HEADER>() {
+            let frame = Frame { kind, flags, stream: u32::from_be_bytes(*stream) & (u32::MAX >> 1) };
+            self.frame = Some((frame, u32::from_be_bytes([0, a, b, c]) as usize));
+            self.header.clear();
+        }
+        count
+    }
+
+    /// Takes payload of a frame with headers. Once their block is complete, returns its first frame and its fields.
+    fn read_block(&mut self, frame: Frame, bytes: &[u8]) -> Option<Option<(Frame, Fields)>> {
+        self.payload.extend(bytes);
+        let (_, block) = self.block.get_or_insert((frame, Vec::new()));
+        (block.len() + self.payload.len() <= BLOCK_MAX).then_some(())?;
+        if self.frame.is_some() {
+            return Some(None);
+        }
+        block.extend(fragment(frame, &std::mem::take(&mut self.payload))?);
+        let Some((first, block)) = self.block.take_if(|_| frame.flags & END_HEADERS != 0) else { return Some(None) };
+        let mut fields = Vec::new();
+        let result = self.decoder.decode_with_cb(&block, |name, value| {
+            if fields.len() < FIELDS_MAX && name.len() <= FIELD_MAX {
+                fields
+                    .push((String::from_utf8_lossy(&name).into_owned(), value[..value.len().min(FIELD_MAX)].to_vec()));
+            }
+        });
+        result.ok().map(|()| Some((first, fields)))
+    }
+}
+
+/// The headers in the payload of a frame.
+fn fragment(frame: Frame, mut payload: &[u8]) -> Option<&[u8]> {
+    if frame.kind != CONTINUATION && frame.flags & PADDED != 0 {
+        let (padding, rest) = payload.split_first()?;
+        payload = &rest[..rest.len().checked_sub((*padding).into())?];
+    }
+    match frame.kind {
+        HEADERS if frame.flags & PRIORITY != 0 => payload.get(5..),
+        PUSH_PROMISE => payload.get(4..),
+        _ => Some(payload),
+    }
+}

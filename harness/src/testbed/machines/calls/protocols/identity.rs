@@ -1,0 +1,75 @@
+//! What tells one call from another, and which names of faults stand for it.
+
+use serde::{Deserialize, Serialize};
+use temblor_workloads::draw::items::Access;
+use temblor_workloads::faults::Call;
+
+use crate::host::wildcard::Wildcard;
+
+/// What is known about a call when it begins. It has no values, since it goes into histories.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    /// `COMMIT (INSERT, UPDATE)`. A turn has none if the streams on its connection are the real calls.
+    pub full_name: Option<String>,
+    /// `COMMIT`: what its first bytes show. A stream of HTTP/2 has none. Stored plans count by it, so it must never change.
+    pub short_name: Option<String>,
+    /// A hash of its payload without the values.
+    pub shape: u32,
+    pub access: Access,
+    pub is_to_s3: bool,
+}
+
+/// What a protocol has read in a payload.
+#[derive(Debug, Default)]
+pub(super) struct Operation {
+    pub name: String,
+    pub shape: u32,
+    pub access: Access,
+    /// A hash with the values, if a retry can't be recognised by its bytes.
+    pub fingerprint: Option<u64>,
+}
+
+impl Identity {
+    /// The name under which this pattern means it, if it does.
+    pub fn name_for(&self, pattern: Option<&str>, is_exact: bool) -> Option<&str> {
+        let (full, short) = (self.full_name.as_deref(), self.short_name.as_deref());
+        match pattern {
+            None => short,
+            Some(name) if is_exact => full.filter(|full| *full == name),
+            Some(path) if path.starts_with('/') => full.filter(|full| matches(&format!("gRPC {}", &path[1..]), full)),
+            Some(pattern) => if is_full(pattern) { full } else { short }.filter(|name| matches(pattern, name)),
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        self.full_name.as_ref().or(self.short_name.as_ref()).expect("a call has one of its names")
+    }
+
+    /// Its shape, as plans have it.
+    pub fn payload(&self) -> String {
+        format!("{:08x}", self.shape)
+    }
+}
+
+/// The access of a call with this method or command.
+pub(super) fn access_of(name: &str) -> Access {
+    if Call::only_reads(name) { Access::Reads } else { Access::Writes }
+}
+
+/// Whether a pattern is for full names. No short name could match one of these.
+fn is_full(pattern: &str) -> bool {
+    let is_module_command = pattern
+        .split_once('.')
+        .is_some_and(|(module, _)| !module.is_empty() && module.bytes().all(|byte| byte.is_ascii_uppercase()));
+    pattern.contains(" (")
+        || pattern.starts_with("gRPC")
+        || pattern.starts_with("HTTP/2 ") && pattern.contains(" /")
+        || is_module_command
+}
+
+/// Whether a pattern stands for a name. In one with a path, `*` stays within its part.
+fn matches(pattern: &str, name: &str) -> bool {
+    let count = |text: &str, sign| text.split(" (").next().unwrap_or(text).matches(sign).count();
+    let has_form = || ['/', ' ', '?'].into_iter().all(|sign| count(pattern, sign) == count(name, sign));
+    (!pattern.contains(" /") || has_form()) && Wildcard::new(pattern).matches(name)
+}

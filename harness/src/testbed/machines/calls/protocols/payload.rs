@@ -1,0 +1,166 @@
+//! What a payload of JSON, XML or a form shows: its shape, and the operation of GraphQL or JSON-RPC.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use temblor_workloads::chance::{mix, of_bytes};
+use temblor_workloads::draw::items::Access;
+
+use super::identity::Operation;
+use crate::host::pattern::template;
+
+/// The keys whose values choose an operation, and so belong to the shape.
+const SELECTORS: [&str; 9] =
+    ["method", "methodName", "op", "operation", "operationName", "action", "command", "cmd", "type"];
+/// Deeper keys are mostly those of the user's data.
+const DEPTH_MAX: usize = 3;
+/// The longest name of an operation, and the most that one call lists.
+const NAME_MAX: usize = 100;
+const LISTED_MAX: usize = 6;
+/// So many bytes are compared to tell whether two calls with one shape are alike.
+const COMPARED: usize = 512;
+
+/// Reads a whole payload. The name is empty unless it has one.
+pub(super) fn read(payload: &[u8]) -> Operation {
+    let mut parts = BTreeSet::new();
+    let mut names = Vec::new();
+    let text = str::from_utf8(payload).unwrap_or_default().trim_start();
+    if let Some(json) = text.starts_with(['{', '[']).then(|| serde_json::from_str::<Value>(text).ok()).flatten() {
+        add_keys(&json, 0, &mut parts);
+        let batch = json.as_array().map_or(std::slice::from_ref(&json), Vec::as_slice);
+        names.extend(batch.iter().filter_map(operation_in));
+    } else if text.starts_with('<') {
+        for (tag, content) in text.split('<').filter_map(|element| element.split_once('>')) {
+            parts.insert(part(tag.split(' ').next().unwrap_or(tag), content));
+        }
+    } else if text.contains('&') && !text.contains(char::is_whitespace) {
+        parts.extend(text.split('&').filter_map(|pair| pair.split_once('=')).map(|(key, value)| part(key, value)));
+    }
+    let reads = !names.is_empty() && names.iter().all(|name| name.starts_with("query "));
+    Operation {
+        name: listed(names.iter().map(String::as_str)),
+        shape: hash_of_set(&parts),
+        access: if reads { Access::Reads } else { Access::Writes },
+        fingerprint: None,
+    }
+}
+
+fn add_keys(json: &Value, depth: usize, parts: &mut BTreeSet<String>) {
+    match json {
+        _ if depth == DEPTH_MAX => {}
+        Value::Array(elements) => elements.iter().for_each(|element| add_keys(element, depth, parts)),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                parts.insert(part(key, value.as_str().unwrap_or_default()));
+                add_keys(value, depth + 1, parts);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn part(key: &str, value: &str) -> String {
+    let selects = SELECTORS.iter().any(|selector| selector.eq_ignore_ascii_case(key)) && is_identifier(value);
+    if selects { format!("{key}={}", template(value)) } else { template(key) }
+}
+
+/// `mutation Charge`, or the method of JSON-RPC.
+fn operation_in(request: &Value) -> Option<String> {
+    let name = |key| request[key].as_str().filter(|name| is_identifier(name));
+    match request["query"].as_str() {
+        Some(document) => of_graphql(document, name("operationName")),
+        None if request["jsonrpc"].is_string() => name("method").map(str::to_owned),
+        None if request["extensions"]["persistedQuery"].is_object() => name("operationName").map(str::to_owned),
+        None => None,
+    }
+}
+
+/// The type and the name of the chosen operation in a document. One without a name gets that of its first field.
+pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String> {
+    let tokens = graphql_tokens(document);
+    let (mut braces, mut parentheses, mut begin) = (0_u32, 0_u32, 0);
+    for (at, token) in tokens.iter().enumerate() {
+        match *token {
+            "(" => parentheses += 1,
+            ")" => parentheses = parentheses.checked_sub(1)?,
+            _ if parentheses > 0 => {}
+            "}" => (braces, begin) = (braces.checked_sub(1)?, at + 1),
+            "{" if braces > 0 => braces += 1,
+            "{" => {
+                braces = 1;
+                let (kind, name) = match tokens[begin..at] {
+                    ["fragment", ..] => continue,
+                    [] => ("query", None),
+                    [kind @ ("query" | "mutation" | "subscription"), ref rest @ ..] => (kind, rest.first().copied()),
+                    _ => return None,
+                };
+                let name = name.filter(|name| is_identifier(name));
+                if chosen.is_none() || name.is_none() || name == chosen {
+                    let has_alias = tokens.get(at + 2) == Some(&":");
+                    let field = tokens.get(at + if has_alias { 3 } else { 1 }).copied();
+                    return name.or(field).filter(|name| is_identifier(name)).map(|name| format!("{kind} {name}"));
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Its names and signs. A string is a single quote, and comments are left out.
+fn graphql_tokens(mut rest: &str) -> Vec<&str> {
+    let mut tokens = Vec::new();
+    while let Some(first) = rest.chars().next() {
+        let length = match first {
+            '#' => rest.find('\n'),
+            '"' if rest.starts_with(r#"""""#) => rest[3..].find(r#"""""#).map(|at| at + 6),
+            '"' => Some(quoted_length(rest.as_bytes(), true)),
+            _ if first.is_alphanumeric() || first == '_' => rest.find(|c: char| !c.is_alphanumeric() && c != '_'),
+            _ => Some(first.len_utf8()),
+        };
+        let token;
+        (token, rest) = rest.split_at(length.unwrap_or(rest.len()));
+        if !first.is_whitespace() && !['#', ','].contains(&first) {
+            tokens.push(if first == '"' { "\"" } else { token });
+        }
+    }
+    tokens
+}
+
+/// The length of the string that a text begins with, its quotes included.
+pub(super) fn quoted_length(text: &[u8], has_escapes: bool) -> usize {
+    let mut at = 1;
+    while at < text.len() && text[at] != text[0] {
+        at += if has_escapes && text[at] == b'\\' { 2 } else { 1 };
+    }
+    text.len().min(at + 1)
+}
+
+/// Whether a text could be the name of an operation in a program.
+pub(super) fn is_identifier(text: &str) -> bool {
+    text.len() <= NAME_MAX
+        && text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte))
+}
+
+/// The first few different names, with commas.
+pub(super) fn listed<'n>(names: impl Iterator<Item = &'n str>) -> String {
+    let mut seen = BTreeSet::new();
+    Vec::from_iter(names.filter(|name| seen.insert(*name)).take(LISTED_MAX)).join(", ")
+}
+
+pub(super) fn hash_of_set(parts: &BTreeSet<String>) -> u32 {
+    parts.iter().fold(0, |hash, part| mix(hash, &[of_bytes(part.as_bytes())])) as u32
+}
+
+/// A hash that is the same for calls that look alike. It is too fine to be the same in every run, so it only sets their order.
+pub(in crate::testbed::machines::calls) fn likeness(content: &[u8]) -> u64 {
+    let begin = &content[..content.len().min(COMPARED)];
+    let words = begin.split(|byte| !byte.is_ascii_graphic()).filter(|word| word.len() >= 4);
+    let text = Vec::from_iter(words.map(String::from_utf8_lossy)).join(" ");
+    match content {
+        // Of a record of TLS, only the length says anything.
+        [0x14..=0x17, 3, ..] => content.len() as u64 / 8,
+        _ => mix(of_bytes(template(&text).as_bytes()), &[content.len().max(1).ilog2().into()]),
+    }
+}

@@ -1,0 +1,230 @@
+//! The call that a fault hits: what is kept from each side, and what the caller gets instead.
+
+use std::collections::VecDeque;
+
+use temblor_workloads::faults::{Call, Delivery, Response};
+
+use super::protocols::Head;
+use super::registry::{Armed, OpenCall, Registry};
+use crate::host::text::counted;
+
+/// The most bytes that wait of a reply and of a late call. Of a longer call, only the end is late.
+const REPLY_MAX: usize = 1 << 20;
+const LATE_MAX: usize = 16 << 20;
+/// A server of HTTP/2 may stop after so many bytes until the caller has seen them. Of a longer reply, only the last frame waits.
+const WINDOW: usize = 30 << 10;
+/// The number of slices, how many of them are single bytes, and the pause between two, in ns.
+const SLICES: u64 = 40;
+const SINGLE: u64 = 16;
+const SLICE_NS: u64 = 2_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Close,
+    Reset,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Target {
+    pub id: u32,
+    pub fault: Call,
+    is_head: bool,
+    /// Its position on the connection, from 0. A stream has none, which is `u64::MAX`, unless it was hit as a part of its turn.
+    pub number: u64,
+    pub stream: Option<u32>,
+    frames: Frames,
+    /// What the server has not got of a late call.
+    withheld: VecDeque<u8>,
+    pub is_complete: bool,
+    pub is_delivered: bool,
+    pub is_cancelled: bool,
+    /// When its reply began, in ns, and whether that has ended.
+    pub answered_ns: Option<u64>,
+    pub is_done: bool,
+    /// What the server has sent since, and how much of it is the reply, once that has ended.
+    pub reply: Vec<u8>,
+    pub length: Option<usize>,
+    /// The bytes or slices that the caller has got, and when the next slice is due, in ns.
+    sent: u64,
+    due_ns: u64,
+    /// Once the caller gets nothing more: how its connection ends, unless it stays silent.
+    pub has_struck: bool,
+    pub end: Option<End>,
+}
+
+/// What happens to the server's frames. Headers are compressed across streams, so all frames wait behind one that does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Frames {
+    /// The caller of a stream in both directions may need replies to finish its request.
+    #[default]
+    Pass,
+    /// gRPC only retries by itself if it has seen nothing of the reply.
+    Wait,
+    PassUntilLast,
+    WaitSinceLast,
+}
+
+impl Target {
+    pub fn new(id: u32, fault: Call, head: &Head, number: u64) -> Self {
+        Self {
+            id,
+            is_head: head.identity.name().starts_with("HEAD /"),
+            number: if head.stream.is_some() { u64::MAX } else { number },
+            stream: head.stream,
+            is_delivered: fault.server == Delivery::Now,
+            fault,
+            ..Self::default()
+        }
+    }
+
+    /// Takes a call that begins. If it is the first stream within the turn that is hit, its reply is the one to wait for.
+    pub fn adopt(&mut self, head: &Head, registry: &mut Registry) {
+        if self.stream.is_none() && head.stream.is_some() && self.answered_ns.is_none() {
+            self.stream = head.stream;
+            if let Some(Armed { hit: Some(hit), .. }) = registry.faults.get_mut(&self.id) {
+                hit.full_name.clone_from(&head.identity.full_name);
+            }
+        }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.reply.len() > REPLY_MAX
+    }
+
+    /// Whether the fault has to wait for the end of the reply.
+    pub fn needs_whole_reply(&self) -> bool {
+        self.fault.caller != Response::Slices && !self.is_full() && self.sent == 0
+    }
+
+    /// Whether the server must not learn yet that the caller has gone.
+    pub fn awaits_server(&self) -> bool {
+        !self.is_done && (self.fault.server == Delivery::Late || self.answered_ns.is_some() && !self.has_struck)
+    }
+
+    /// Whether the caller's further bytes come after the end of its connection. A stream's reply may depend on them.
+    pub fn cuts_off_caller(&self) -> bool {
+        let needs_caller = self.stream.is_some() && self.fault.server == Delivery::Now && !self.is_done;
+        (self.is_complete && !needs_caller || self.has_struck)
+            && !matches!(self.fault.caller, Response::Slices | Response::Reply)
+    }
+
+    pub fn take_request(&mut self, bytes: &[u8], to_server: &mut Vec<u8>) {
+        if self.is_delivered {
+            to_server.extend_from_slice(bytes);
+        } else if self.fault.server == Delivery::Late {
+            self.withheld.extend(bytes);
+            to_server.extend(self.withheld.drain(..self.withheld.len().saturating_sub(LATE_MAX)));
+        }
+    }
+
+    /// Lets a late call arrive.
+    pub fn deliver(&mut self, to_server: &mut Vec<u8>) {
+        to_server.extend(std::mem::take(&mut self.withheld));
+        self.is_delivered = true;
+    }
+
+    /// The next bytes of the server are a frame of its reply.
+    pub fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
+        self.answered_ns.get_or_insert(now_ns);
+        if is_last {
+            self.frames = Frames::WaitSinceLast;
+        } else if self.frames == Frames::Pass && self.is_complete {
+            self.frames = Frames::Wait;
+        }
+    }
+
+    /// Takes bytes of the server, which has ended so many replies.
+    pub fn take_reply(&mut self, bytes: &[u8], replies: u64, to_caller: &mut Vec<u8>) {
+        if self.has_struck {
+            return;
+        }
+        let is_of_turn = replies >= self.number;
+        if !is_of_turn && self.frames == Frames::Wait && self.reply.len() + bytes.len() > WINDOW {
+            self.frames = Frames::PassUntilLast;
+            to_caller.append(&mut self.reply);
+        }
+        if !is_of_turn && matches!(self.frames, Frames::Pass | Frames::PassUntilLast) {
+            return to_caller.extend_from_slice(bytes);
+        }
+        self.reply.extend_from_slice(bytes);
+        if !matches!(self.fault.caller, Response::Bytes(_) | Response::Slices | Response::Reply) {
+            self.reply.truncate(REPLY_MAX);
+        }
+    }
+
+    /// Takes the status of its reply.
+    pub fn take_answer(&mut self, call: OpenCall, reply: String, registry: &mut Registry) {
+        if !self.is_delivered {
+            return;
+        }
+        self.answered_ns.get_or_insert(registry.now_ns);
+        if let Some(Armed { hit: Some(hit), call: its, .. }) = registry.faults.get_mut(&self.id) {
+            (hit.reply, *its) = (Some(reply), Some(call));
+        }
+    }
+
+    /// Its fault is over. Returns whether the connection is lost.
+    pub fn outlive_fault(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
+        self.has_struck |= self.fault.server != Delivery::Now || has_dropped_calls || self.reply.len() == REPLY_MAX;
+        self.is_done = true;
+        // A caller that is being killed must not learn of it.
+        self.end = self.end.or((self.fault.caller != Response::Kill || has_caller_ended).then_some(End::Reset));
+        self.has_struck
+    }
+
+    /// Gives the caller its next part. Returns what it got, in words, once that is all.
+    pub fn respond(&mut self, output: &mut Vec<u8>, now_ns: u64, is_until_close: bool) -> Option<String> {
+        let got;
+        (got, self.end) = match self.fault.caller {
+            Response::Status(status) => {
+                output.extend(error_reply(status, self.is_head));
+                (status.to_string(), Some(End::Close))
+            }
+            Response::Bytes(most) => {
+                let count = (self.length.unwrap_or(self.reply.len()).saturating_sub(1) as u64).min(most - self.sent);
+                output.extend(self.reply.drain(..count as usize));
+                self.sent += count;
+                (self.sent == most || self.length.is_some()).then_some(())?;
+                // A close would make a part of such a body look like all of it.
+                (
+                    format!("the first {}", counted(self.sent, "byte", "bytes")),
+                    Some(if is_until_close { End::Reset } else { End::Close }),
+                )
+            }
+            Response::Slices => {
+                if now_ns >= self.due_ns {
+                    let count =
+                        if self.sent < SINGLE { 1 } else { self.reply.len().div_ceil((SLICES - self.sent) as usize) };
+                    output.extend(self.reply.drain(..count.min(self.reply.len())));
+                    (self.sent, self.due_ns) = (self.sent + 1, now_ns + SLICE_NS);
+                }
+                (self.sent == SLICES || self.length.is_some() && self.reply.is_empty())
+                    .then(|| ("the reply in slices".to_owned(), None))?
+            }
+            Response::Reply => ("the reply".to_owned(), None),
+            Response::Silence => ("no reply".to_owned(), None),
+            Response::Kill => ("SIGKILL".to_owned(), None),
+            Response::Reset => ("a reset".to_owned(), Some(End::Reset)),
+            _ => ("a close".to_owned(), Some(End::Close)),
+        };
+        Some(got)
+    }
+}
+
+/// A reply with an error as S3 has it. Its clients read the code; others go by the status.
+fn error_reply(status: u16, is_head: bool) -> Vec<u8> {
+    let (reason, code) = match status {
+        409 => ("Conflict", "ConditionalRequestConflict"),
+        412 => ("Precondition Failed", "PreconditionFailed"),
+        429 => ("Too Many Requests", "SlowDown"),
+        503 => ("Service Unavailable", "SlowDown"),
+        500 => ("Internal Server Error", "InternalError"),
+        _ => ("Error", "InternalError"),
+    };
+    let body = format!("<Error><Code>{code}</Code><Message>injected by temblor</Message></Error>");
+    let head = format!(
+        "HTTP/1.1 {status} {reason}\r\nContent-Type: application/xml\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
+    (head + if is_head { "" } else { &body }).into_bytes()
+}
