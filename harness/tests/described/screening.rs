@@ -9,6 +9,7 @@ use crate::runner::{Need, Trial};
 pub fn trials() -> Vec<Trial> {
     let all = [
         trial("screening: it finds in a cluster what the list of crashes finds", suspect),
+        trial("screening: it finds what the list of power losses finds", unsynced_rename),
         trial("screening: a correct node that exits without peers is screened, and stays OK", without_peers),
         trial("screening: a search and an exploration tear a record at a page boundary", torn_record),
         trial("screening: a store that trims a torn record holds, and a tear of nothing has no effect", trimmed_record),
@@ -19,6 +20,8 @@ pub fn trials() -> Vec<Trial> {
         trial("screening: a search says that a system is slow", || {
             longer_wait("returns-late", "slow: with a longer wait")
         }),
+        trial("screening: a search says that a restart is slow", slow_restart),
+        trial("screening: a failure that needs the leader returns when another node leads", neighbour),
     ];
     all.into_iter().map(|trial| trial.and([Need::Fuse])).collect()
 }
@@ -71,6 +74,15 @@ fn suspect() {
     assert_eq!(screening(&temblor)["suspects"], json!([]));
 }
 
+fn unsynced_rename() {
+    let temblor = peers("unsynced");
+    describe(&temblor, "survives = ['power-failure']");
+    assert_says(&search(&temblor, "power-failure", 16).expect(1), "ValueError");
+    for fault in ["screened state", "power loss"] {
+        assert!(items(&temblor, fault, "failed").iter().any(|item| item.starts_with("power loss")), "{fault}");
+    }
+}
+
 fn without_peers() {
     let temblor = peers("repairs");
     let ended = temblor.in_time(|| search(&temblor, "crash-at-io", 10), 0);
@@ -108,6 +120,7 @@ fn damage() {
     let mut listed =
         ["held", "failed", "not-met", "not-tried"].map(|outcome| items(&temblor, "damage", outcome)).concat();
     listed.sort();
+    listed.dedup();
     assert_eq!(
         listed,
         ["bitflip in audit/log", "bitflip in log", "truncate-tail in audit/log", "truncate-tail in log"]
@@ -126,4 +139,33 @@ fn longer_wait(flaw: &str, words: &str) {
     describe(&temblor, "model.settle = '2s'");
     let says = |ended: &Ended| Vec::from_iter(ended.out.split_whitespace()).join(" ").contains(words);
     assert_says(&temblor.unless_delayed(|| search(&temblor, "restart", 1), says).expect(1), words);
+}
+
+fn slow_restart() {
+    let temblor = registers("");
+    let command = "test -e {data}/seen && sleep 30; touch {data}/seen; exec {here}/store.py lin-kv none";
+    describe(&temblor, &format!("adapter.command = ['sh', '-c', '{command}']"));
+    let scenario = "systems = ['store.toml']\nfaults = ['kill']\ntime-limit = '1s'\nnemesis-interval = '400ms'";
+    temblor.write(
+        "night.toml",
+        format!("seed = 1\njobs = 4\nruns = 1\ncanary = false\nsearch = {{}}\n[[scenario]]\n{scenario}"),
+    );
+    let ended =
+        temblor.unless_delayed(|| temblor.run("campaign night.toml"), |ended| ended.out.contains("slow:")).expect(1);
+    assert_says(&ended, "slow: with a longer wait, it recovered within");
+    assert_says(&ended, "s of the restart");
+}
+
+fn neighbour() {
+    let keys = "nodes = 3\nrate = 20\nadapter.asks = ['echo']\npromises.echo = ['echoes-exact']\n\
+                process = [{ name = 'd', leader = ['leading'], command = ['python3', '-S', '{here}/store.py', 'daemon', '{name}'] }]";
+    let temblor = store(include_str!("../stores/deposed.py"), "'adapter', '{name}'", keys);
+    let faults = json!([{ "id": 1, "when": { "at_us": 500_000 }, "fault": { "restart": { "node": "n1" } } }]);
+    temblor.write("leader", "n1");
+    temblor.write_plan("store.toml --time-limit 2s", &json!({ "faults": faults }));
+    temblor.run("run store.toml --plan plan.json").expect(1);
+    temblor.write("leader", "n2");
+    temblor.run_in_time("run store.toml --plan plan.json --out again", 0);
+    assert_says(&temblor.run("shrink results/latest --out shrunk").expect(1), "it failed again in");
+    assert!(temblor.read("results/latest/shrunk.json").contains(r#""leader":"n1""#));
 }

@@ -93,3 +93,17 @@ fn a_kill_of_a_server_during_a_failed_test_is_named_beside_another_fault() {
     let text = explained(&temblor);
     assert!(text.contains("was paused") && text.contains("Kill #3 at n1 happened during these steps"), "{text}");
 }
+
+#[apply(trial!)]
+fn a_partition_that_has_just_healed_is_named_beside_the_one_in_force() {
+    let cut = |id, peer| json!({ "id": id, "class": "link", "cut": [["n1", peer], [peer, "n1"]], "blocked": [["n1", peer, 4]] });
+    let temblor = stale_read(&[
+        (15_000, "nemesis", "invoke", "partition", cut(1, "n2")),
+        (19_900, "nemesis", "ok", "partition", cut(1, "n2")),
+        (19_990, "nemesis", "invoke", "partition", cut(2, "n3")),
+    ]);
+    let packet = json!({ "in": 20_007_000_000_u64, "from": "n1", "to": "n3", "key": "tcp 50000>80", "bytes": 60, "what": "dropped", "fault": 2 });
+    temblor.write("messages.jsonl", format!("{}\n{packet}\n", json!({ "format": 1, "f": "messages" })));
+    let text = explained(&temblor);
+    assert!(text.contains("Partition #1 (n1 | n2) ended 105 ms before these steps") && text.contains("#2"), "{text}");
+}

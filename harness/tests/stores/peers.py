@@ -1,6 +1,7 @@
 """peers.py MODE ADDRESS PEER...: counts its requests in two files, and refuses to restart while all its peers are down.
 
 `strict` is wrong: it also refuses to start after a crash between its two renames.
+`unsynced` is wrong too: it syncs the names of new files, but not their data.
 """
 
 import json
@@ -13,6 +14,8 @@ mode, address, *peers = sys.argv[1:]
 os.chdir(os.environ["TEMBLOR_DATA_DIR"])
 listener = socket.create_server((address, 7000))
 head, tail = (int(path.read_text()) if path.exists() else 0 for path in map(Path, ("head", "tail")))
+folder = os.open(".", os.O_RDONLY)
+entries = [int(path.read_text()) for path in Path().glob("entry-*")]
 
 
 def is_up(peer):
@@ -34,6 +37,9 @@ for line in sys.stdin:
     for name in ("head", "tail") if body["type"] == "echo" else ():
         Path("new").write_text(str(head + 1))
         Path("new").replace(name)
+    if mode == "unsynced" and body["type"] == "echo":
+        Path(f"entry-{head}").write_text(str(head))
+        os.fsync(folder)
     head += 1
     reply = {"type": body["type"] + "_ok", "echo": body.get("echo"), "in_reply_to": body["msg_id"]}
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": reply}), flush=True)

@@ -47,7 +47,7 @@ enum Course {
 /// Whether more time after the heal could end this failure.
 pub(super) fn depends_on_wait(cause: &Cause) -> bool {
     let is_liveness = find(&cause.property).is_some_and(|checker| checker.kind == PropertyKind::Liveness);
-    is_liveness && cause.property != "majority-serves" && cause.crash().is_none()
+    is_liveness && cause.property != "majority-serves" && (cause.crash().is_none() || cause.shape == NEVER_READY)
 }
 
 impl LongerWait<'_> {
