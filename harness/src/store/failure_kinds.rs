@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The types that clients raise for a connection that fails, or for a reply that is cut short. Many have no text.
-const CONNECTION_TYPES: &str = "ReadTimeout WriteTimeout ConnectTimeout PoolTimeout ReadError WriteError CloseError NetworkError \
+const CONNECTION_TYPES: &str = "ReadTimeout WriteTimeout ConnectTimeout PoolTimeout NetworkError \
     RemoteProtocolError IncompleteRead IncompleteReadError BadStatusLine RemoteDisconnected ChunkedEncodingError \
     ResponseStreamingError ClientPayloadError ClientOSError ClientConnectorError ConnectionTimeout ConnectionFailure \
     ConnectionDoesNotExistError AdminShutdown AdminShutdownError CrashShutdown CannotConnectNow CannotConnectNowError AutoReconnect \
@@ -11,7 +11,14 @@ const CONNECTION_TYPES: &str = "ReadTimeout WriteTimeout ConnectTimeout PoolTime
     SocketError MaxRetriesPerRequestError MongoNetworkError NoHttpResponseException ClosedChannelException CommunicationsException \
     TruncatedChunkException PrematureCloseException";
 /// The same for those whose short names other libraries use for other errors, or only with this text.
-const CONNECTION_STARTS: [&str; 7] = [
+const CONNECTION_STARTS: [&str; 14] = [
+    "httpx.ReadError",
+    "httpx.WriteError",
+    "httpx.CloseError",
+    "httpcore.ReadError",
+    "httpcore.WriteError",
+    "Error [AbortError]",
+    "The operation was aborted due to timeout",
     "urllib3.exceptions.ProtocolError",
     "requests.exceptions.Timeout",
     "socket.timeout",
@@ -29,12 +36,13 @@ const OF_CONNECTIONS: &str = "connectionrefused connectionreset connectionaborte
     lostconnection couldnotconnect cannotconnect can'tconnect failedtoconnect unabletoconnect notconnected disconnected brokenpipe \
     econnrefused econnreset etimedout ehostunreach enetunreach writeepipe sockethangup socketclosed fetchfailed noroutetohost \
     networkisunreachable hostunreachable timedout timeouterror timeoutexception i/otimeout deadlineexceeded unexpectedeof \
-    unexpectedendoffile emptyreply isloadingthedataset systemisstartingup systemisshuttingdown closedconnection \
-    connectionwasclosed connectionislost connectionisbad connectionfailed connectiontimeout connectionbroken connectionalreadyclosed \
-    terminatingconnection serverhasgoneaway othersideclosed prematureclose streamremoved rst_stream transporterror \
-    transportisclosing incompleteread incompletemessage eofoccurred eofdetected driver:badconnection econnaborted \
-    communicationslinkfailure transferclosedwith recvfailure couldn'tconnect errorsendingrequest systemisinrecoverymode \
-    operationwasaborted";
+    unexpectedendoffile emptyreply isloadingthedataset systemisstartingup systemisshuttingdown serverhasgoneaway \
+    driver:badconnection econnaborted transferclosedwith recvfailure couldn'tconnect errorsendingrequest systemisinrecoverymode \
+    useofclosednetworkconnection";
+/// The same for words that the author of a test may use too, so that they only count in an exception.
+const OF_THROWN: &str = "closedconnection connectionwasclosed connectionislost connectionisbad connectionfailed connectiontimeout \
+    connectionbroken connectionalreadyclosed terminatingconnection othersideclosed prematureclose streamremoved rst_stream \
+    transporterror transportisclosing incompleteread incompletemessage eofoccurred eofdetected communicationslinkfailure";
 /// How runners mark a failed assertion, in the same form.
 const OF_ASSERTIONS: [&str; 6] =
     ["assertion", "comparisonfailure", "expectationnotmet", "didnotraise", "expect(", "notequal"];
@@ -80,7 +88,11 @@ impl FailureKind {
         let types = Vec::from_iter([first, type_name].into_iter().filter_map(exception_type));
         let has_type = |names| types.iter().any(|name| has(names, name));
         let text = squeezed(&format!("{first}{type_name}"));
-        if text.starts_with("assert") || OF_ASSERTIONS.iter().any(|sign| text.contains(sign)) {
+        // The second is pytest.fail.
+        if text.starts_with("assert")
+            || first.starts_with("Failed: ")
+            || OF_ASSERTIONS.iter().any(|sign| text.contains(sign))
+        {
             return Self::Assertion;
         }
         let is_start = |start: &&str| {
@@ -104,6 +116,9 @@ impl FailureKind {
             Some(status) if has(CONNECTION_STATUSES, &status) => Self::Connection,
             Some(status) if has(SERVER_STATUSES, &status) => Self::Error,
             _ if OF_CONNECTIONS.split(' ').any(|sign| text.contains(sign)) => Self::Connection,
+            _ if (is_thrown || status.is_some()) && OF_THROWN.split(' ').any(|sign| text.contains(sign)) => {
+                Self::Connection
+            }
             // Go's client of HTTP.
             _ if first.ends_with("\": EOF") => Self::Connection,
             None if is_failure && !is_thrown => Self::Assertion,
@@ -184,6 +199,9 @@ mod tests {
             ("NOT_FOUND: the lease timed out", "io.grpc.StatusRuntimeException", Error),
             ("KeyError: 'disconnected'", "", Error),
             ("terminated", "TypeError [Error]: terminated", Connection),
+            ("Failed: charged twice after a connection reset", "", Assertion),
+            ("a_test.go:9: charged twice after a closed connection", "", Assertion),
+            ("tarfile.ReadError: bad checksum", "", Error),
             ("the job was terminated", "", Assertion),
             ("Error: aborted twice", "", Error),
         ] {

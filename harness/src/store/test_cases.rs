@@ -8,7 +8,7 @@ use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
 use super::failure_kinds::FailureKind;
-use super::test_output::{TEXT_MAX, cause, crash, first_line, messages, without_frames};
+use super::test_output::{TEXT_MAX, cause, crash, first_line, kind_with_causes, messages, without_frames};
 use crate::host::files::open_regular;
 
 /// The most bytes of all files, the deepest folder, and the most bytes of a failure's text that are searched.
@@ -241,6 +241,7 @@ fn failure(tag: &BytesStart<'_>, body: &str) -> CaseFailure {
     let main = last.filter(|_| says_nothing).unwrap_or_else(|| whole.clone());
     let (cause, kind) =
         (first_line(&main), FailureKind::of(&main, &type_name, tag.local_name().as_ref() == b"failure"));
+    let kind = kind_with_causes(kind, body);
     texts.push(whole);
     // A case may assert something about a crash of its own child.
     let is_of_runner = type_name == "test abort" || message == "test failed";

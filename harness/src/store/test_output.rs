@@ -1,7 +1,7 @@
 //! Finds the message that says why a test failed.
 
 use super::event_logs::reader::without_colours;
-use super::failure_kinds::exception_type;
+use super::failure_kinds::{FailureKind, exception_type};
 use crate::host::pattern::is_stack_frame;
 
 /// The longest name or message, in characters.
@@ -38,6 +38,8 @@ const TRAILERS: [&str; 24] = [
 /// How the first line after a message begins, unless it is of a stack trace.
 const AFTER_MESSAGES: [&str; 12] =
     ["----", "====", "____", "--- FAIL", "--- PASS", "=== ", "FAIL", "failures:", "stack:", "# ", "❯ ", "Node.js v"];
+/// What Python prints between an exception and the one that was raised from it.
+const DIRECT_CAUSE: &str = "The above exception was the direct cause";
 /// The words of a runner's summary.
 const OF_SUMMARIES: &str = "test tests example examples run runs passed passing fail failed failing failure failures error errors skipped \
     deselected warning warnings total in of and done bye ok s ms time duration summary suites";
@@ -61,8 +63,17 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
     let mut messages = Vec::new();
     for (nth, (at, first)) in starts.iter().enumerate() {
         let end = starts.get(nth + 1).map_or(lines.len(), |(next, _)| *next);
-        // A traceback may quote a docstring that names an exception.
-        if lines[*at].starts_with(' ') && end < lines.len() && !first.contains("_test.go:") {
+        let is_followed = end < lines.len();
+        let is_aside = if first.contains("_test.go:") {
+            // Go prints t.Log and t.Error alike, so only the last line of a test is sure to be a failure.
+            !lines[at + 1..end].iter().any(|line| ["--- FAIL", "FAIL"].iter().any(|end| line.trim().starts_with(end)))
+        } else {
+            // A traceback may quote a docstring that names an exception. Node indents its real errors.
+            let is_of_node =
+                first.contains(" [") || [lines[*at].trim(), before(*at)].iter().any(|line| line.starts_with("error: "));
+            lines[*at].starts_with(' ') && !is_of_node
+        };
+        if is_followed && is_aside {
             continue;
         }
         let is_of_pytest = lines[*at].trim().starts_with("E  ");
@@ -77,6 +88,24 @@ pub(crate) fn messages(output: &str) -> Vec<String> {
         messages.extend(last.map(|line| line.trim().to_owned()));
     }
     messages
+}
+
+/// The kind of the last failure in some output, which has this kind by itself. An error may only wrap a connection error.
+pub(crate) fn kind_with_causes(kind: FailureKind, output: &str) -> FailureKind {
+    if kind != FailureKind::Error {
+        return kind;
+    }
+    let mut causes = Vec::new();
+    let mut rest = output;
+    while let Some((before, _)) = rest.rsplit_once(DIRECT_CAUSE).filter(|(_, after)| messages(after).len() == 1) {
+        causes.extend(messages(before.rsplit(DIRECT_CAUSE).next().unwrap_or(before)).pop());
+        rest = before;
+    }
+    // In Java, the causes follow their exception.
+    let last_trace = output.lines().rev().take_while(|line| exception_type(line).is_none());
+    causes.extend(last_trace.filter_map(|line| line.strip_prefix("Caused by: ")).map(str::to_owned));
+    let telling = causes.iter().map(|cause| FailureKind::of(cause, "", false)).find(|its| *its != kind);
+    telling.filter(|its| *its == FailureKind::Connection).unwrap_or(kind)
 }
 
 /// A message without the frames of a traceback in it, which quote assertions that did not fail.
@@ -142,7 +171,7 @@ fn is_trailer(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{cause, crash, signal};
+    use super::{DIRECT_CAUSE, cause, crash, kind_with_causes, messages, signal};
     use crate::store::failure_kinds::FailureKind::{self, Assertion, Connection, Error};
 
     #[test]
@@ -166,6 +195,22 @@ mod tests {
         ] {
             assert_eq!((cause(output).as_deref(), FailureKind::of(line, "", false)), (Some(line), kind));
         }
+    }
+
+    #[test]
+    fn each_failed_test_has_a_message_and_a_log_line_is_none() {
+        let go = "--- FAIL: A\n  a_test.go:1: a log\n  a_test.go:2: one\n--- FAIL: B\n  a_test.go:3: two\nFAIL";
+        assert_eq!(messages(go), ["a_test.go:2: one", "a_test.go:3: two"]);
+        assert_eq!(messages("not ok 1\n  error: 'one'\n  stack: |-\nnot ok 2\n  error: 'two'"), ["one", "two"]);
+    }
+
+    #[test]
+    fn an_error_that_wraps_a_connection_error_is_one() {
+        let chain =
+            format!("ConnectionResetError: 104\n{DIRECT_CAUSE}\nRuntimeError: a\n{DIRECT_CAUSE}\nRetryError: b");
+        assert_eq!([Error, Assertion].map(|kind| kind_with_causes(kind, &chain)), [Connection, Assertion]);
+        assert_eq!(kind_with_causes(Error, &format!("{chain}\nKeyError: 'c'")), Error);
+        assert_eq!(kind_with_causes(Error, "a.BException: c\nCaused by: java.net.ConnectException"), Connection);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::run::recorder::Type;
 use crate::store::failure_kinds::FailureKind;
 use crate::store::load_failures::{LoadFailure, LoadFailures};
 use crate::store::test_cases::{CaseEnd, CaseFailure, Junit};
-use crate::store::test_output::{TEXT_MAX, crash, first_line, messages, signal};
+use crate::store::test_output::{TEXT_MAX, crash, first_line, kind_with_causes, messages, signal};
 use crate::systems::daemons::test_commands::{TestLayout, When};
 
 /// The status of a workload that was still running in the end, as it should be.
@@ -159,7 +159,7 @@ impl Results {
             texts.drain(..texts.len().saturating_sub(1));
         }
         let last = texts.last().map_or("", String::as_str);
-        let (cause, kind) = (first_line(last), FailureKind::of(last, "", false));
+        let (cause, kind) = (first_line(last), kind_with_causes(FailureKind::of(last, "", false), output));
         let mut failure = CaseFailure { kind, cause, message: String::new(), texts, crash: None };
         let is_message = |line: &&str| {
             !line.starts_with([' ', '>'])
@@ -205,8 +205,13 @@ fn is_named(test: &TestLayout, case: &str, CaseFailure { texts, kind, .. }: &Cas
 /// The cause with the text of `fail-on` that has matched, if that is further on in the message.
 fn cause_with_match(test: &TestLayout, case: &str, CaseFailure { cause, texts, .. }: &CaseFailure) -> Option<String> {
     let found_in = |text: &String| test.fail_on.iter().find(|pattern| contains(&format!("{case}: {text}"), pattern));
-    let pattern = texts.iter().find_map(found_in).filter(|_| found_in(cause).is_none())?;
-    let beginning = String::from_iter(cause.chars().take(BEFORE_MATCH));
+    let (text, pattern) =
+        texts.iter().find_map(|text| Some((text, found_in(text)?))).filter(|_| found_in(cause).is_none())?;
+    let first = first_line(text);
+    if found_in(&first).is_some() {
+        return Some(first);
+    }
+    let beginning = String::from_iter(first.chars().take(BEFORE_MATCH));
     Some(format!("{beginning} ... {pattern}").chars().take(TEXT_MAX).collect())
 }
 
