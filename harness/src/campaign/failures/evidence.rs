@@ -34,6 +34,8 @@ pub(super) enum Evidence {
     /// The system served, the property was exercised, and the faults happened. Another property may have been violated.
     Clean {
         beside: Option<Cause>,
+        /// Its call faults at similar calls, if the run has recorded those.
+        similar: Vec<Fault>,
     },
     /// The run passed, but could not have shown the failure, for this reason.
     Untested(String),
@@ -92,8 +94,8 @@ impl Probe<'_> {
         let hides =
             |property: &str| [&self.saved.property, "survives"].contains(&property) || OF_SERVICE.contains(&property);
         match absence {
-            Evidence::Clean { .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
-                Evidence::Clean { beside: Some(other) }
+            Evidence::Clean { similar, .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
+                Evidence::Clean { beside: Some(other), similar }
             }
             _ => Evidence::Hidden(other),
         }
@@ -135,8 +137,19 @@ impl Probe<'_> {
             _ if !has_served && outcome == RunOutcome::Failed => Evidence::Untested("no request succeeded".to_owned()),
             _ if !has_served => Evidence::Untested(reason(verdict)),
             Some(fault) => Evidence::Untested(miss_in_words(fault)),
-            None => self.unexercised(judged, run).map_or(Evidence::Clean { beside: None }, Evidence::Untested),
+            None => self.unexercised(judged, run).map_or_else(|| self.clean(run), Evidence::Untested),
         })
+    }
+
+    fn clean(&self, run: &Execution) -> Evidence {
+        let mut similar = Vec::new();
+        if self.plan.surroundings.proxy_calls {
+            let observed = observed_in(run, &self.plan.nodes);
+            for fault in &self.plan.faults {
+                similar.extend(fault.at_similar_calls(&steps(self.plan, fault, &observed)));
+            }
+        }
+        Evidence::Clean { beside: None, similar }
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.

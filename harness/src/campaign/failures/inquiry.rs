@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use temblor_workloads::faults::{Call, name_of};
+use temblor_workloads::faults::Call;
 use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::validity;
 
@@ -335,7 +335,7 @@ impl Inquiry {
             {
                 self.hidden_by = Some(other);
             }
-            Evidence::Hidden(other) | Evidence::Clean { beside: Some(other) } => {
+            Evidence::Hidden(other) | Evidence::Clean { beside: Some(other), .. } => {
                 self.beside.push(other);
                 return self.beside.len() == 1;
             }
@@ -346,11 +346,17 @@ impl Inquiry {
 
     fn count_saved(&mut self, at: usize, evidence: &Evidence) {
         let by_chance = self.by_chance();
+        let has_neighbours = self.saved.iter().any(|saved| saved.neighbours.count > 0);
         let saved = &mut self.saved[at];
         saved.running -= 1;
         match evidence {
             Evidence::Returned(_) => {}
-            Evidence::Clean { .. } => saved.clean += 1,
+            Evidence::Clean { similar, .. } => {
+                saved.clean += 1;
+                if !has_neighbours {
+                    saved.neighbours = saved.steps_with(at, similar, true, &self.earlier.steps);
+                }
+            }
             Evidence::Untested(_) => saved.untested += 1,
             Evidence::Hidden(_) | Evidence::Undecided(_) => saved.undecided += 1,
             Evidence::StepGone { instead, .. } => {
@@ -413,7 +419,8 @@ impl Saved {
         self.running += 1;
         let mut next = self.template.clone();
         // A run shows its disk calls and log lines anyway, but its remote calls only on request.
-        if self.step_gone > 0 && next.plan.faults.iter().any(|fault| name_of(&fault.fault) == Call::NAME) {
+        let needs_calls = |call: Call| self.step_gone > 0 || call.payload.is_some();
+        if next.plan.faults.iter().filter_map(|fault| fault.fault.remote_call()).any(needs_calls) {
             Arc::make_mut(&mut next.plan).surroundings.proxy_calls = true;
         }
         next

@@ -57,17 +57,19 @@ impl RemoteCalls {
         let distinct = BTreeSet::from_iter(patterns.values().map(String::as_str));
         let shared =
             BTreeSet::from_iter(calls.iter().filter(|call| self.has_rival(call)).map(|call| call.seen.route.port));
-        let mut counts: BTreeMap<RemoteCall, u32> = BTreeMap::new();
+        let (mut counts, mut loose_counts) = (BTreeMap::new(), BTreeMap::new());
         let mut kinds: BTreeMap<RemoteCall, (u64, Vec<Occurrence>)> = BTreeMap::new();
         for call in calls {
             let identity = &call.seen.identity;
             let matching = distinct.iter().filter(|pattern| identity.name_for(Some(pattern), false).is_some());
+            let loose = call.kind(identity.name(), true).loose_name();
+            let loose_position = loose.map_or(0, |name| count(&mut loose_counts, &call.kind(&name, false)));
             let mut own = None;
             for (name, exact) in [(identity.name(), true)].into_iter().chain(matching.map(|pattern| (*pattern, false)))
             {
                 let mut occurrence = Occurrence::default();
                 let mut kind = call.kind(name, exact);
-                occurrence.position = count(&mut counts, &kind);
+                (occurrence.position, occurrence.loose_position) = (count(&mut counts, &kind), loose_position);
                 kind.payload = Some(identity.payload());
                 occurrence.nth = count(&mut counts, &kind);
                 if exact || patterns.get(identity.name()).is_some_and(|pattern| pattern == name) {

@@ -6,6 +6,8 @@ use crate::plan::{Anchor, Behaviour, Fault, IoPoint, Kind, Seen, When};
 
 /// The occurrences of a step up to this one are all tried. So are the last one, and the one that the fault had.
 const EARLY: u32 = 2;
+/// The most similar calls that are tried beside the one that a fault hits.
+const SIMILAR_MAX: usize = 24;
 
 impl Fault {
     /// The step that it waits for, in words: `rename aside`. `None` if it is not aimed at a step.
@@ -41,10 +43,28 @@ impl Fault {
                 return Some(fault);
             }
             let View::Added { effect: Effect::Call(own), links } = self.fault.view() else { return None };
+            own.payload.is_none().then_some(())?;
             fault.fault = Kind::added(&Effect::Call(Call { nth: moved(own.nth)?, ..own }), links.to_vec());
             Some(fault)
         };
         [1, -1, 2].into_iter().filter_map(shifted).collect()
+    }
+
+    /// The same for a fault that counts the calls with one payload. If that of its call has changed, it hits a sibling, and its
+    /// own call is among the first of another kind.
+    pub fn at_similar_calls(&self, steps: &[Step]) -> Vec<Self> {
+        let View::Added { effect: Effect::Call(own), links } = self.fault.view() else { return Vec::new() };
+        let Some(name) = own.name.as_ref().filter(|_| own.payload.is_some()) else { return Vec::new() };
+        let mut all = Vec::new();
+        for (step, kind) in steps.iter().filter_map(|step| Some((step, RemoteCall::of(step)?))) {
+            if kind.name.split(" (").next() == name.split(" (").next() && Some(kind.port) == own.port {
+                let from = if kind.aim(&own, own.nth) == own { own.nth } else { 0 };
+                all.extend(step.calls.iter().map(|call| (call.nth.abs_diff(from), kind.aim(&own, call.nth))));
+            }
+        }
+        all.sort_by_key(|(distance, _)| *distance);
+        let others = all.into_iter().map(|(_, call)| call).filter(|call| *call != own).take(SIMILAR_MAX);
+        others.map(|call| Self { fault: Kind::added(&Effect::Call(call), links.to_vec()), ..self.clone() }).collect()
     }
 
     fn at_step(&self, step: &Step) -> Vec<Self> {

@@ -19,7 +19,7 @@ const REQUESTS: u64 = 10;
 const TESTS_US: u64 = 600_000_000;
 /// Tests that make random choices have to make those of the recording.
 const TEST_SEED: u64 = 1;
-/// In this round, an item goes by the position of its call alone. Its payload may have another shape in each run.
+/// In this round, an item goes by the position of its call alone. Its path or the shape of its payload may differ in each run.
 pub(super) const BY_POSITION: u32 = 1;
 /// The most calls of a kind that was recorded with a count alone.
 const COUNTED_MAX: u32 = 100;
@@ -62,17 +62,22 @@ pub(super) enum Requests {
 pub(super) struct Aimed {
     fault: Call,
     links: Vec<Link>,
-    /// That of its call among all with its name.
-    position: u32,
+    /// The same by the position of its call alone.
+    by_position: Call,
 }
 
 impl Aimed {
-    pub fn kind(&self, by_position: bool) -> Kind {
-        let mut fault = self.fault.clone();
-        if by_position {
-            (fault.payload, fault.nth) = (None, self.position);
+    fn new(fault: Call, links: Vec<Link>, call: &RemoteCall, occurrence: &Occurrence) -> Self {
+        let mut by_position = Call { payload: None, nth: occurrence.position, ..fault.clone() };
+        if let Some(name) = call.loose_name().filter(|_| occurrence.loose_position > 0) {
+            (by_position.name, by_position.exact, by_position.nth) = (Some(name), false, occurrence.loose_position);
         }
-        Kind::added(&Effect::Call(fault), self.links.clone())
+        Self { fault, links, by_position }
+    }
+
+    pub fn kind(&self, by_position: bool) -> Kind {
+        let fault = if by_position { &self.by_position } else { &self.fault };
+        Kind::added(&Effect::Call(fault.clone()), self.links.clone())
     }
 }
 
@@ -128,7 +133,7 @@ impl ItemPlanner {
                 }
                 let fault = call.aim(&fault, occurrence.nth);
                 let text = text_of(name, &fault, occurrence.position);
-                let aimed = Aimed { fault, links: links.clone(), position: occurrence.position };
+                let aimed = Aimed::new(fault, links.clone(), call, occurrence);
                 items.push(item(call.in_words(), name, text, rank, Task::Call(Some(aimed), requests)));
             }
         }

@@ -40,6 +40,8 @@ pub struct Occurrence {
     pub nth: u32,
     /// The same among all calls with its name, whatever their payload.
     pub position: u32,
+    /// The same among those that [`RemoteCall::loose_name`] matches.
+    pub loose_position: u32,
     /// What it may do.
     pub access: Access,
     /// A hash that is the same for calls that probably run the same code.
@@ -69,6 +71,13 @@ impl RemoteCall {
     /// Its name as a step.
     pub fn event(&self) -> String {
         format!("{PREFIX}{}", serde_json::json!(self))
+    }
+
+    /// For HTTP/1.1, a pattern that matches it whatever the parts of its path are: `POST /*/*`. A random part may look like a word.
+    pub fn loose_name(&self) -> Option<String> {
+        let (method, rest) = self.name.split(" (").next()?.split_once(' ').filter(|_| self.is_http1())?;
+        let (path, rest) = rest.split_at(rest.find(['?', ' ']).unwrap_or(rest.len()));
+        Some(format!("{method} {}{rest}", "/*".repeat(path.matches('/').count())))
     }
 
     /// The step with these calls of it.

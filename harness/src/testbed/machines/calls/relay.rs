@@ -6,11 +6,13 @@ use temblor_workloads::faults::{Delivery, Response};
 
 use super::protocols::{CALLER, Head, Parser, Partial, Piece, SERVER, Sink, StreamEvent};
 use super::registry::{Armed, CallNotice, OpenCall, Registry, Route};
-use super::target::{End, Target};
+use super::target::{End, IN_SLICES, Target};
 
 /// A turn is complete after so much silence, and so is its reply after the second time, in ns.
 const TURN_NS: u64 = 20_000_000;
 const QUIET_NS: u64 = 100_000_000;
+/// The longest wait for that silence, in ns. A server may also send what nobody has asked for.
+const UNMARKED_NS: u64 = 300_000_000;
 /// The longest silence within a head, and the longest wait for any other part of a request that names its call, in ns.
 const HEAD_NS: u64 = 2_000_000_000;
 const NAMING_NS: u64 = 100_000_000;
@@ -76,6 +78,10 @@ impl Relay {
         self.is_broken[side] |= end == End::Reset;
         self.ends[side] = Some(if self.is_broken[side] { End::Reset } else { end });
         self.parse(registry, Parser::flush);
+        if let Some(target) = self.target.as_mut().filter(|target| side == CALLER && target.awaits_server()) {
+            // Some callers end their half of the connection with the request.
+            target.is_abandoned = target.answered_ns.is_some_and(|ns| registry.now_ns > ns + TURN_NS);
+        }
     }
 
     /// A side takes no more. What it has sent before can still be read.
@@ -117,6 +123,12 @@ impl Relay {
             target.is_complete |= self.has_ended(CALLER)
                 || !self.parser.is_http() && silent_ns > TURN_NS && target.fault.server != Delivery::Now;
             target.is_done |= self.is_done(&target, registry.now_ns);
+            if let Some(turns) = self.parser.turns() {
+                // Later calls on its connection would keep the reply from ending. A pipeline to a database has its own end.
+                target.is_complete |=
+                    target.answered_ns.is_some() && target.stream.is_none() && !turns.is_of_database();
+                target.acknowledge(turns, &mut self.output[SERVER]);
+            }
             if self.has_ended(SERVER) {
                 target.length.get_or_insert(target.reply.len());
             }
@@ -149,14 +161,14 @@ impl Relay {
 
     /// Whether the server has sent all its reply to the call of a fault.
     fn is_done(&self, target: &Target, now_ns: u64) -> bool {
-        match target.stream {
-            _ if target.answered_ns.is_none() => false,
-            Some(_) => target.is_done,
-            None if self.parser.is_http() => {
-                self.replies > target.number || self.has_ended(SERVER) && self.parser.is_until_close()
-            }
-            None => !self.parser.owes_reply() && (self.has_ended(SERVER) || now_ns > self.spoke_ns[SERVER] + QUIET_NS),
-        }
+        let Some(answered_ns) = target.answered_ns else { return false };
+        let Some(turns) = self.parser.turns() else {
+            return self.replies > target.number || self.has_ended(SERVER) && self.parser.is_until_close();
+        };
+        // The caller of a turn within an open stream only waits for a message.
+        let ends_with_stream = target.stream.is_some() && (target.is_complete || target.number == u64::MAX);
+        let is_quiet = now_ns > (self.spoke_ns[SERVER] + QUIET_NS).min(answered_ns + UNMARKED_NS);
+        !ends_with_stream && !turns.owes_reply() && (is_quiet || self.has_ended(SERVER))
     }
 
     fn parse(&mut self, registry: &mut Registry, work: impl FnOnce(&mut Parser, &mut Sink<'_>)) {
@@ -286,10 +298,14 @@ impl Relay {
         if is_held {
             return true;
         }
+        if target.fault.caller == Response::Slices {
+            // The caller may have all that it needs before the last one.
+            (hit.got, hit.got_ns) = (Some(IN_SLICES.to_owned()), *now_ns);
+        }
         if !target.has_struck
             && let Some(got) = target.respond(&mut self.output[CALLER], *now_ns, self.parser.is_until_close())
         {
-            if hit.retry.is_none() {
+            if hit.retry.is_none() && !target.is_abandoned {
                 (hit.got, hit.got_ns) = (Some(got), *now_ns);
             }
             if matches!(target.fault.caller, Response::Slices | Response::Reply) {

@@ -4,19 +4,20 @@ use std::collections::VecDeque;
 
 use temblor_workloads::faults::{Call, Delivery, Response};
 
-use super::protocols::Head;
+use super::protocols::{Head, Turns};
 use super::registry::{Armed, OpenCall, Registry};
 use crate::host::text::counted;
 
 /// The most bytes that wait of a reply and of a late call. Of a longer call, only the end is late.
 const REPLY_MAX: usize = 1 << 20;
 const LATE_MAX: usize = 16 << 20;
-/// A server of HTTP/2 may stop after so many bytes until the caller has seen them. Of a longer reply, only the last frame waits.
-const WINDOW: usize = 30 << 10;
+/// A server of HTTP/2 may stop after so many bytes, until it learns that the caller has them.
+const WINDOW: usize = 16 << 10;
 /// The number of slices, how many of them are single bytes, and the pause between two, in ns.
 const SLICES: u64 = 40;
 const SINGLE: u64 = 16;
 const SLICE_NS: u64 = 2_000_000;
+pub(super) const IN_SLICES: &str = "the reply in slices";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
@@ -32,12 +33,18 @@ pub(super) struct Target {
     /// Its position on the connection, from 0. A stream has none, which is `u64::MAX`, unless it was hit as a part of its turn.
     pub number: u64,
     pub stream: Option<u32>,
-    frames: Frames,
+    /// Whether the server's frames wait. Headers are compressed across streams, so all wait behind one that does.
+    withholds_frames: bool,
+    /// The bytes that the server has sent since, and how many of them the proxy has acknowledged in the caller's place.
+    received: usize,
+    acknowledged: usize,
     /// What the server has not got of a late call.
     withheld: VecDeque<u8>,
     pub is_complete: bool,
     pub is_delivered: bool,
     pub is_cancelled: bool,
+    /// Whether the caller gave up while the end of the reply was awaited.
+    pub is_abandoned: bool,
     /// When its reply began, in ns, and whether that has ended.
     pub answered_ns: Option<u64>,
     pub is_done: bool,
@@ -50,18 +57,6 @@ pub(super) struct Target {
     /// Once the caller gets nothing more: how its connection ends, unless it stays silent.
     pub has_struck: bool,
     pub end: Option<End>,
-}
-
-/// What happens to the server's frames. Headers are compressed across streams, so all frames wait behind one that does.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Frames {
-    /// The caller of a stream in both directions may need replies to finish its request.
-    #[default]
-    Pass,
-    /// gRPC only retries by itself if it has seen nothing of the reply.
-    Wait,
-    PassUntilLast,
-    WaitSinceLast,
 }
 
 impl Target {
@@ -93,7 +88,25 @@ impl Target {
 
     /// Whether the fault has to wait for the end of the reply.
     pub fn needs_whole_reply(&self) -> bool {
-        self.fault.caller != Response::Slices && !self.is_full() && self.sent == 0
+        let is_stalled = self.is_full() || self.stream.is_some() && self.passes_reply() && self.received > WINDOW;
+        self.fault.caller != Response::Slices && !is_stalled && self.sent == 0
+    }
+
+    /// Whether the caller gets any of the true reply.
+    fn passes_reply(&self) -> bool {
+        matches!(self.fault.caller, Response::Bytes(_) | Response::Slices | Response::Reply)
+    }
+
+    /// Lets a server of HTTP/2 finish a long reply that the caller will never see.
+    pub fn acknowledge(&mut self, turns: &Turns, to_server: &mut Vec<u8>) {
+        let bytes = self.received - self.acknowledged;
+        let is_due = bytes > WINDOW && self.fault.server == Delivery::Now && !self.passes_reply() && !self.is_done;
+        if let Some(frames) =
+            self.stream.filter(|_| is_due).and_then(|stream| turns.window_update(stream, bytes as u32))
+        {
+            to_server.extend(frames);
+            self.acknowledged = self.received;
+        }
     }
 
     /// Whether the server must not learn yet that the caller has gone.
@@ -126,11 +139,8 @@ impl Target {
     /// The next bytes of the server are a frame of its reply.
     pub fn begin_frame(&mut self, is_last: bool, now_ns: u64) {
         self.answered_ns.get_or_insert(now_ns);
-        if is_last {
-            self.frames = Frames::WaitSinceLast;
-        } else if self.frames == Frames::Pass && self.is_complete {
-            self.frames = Frames::Wait;
-        }
+        // gRPC only retries by itself if it has seen nothing of the reply. But a caller may need replies to finish its request.
+        self.withholds_frames |= is_last || self.is_complete;
     }
 
     /// Takes bytes of the server, which has ended so many replies.
@@ -138,16 +148,12 @@ impl Target {
         if self.has_struck {
             return;
         }
-        let is_of_turn = replies >= self.number;
-        if !is_of_turn && self.frames == Frames::Wait && self.reply.len() + bytes.len() > WINDOW {
-            self.frames = Frames::PassUntilLast;
-            to_caller.append(&mut self.reply);
-        }
-        if !is_of_turn && matches!(self.frames, Frames::Pass | Frames::PassUntilLast) {
+        if replies < self.number && !self.withholds_frames {
             return to_caller.extend_from_slice(bytes);
         }
+        self.received += bytes.len();
         self.reply.extend_from_slice(bytes);
-        if !matches!(self.fault.caller, Response::Bytes(_) | Response::Slices | Response::Reply) {
+        if !self.passes_reply() {
             self.reply.truncate(REPLY_MAX);
         }
     }
@@ -165,7 +171,8 @@ impl Target {
 
     /// Its fault is over. Returns whether the connection is lost.
     pub fn outlive_fault(&mut self, has_dropped_calls: bool, has_caller_ended: bool) -> bool {
-        self.has_struck |= self.fault.server != Delivery::Now || has_dropped_calls || self.reply.len() == REPLY_MAX;
+        let has_dropped_reply = self.acknowledged > 0 || self.received > REPLY_MAX && !self.passes_reply();
+        self.has_struck |= self.fault.server != Delivery::Now || has_dropped_calls || has_dropped_reply;
         self.is_done = true;
         // A caller that is being killed must not learn of it.
         self.end = self.end.or((self.fault.caller != Response::Kill || has_caller_ended).then_some(End::Reset));
@@ -199,7 +206,7 @@ impl Target {
                     (self.sent, self.due_ns) = (self.sent + 1, now_ns + SLICE_NS);
                 }
                 (self.sent == SLICES || self.length.is_some() && self.reply.is_empty())
-                    .then(|| ("the reply in slices".to_owned(), None))?
+                    .then(|| (IN_SLICES.to_owned(), None))?
             }
             Response::Reply => ("the reply".to_owned(), None),
             Response::Silence => ("no reply".to_owned(), None),

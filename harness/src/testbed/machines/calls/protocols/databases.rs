@@ -8,7 +8,7 @@ use super::identity::Operation;
 use super::sql::{Statement, Transaction};
 
 /// So many bytes of a message are read, and so many prepared statements are remembered.
-const READ_MAX: usize = 8 << 10;
+const READ_MAX: usize = 64 << 10;
 const PREPARED_MAX: usize = 10_000;
 /// Both protocols show the length and the type of a message within these bytes.
 const HEADER: usize = 5;
@@ -19,6 +19,8 @@ const COM_QUERY: u8 = 3;
 const COM_STMT_PREPARE: u8 = 0x16;
 const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_BULK_EXECUTE: u8 = 0xFA;
+/// A flag in the status of its server.
+const MORE_RESULTS_EXISTS: u8 = 8;
 
 /// One connection.
 #[derive(Debug, Default)]
@@ -30,9 +32,10 @@ pub(super) struct Database {
     /// By their names or ids. MySQL gives the id in its reply, and until then the name is empty.
     prepared: BTreeMap<Vec<u8>, Statement>,
     transaction: Transaction,
-    /// Whether PostgreSQL has yet to say that it is ready for the next query, and its last bytes.
-    owes_ready: bool,
+    /// How often PostgreSQL has yet to say that it is ready, or 1 if MySQL has announced more results, and the last bytes.
+    owed: usize,
     tail: Vec<u8>,
+    has_ended_copy: bool,
 }
 
 /// What one message does.
@@ -56,7 +59,7 @@ impl Database {
     }
 
     pub fn owes_reply(&self) -> bool {
-        self.owes_ready
+        self.owed > 0
     }
 
     /// Takes bytes of the client. Returns what their messages do, if it knows.
@@ -82,12 +85,16 @@ impl Database {
             if let (Some(statement), Some([0, id @ ..])) = (self.prepared.remove(&b""[..]), bytes.get(4..9)) {
                 self.prepare(id, statement);
             }
+            self.owed = has_more_results(bytes).into();
             return;
         }
-        self.tail.extend(&bytes[bytes.len().saturating_sub(READY.len() + 1)..]);
-        self.tail.drain(..self.tail.len().saturating_sub(READY.len() + 1));
+        self.tail.extend(bytes.iter().take(READY.len() - 1));
+        let ready: usize =
+            [&self.tail, bytes].map(|bytes| memchr::memmem::find_iter(bytes, READY).count()).iter().sum();
+        self.tail = bytes[bytes.len().saturating_sub(READY.len() - 1)..].to_vec();
         // After CopyInResponse it waits for the client.
-        self.owes_ready &= !self.tail.starts_with(READY) && !bytes.starts_with(b"G\0\0");
+        let waits = bytes.starts_with(b"G\0\0") || memchr::memmem::find(bytes, b"\0\0\0\x04G\0\0").is_some();
+        self.owed = if waits { 0 } else { self.owed.saturating_sub(ready) };
     }
 
     /// The next message, or the beginning of a long one, once it is there.
@@ -117,8 +124,9 @@ impl Database {
     fn read_postgres(&mut self, message: &[u8]) -> Message {
         let mut fields = message.get(HEADER..).unwrap_or_default().splitn(3, |byte| *byte == 0);
         let [first, second, rest] = [(); 3].map(|()| fields.next().unwrap_or_default());
-        // Query, Sync and CopyDone.
-        self.owes_ready |= b"QSc".contains(&message[0]);
+        // Query, Sync and CopyDone. A Sync that follows a CopyDone shares its reply.
+        let follows_copy = std::mem::replace(&mut self.has_ended_copy, message[0] == b'c');
+        self.owed += usize::from(b"Qc".contains(&message[0]) || message[0] == b'S' && !(follows_copy && self.owed > 0));
         match message[0] {
             0 | b'p' => Message::Prepares("login"),
             b'Q' => Message::Runs(Statement::all_in(first, false)),
@@ -157,4 +165,22 @@ impl Database {
     fn execute(&self, name: &[u8], parameters: &[u8]) -> Message {
         Message::Runs(vec![self.prepared.get(name).unwrap_or(&Statement::UNKNOWN).with_parameters(parameters)])
     }
+}
+
+/// Whether these messages of MySQL end with an OK or an EOF that announces another result.
+fn has_more_results(mut bytes: &[u8]) -> bool {
+    let mut last: &[u8] = &[];
+    while let [a, b, c, _, rest @ ..] = bytes {
+        let Some(split) = rest.split_at_checked(u32::from_le_bytes([*a, *b, *c, 0]) as usize) else { return false };
+        (last, bytes) = split;
+    }
+    let [0 | 0xFE, rest @ ..] = last else { return false };
+    // Two numbers of variable length come before the status.
+    let width = |at: usize| match rest.get(at) {
+        Some(0xFC) => 3,
+        Some(0xFD) => 4,
+        Some(0xFE) => 9,
+        _ => 1,
+    };
+    rest.get(width(0) + width(width(0))).is_some_and(|status| status & MORE_RESULTS_EXISTS != 0)
 }

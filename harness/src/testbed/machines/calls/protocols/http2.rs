@@ -5,6 +5,7 @@ use std::fmt;
 
 use loona_hpack::Decoder;
 
+use super::identity::{Identity, OF_MESSAGE};
 use super::{CALLER, Head, Piece, StreamEvent, names};
 
 /// The bytes before the caller's first frame, and those of a frame's header.
@@ -16,7 +17,10 @@ const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const PUSH_PROMISE: u8 = 5;
 const CONTINUATION: u8 = 9;
-/// Their flags.
+const WINDOW_UPDATE: u8 = 8;
+/// A message within a stream is a call too. It goes by the id of its stream with this bit, which no real one has.
+const MESSAGE: u32 = 1 << 31;
+/// Flags of frames.
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
@@ -34,9 +38,17 @@ const GRPC_STATUSES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCE
 #[derive(Debug)]
 pub(super) struct Http2 {
     sides: [Side; 2],
-    /// The streams whose replies have not ended, each with its status so far.
-    open: BTreeMap<u32, String>,
+    /// The streams whose replies have not ended.
+    open: BTreeMap<u32, Stream>,
     latest: u32,
+}
+
+#[derive(Debug)]
+struct Stream {
+    name: String,
+    status: String,
+    /// Whether the caller has sent data and left the stream open, and has got no data since.
+    has_message: bool,
 }
 
 #[derive(Default)]
@@ -111,22 +123,60 @@ impl Http2 {
             }
             _ => {}
         }
+        self.begin_message(side, frame, payload, pieces);
         pieces.push(piece(begin + payload.len()));
+        pieces.extend(whole.and_then(|frame| self.end_message(side, frame)));
         pieces.extend(whole.filter(|frame| frame.ends_stream()).and_then(|frame| self.end(side, frame)).map(event));
         Some(begin + payload.len())
+    }
+
+    /// Frames that let the server send so many more bytes on a stream; `None` while the caller is within a frame.
+    pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
+        let Side { header, frame, block, .. } = &self.sides[CALLER];
+        let update =
+            |stream: u32| [&[0, 0, 4, WINDOW_UPDATE, 0][..], &stream.to_be_bytes(), &bytes.to_be_bytes()].concat();
+        (header.is_empty() && frame.is_none() && block.is_none()).then(|| [0, stream & !MESSAGE].map(update).concat())
+    }
+
+    /// Adds the events of a message that come before these bytes of a frame.
+    fn begin_message<'b>(&mut self, side: usize, frame: Frame, payload: &'b [u8], pieces: &mut Vec<Piece<'b>>) {
+        let Some(stream) = self.open.get_mut(&frame.stream).filter(|_| frame.kind == DATA) else { return };
+        let id = frame.stream | MESSAGE;
+        if side == CALLER && !frame.ends_stream() && !std::mem::replace(&mut stream.has_message, true) {
+            let identity = Identity { full_name: Some(format!("{}{OF_MESSAGE}", stream.name)), ..Identity::default() };
+            pieces.push(Piece::Call(Head { identity, stream: Some(id), ..Head::default() }));
+        }
+        if stream.has_message {
+            let event =
+                if side == CALLER { StreamEvent::Payload(payload) } else { StreamEvent::ReplyFrame { is_last: true } };
+            pieces.push(Piece::Stream(id, event));
+        }
+    }
+
+    /// The event of a message after a whole frame. If the stream ends before any reply, it was no call of its own.
+    fn end_message(&mut self, side: usize, frame: Frame) -> Option<Piece<'static>> {
+        let stream = self.open.get_mut(&frame.stream).filter(|stream| stream.has_message)?;
+        let event = match frame.kind {
+            DATA if side != CALLER => StreamEvent::Answer("a message".to_owned()),
+            _ if frame.ends_stream() => StreamEvent::Cancelled,
+            _ => return None,
+        };
+        stream.has_message = false;
+        Some(Piece::Stream(frame.stream | MESSAGE, event))
     }
 
     fn read_fields(&mut self, side: usize, stream: u32, fields: &Fields, pieces: &mut Vec<Piece<'_>>) -> Option<()> {
         let text = |name: &str| str::from_utf8(&fields.iter().find(|(its, _)| its == name)?.1).ok();
         if side == CALLER && stream > self.latest {
             self.latest = stream;
-            self.open.insert(stream, String::new());
             let headers = Vec::from_iter(fields.iter().map(|(name, value)| httparse::Header { name, value }));
             let (method, target) = (text(":method")?, text(":path").unwrap_or("/"));
             let line = Some(format!("{method} {}", names::path(target)));
             let identity = names::of_stream(method, target, &headers);
+            self.open
+                .insert(stream, Stream { name: identity.name().to_owned(), status: String::new(), has_message: false });
             pieces.push(Piece::Call(Head { identity, line, stream: Some(stream), ..Head::default() }));
-        } else if let Some(status) = self.open.get_mut(&stream).filter(|_| side != CALLER) {
+        } else if let Some(Stream { status, .. }) = self.open.get_mut(&stream).filter(|_| side != CALLER) {
             let code = |name| text(name)?.parse::<usize>().ok();
             let of_grpc = code("grpc-status").map(|code| GRPC_STATUSES.split(' ').nth(code).unwrap_or("UNKNOWN"));
             if let Some(new) = of_grpc.map(str::to_owned).or(code(":status").map(|code| code.to_string())) {
@@ -141,7 +191,7 @@ impl Http2 {
         if side == CALLER && frame.kind != RST_STREAM {
             return Some(StreamEvent::RequestEnd);
         }
-        let status = self.open.remove(&frame.stream)?;
+        let status = self.open.remove(&frame.stream)?.status;
         Some(match frame.kind {
             RST_STREAM if side == CALLER => StreamEvent::Cancelled,
             RST_STREAM => StreamEvent::Answer("RST_STREAM".to_owned()),

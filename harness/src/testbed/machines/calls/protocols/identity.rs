@@ -6,6 +6,9 @@ use temblor_workloads::faults::Call;
 
 use crate::host::wildcard::Wildcard;
 
+/// What the name of a message within a stream ends with.
+pub(super) const OF_MESSAGE: &str = " (message)";
+
 /// What is known about a call when it begins. It has no values, since it goes into histories.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -36,6 +39,7 @@ impl Identity {
         match pattern {
             None => short,
             Some(name) if is_exact => full.filter(|full| *full == name),
+            Some(pattern) if short.is_none() && full?.ends_with(OF_MESSAGE) && !pattern.contains(" (") => None,
             Some(path) if path.starts_with('/') => full.filter(|full| matches(&format!("gRPC {}", &path[1..]), full)),
             Some(pattern) => if is_full(pattern) { full } else { short }.filter(|name| matches(pattern, name)),
         }

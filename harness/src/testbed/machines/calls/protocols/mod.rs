@@ -17,7 +17,7 @@ use httparse::{EMPTY_HEADER, Request, Response, Status};
 use framing::{Body, values};
 pub(crate) use identity::Identity;
 pub(super) use payload::likeness;
-use turns::Turns;
+pub(super) use turns::Turns;
 
 /// The two sides.
 pub(super) const CALLER: usize = 0;
@@ -135,9 +135,8 @@ impl Parser {
         self.turns.is_none()
     }
 
-    /// Whether more of the reply to a turn is sure to come.
-    pub fn owes_reply(&self) -> bool {
-        self.turns.as_ref().is_some_and(Turns::owes_reply)
+    pub fn turns(&self) -> Option<&Turns> {
+        self.turns.as_ref()
     }
 
     /// Waits no longer for the rest of a request.

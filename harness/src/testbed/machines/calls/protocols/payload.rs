@@ -12,6 +12,9 @@ use crate::host::pattern::template;
 /// The keys whose values choose an operation, and so belong to the shape.
 const SELECTORS: [&str; 9] =
     ["method", "methodName", "op", "operation", "operationName", "action", "command", "cmd", "type"];
+/// The keys of a request of GraphQL, and the name of one that is only a selection, which any text in braces would pass for.
+const OF_GRAPHQL: [&str; 5] = ["query", "variables", "operationName", "extensions", "id"];
+const ANONYMOUS: &str = "anonymous query";
 /// Deeper keys are mostly those of the user's data.
 const DEPTH_MAX: usize = 3;
 /// The longest name of an operation, and the most that one call lists.
@@ -36,7 +39,7 @@ pub(super) fn read(payload: &[u8]) -> Operation {
     } else if text.contains('&') && !text.contains(char::is_whitespace) {
         parts.extend(text.split('&').filter_map(|pair| pair.split_once('=')).map(|(key, value)| part(key, value)));
     }
-    let reads = !names.is_empty() && names.iter().all(|name| name.starts_with("query "));
+    let reads = !names.is_empty() && names.iter().all(|name| name.starts_with("query ") || name == ANONYMOUS);
     Operation {
         name: listed(names.iter().map(String::as_str)),
         shape: hash_of_set(&parts),
@@ -67,7 +70,8 @@ fn part(key: &str, value: &str) -> String {
 /// `mutation Charge`, or the method of JSON-RPC.
 fn operation_in(request: &Value) -> Option<String> {
     let name = |key| request[key].as_str().filter(|name| is_identifier(name));
-    match request["query"].as_str() {
+    let is_graphql = request.as_object()?.keys().all(|key| OF_GRAPHQL.contains(&key.as_str()));
+    match request["query"].as_str().filter(|_| is_graphql) {
         Some(document) => of_graphql(document, name("operationName")),
         None if request["jsonrpc"].is_string() => name("method").map(str::to_owned),
         None if request["extensions"]["persistedQuery"].is_object() => name("operationName").map(str::to_owned),
@@ -90,7 +94,7 @@ pub(super) fn of_graphql(document: &str, chosen: Option<&str>) -> Option<String>
                 braces = 1;
                 let (kind, name) = match tokens[begin..at] {
                     ["fragment", ..] => continue,
-                    [] => ("query", None),
+                    [] => return Some(ANONYMOUS.to_owned()),
                     [kind @ ("query" | "mutation" | "subscription"), ref rest @ ..] => (kind, rest.first().copied()),
                     _ => return None,
                 };

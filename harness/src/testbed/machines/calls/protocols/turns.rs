@@ -15,7 +15,7 @@ const TURNS_MAX: u32 = 8;
 const SHAPED_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(in crate::testbed::machines::calls) struct Turns {
     /// What their names begin with.
     prefix: &'static str,
     protocol: Protocol,
@@ -47,6 +47,14 @@ impl Turns {
     /// Whether its protocol shows that more of the reply is to come.
     pub fn owes_reply(&self) -> bool {
         matches!(&self.protocol, Protocol::Database(database) if database.owes_reply())
+    }
+
+    pub fn is_of_database(&self) -> bool {
+        matches!(self.protocol, Protocol::Database(_))
+    }
+
+    pub fn window_update(&self, stream: u32, bytes: u32) -> Option<Vec<u8>> {
+        if let Protocol::Http2(http2) = &self.protocol { http2.window_update(stream, bytes) } else { None }
     }
 
     /// Takes bytes of the caller, during the operation with this number.

@@ -200,3 +200,20 @@ fn a_conflict_has_the_code_that_s3_gives_it() {
     send(&mut relay, CALLER, POST, &mut registry);
     assert!(output(&mut relay, CALLER).contains("<Code>ConditionalRequestConflict</Code>"));
 }
+
+#[test]
+fn other_traffic_does_not_put_a_fault_off_and_a_caller_that_left_got_no_close() {
+    for (leaves, got) in [(false, "a close"), (true, "no reply")] {
+        let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({})));
+        for _ in 0..7 {
+            send(&mut relay, CALLER, "ask", &mut registry);
+            send(&mut relay, SERVER, "news", &mut registry);
+            wait(&mut relay, 50, &mut registry);
+            if leaves {
+                relay.ended(CALLER, End::Close, &mut registry);
+            }
+        }
+        assert_eq!((&*output(&mut relay, SERVER), relay.end_for(CALLER)), ("ask", Some(End::Close)));
+        assert_eq!(evidence(&mut registry)["got"], got);
+    }
+}

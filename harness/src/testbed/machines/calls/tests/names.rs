@@ -109,7 +109,7 @@ fn of_http() {
         POST /graphql | POST /graphql (mutation Pay) | Writes 3
         POST /graphql | POST /graphql (mutation charge) | Writes 7
         POST /graphql | POST /graphql (mutation Pay) | Writes 8
-        POST /graphql | POST /graphql (query orders) | Reads 9
+        POST /graphql | POST /graphql (anonymous query) | Reads 9
     "#]]
     .assert_eq(&table(&identities("", &requests(), OK)));
 }
@@ -193,8 +193,8 @@ fn a_commit_is_done_when_postgres_is_ready_again() {
     send(&mut relay, CALLER, LOGIN, &mut registry);
     send(&mut relay, SERVER, READY, &mut registry);
     relay.output[CALLER].clear();
-    send(&mut relay, CALLER, postgres(b'Q', "BEGIN; CALL work(); COMMIT"), &mut registry);
-    for (reply, end) in [(postgres(b'N', "a notice"), None), (READY.into(), Some(End::Close))] {
+    send(&mut relay, CALLER, postgres(b'Q', "BEGIN; CALL work(); COMMIT").repeat(2), &mut registry);
+    for (reply, end) in [(postgres(b'N', "a notice"), None), (READY.into(), None), (READY.into(), Some(End::Close))] {
         send(&mut relay, SERVER, reply, &mut registry);
         wait(&mut relay, 1_000, &mut registry);
         assert_eq!(relay.end_for(CALLER), end);

@@ -67,10 +67,13 @@ fn a_fault_waits_for_the_trailers_of_its_own_stream_and_keeps_them_from_the_call
         let (other, [data, trailers]) = (reply(1, 9, "0").concat(), reply(3, size, "0"));
         send(&mut relay, SERVER, [&other[..], &data].concat(), &mut registry);
         wait(&mut relay, 1_000, &mut registry);
-        let passed = if size > 9 { [other, data].concat() } else { other };
-        assert_eq!((std::mem::take(&mut relay.output[CALLER]), relay.end_for(CALLER)), (passed, None));
+        assert_eq!((std::mem::take(&mut relay.output[CALLER]), relay.end_for(CALLER)), (other, None));
         send(&mut relay, SERVER, trailers, &mut registry);
-        assert_eq!((&relay.output[SERVER], relay.end_for(CALLER)), (&requests().concat(), Some(End::Close)));
+        let mut sent = requests();
+        if size > 9 {
+            sent.extend([0, 3].map(|stream| frame(8, 0, stream, &(data.len() as u32).to_be_bytes())));
+        }
+        assert_eq!((&relay.output[SERVER], relay.end_for(CALLER)), (&sent.concat(), Some(End::Close)));
 
         let mut again = Relay::new(ROUTE);
         send(&mut again, CALLER, requests().concat(), &mut registry);
@@ -100,5 +103,27 @@ fn turns_are_still_counted_and_wait_for_their_stream() {
             [&hit["name"], &hit["full_name"], &hit["reply"]],
             ["HTTP/2 turn 2", "gRPC shop.v1.Till/Charge", "OK"]
         );
+    }
+}
+
+#[test]
+fn a_message_within_a_stream_is_a_call_of_its_own() {
+    for (name, end) in [("gRPC a.B/Chat (message)", Some(End::Close)), ("gRPC *", None)] {
+        let (mut relay, mut registry) = (Relay::new(ROUTE), armed(json!({ "name": name, "nth": 2 })));
+        let fields = [(":method", "POST"), (":path", "/a.B/Chat"), ("content-type", "application/grpc")];
+        send(
+            &mut relay,
+            CALLER,
+            [requests().remove(0), frame(1, 4, 1, &block(&mut Encoder::new(), &fields))].concat(),
+            &mut registry,
+        );
+        for end in [None, end] {
+            send(&mut relay, CALLER, frame(0, 0, 1, b"pay"), &mut registry);
+            send(&mut relay, SERVER, frame(0, 0, 1, b"paid"), &mut registry);
+            assert_eq!(
+                (std::mem::take(&mut relay.output[CALLER]).is_empty(), relay.end_for(CALLER)),
+                (end.is_some(), end)
+            );
+        }
     }
 }
