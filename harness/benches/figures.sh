@@ -19,6 +19,8 @@ measurements=(
   "check-transactions judge transactions"
   "crash-states-sqlite crash_states sqlite 45"
   "crash-states-redb crash_states redb 45"
+  "calls-postgresql calls postgresql 2"
+  "calls-grpc calls grpc 2"
   "calls-shop calls shop 5"
   "calls-deltalake calls deltalake 5"
   "calls-slatedb calls slatedb 4"

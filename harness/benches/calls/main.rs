@@ -1,7 +1,8 @@
 //! Faults of single calls, on real programs: `cargo bench -p temblor --bench calls [-- [NAME] [MINUTES]]`.
 //!
 //! Each search tries every call until one fails, for five minutes by default. NAME chooses some rows; `throughput` is the last.
-//! What `PATH` lacks is installed by micromamba and pip, and for the shop by apt-get. `TEMBLOR_PROGRAM` names another build.
+//! What `PATH` lacks is installed by micromamba, pip and apt-get. `TEMBLOR_PROGRAM` names another build, and `UNSAFE_AT` the
+//! unsafe payment of the two test suites, which is random by default.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its figures")]
 
@@ -10,7 +11,7 @@ mod figures;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
@@ -20,10 +21,18 @@ use temblor::systems::daemons::Real;
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/stores.toml");
 const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/body.toml");
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/example/shop/shop.toml");
+const POSTGRESQL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/suites/postgresql.toml");
+const GRPC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/suites/grpc.toml");
+/// The number of payments in each of these two suites.
+const PAYMENTS: u32 = 32;
 const SCRATCH: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/calls");
 
 /// A name, the words for its system, and its wheels.
-const SEARCHES: [(&str, &[&str], &[&str]); 6] = [
+const SEARCHES: [(&str, &[&str], &[&str]); 10] = [
+    ("postgresql-unsafe", &[POSTGRESQL], &["pytest", "psycopg[binary]"]),
+    ("postgresql-safe", &[POSTGRESQL], &["pytest", "psycopg[binary]"]),
+    ("grpc-unsafe", &[GRPC], &["pytest", "grpcio"]),
+    ("grpc-safe", &[GRPC], &["pytest", "grpcio"]),
     ("shop", &[SHOP], &[]),
     ("shop-idempotent", &[SHOP, "--variant", "idempotent"], &[]),
     ("deltalake", &[STORES], &["deltalake==1.7.0", "pyarrow"]),
@@ -45,8 +54,14 @@ fn main() -> Result<()> {
         println!("\n| system | verdict | time | held | failed | not met | not tried |\n|{}", " --- |".repeat(7));
     }
     for (name, system, wheels) in searches {
-        if wheels.is_empty() { install_shop() } else { install_store(wheels) }?;
-        println!("| {} | {} |", wheels.first().unwrap_or(name).replace("==", " "), search(name, system, minutes)?);
+        install_server(system[0])?;
+        install_wheels(wheels)?;
+        let unsafe_at = name.ends_with("-unsafe").then(unsafe_payment);
+        let label = match (&unsafe_at, wheels.first().filter(|_| system[0] == STORES)) {
+            (Some(number), _) => format!("{name}, at payment {number} of {PAYMENTS}"),
+            (None, wheel) => wheel.unwrap_or(name).replace("==", " "),
+        };
+        println!("| {label} | {} |", search(name, system, minutes, &unsafe_at.unwrap_or_default())?);
     }
     if "throughput".contains(part) {
         let (plain, diverted) = (throughput(false)?, throughput(true)?);
@@ -74,27 +89,32 @@ fn succeed(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-fn install_shop() -> Result<()> {
-    let shop = Real::find(SHOP, None)?.context("the shop has no description")?;
-    if shop.missing().is_empty() {
-        return Ok(());
-    }
-    succeed(
-        command("apt-get").args(shop.description.install.split(' ').skip(1)).args(["-y", "--no-install-recommends"]),
-    )
+fn unsafe_payment() -> String {
+    let random = || 1 + UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() % PAYMENTS;
+    env::var("UNSAFE_AT").unwrap_or_else(|_| random().to_string())
 }
 
-fn install_store(wheels: &[&str]) -> Result<()> {
-    let create = |folder: &str, packages: &[&str]| {
-        let prefix = format!("{SCRATCH}/{folder}");
-        succeed(command("micromamba").args(["create", "-y", "-c", "conda-forge", "-p", &prefix]).args(packages))
-    };
-    if succeed(command("minio").arg("--version")).is_err() {
-        create("minio", &["minio-server"])?;
+fn create(folder: &str, packages: &[&str]) -> Result<()> {
+    let prefix = format!("{SCRATCH}/{folder}");
+    succeed(command("micromamba").args(["create", "-y", "-c", "conda-forge", "-p", &prefix]).args(packages))
+}
+
+fn install_server(description: &str) -> Result<()> {
+    if description == STORES {
+        return succeed(command("minio").arg("--version")).or_else(|_| create("minio", &["minio-server"]));
     }
+    let real = Real::find(description, None)?.with_context(|| format!("{description} is missing"))?;
+    if real.missing().is_empty() {
+        return Ok(());
+    }
+    let words = real.description.install.split(' ').skip(1);
+    succeed(command("apt-get").args(words).args(["-y", "--no-install-recommends"]))
+}
+
+fn install_wheels(wheels: &[&str]) -> Result<()> {
     let pip =
         |python: &str, flags: &[&str]| succeed(command(python).args(["-m", "pip", "install"]).args(flags).args(wheels));
-    if pip("python3", &["--dry-run", "--no-index"]).is_ok() {
+    if wheels.is_empty() || pip("python3", &["--dry-run", "--no-index"]).is_ok() {
         return Ok(());
     }
     let python = format!("{SCRATCH}/python/bin/python3");
@@ -118,10 +138,10 @@ fn run(name: &str) -> Result<(Command, PathBuf)> {
 }
 
 /// The cells of its row.
-fn search(name: &str, system: &[&str], minutes: u32) -> Result<String> {
+fn search(name: &str, system: &[&str], minutes: u32, unsafe_at: &str) -> Result<String> {
     let ((mut temblor, out), begun) = (run(name)?, Instant::now());
     let flags = ["--nemesis", "call", "--for", &format!("{minutes}m"), "--fail-fast", "--seed", "1"];
-    let output = temblor.args(system).args(flags).output()?;
+    let output = temblor.args(system).args(flags).env("UNSAFE_AT", unsafe_at).output()?;
     let (seconds, said) = (begun.elapsed().as_secs(), [output.stderr, output.stdout].concat());
     fs::write(out.join("output.txt"), &said)?;
     let verdict = match output.status.code() {

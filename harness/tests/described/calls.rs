@@ -4,13 +4,29 @@ use serde_json::{Value, json};
 
 use super::{assert_says, trial};
 use crate::command::Temblor;
-use crate::runner::Trial;
+use crate::runner::{Need, Trial};
 
 pub fn trials() -> Vec<Trial> {
     vec![
         trial("each fault of a call leaves its evidence, and an idempotent server passes", each_form),
         trial("trying every call of a test finds an unsafe retry with one fault", every_call),
         trial("a call that only the first request makes is tried too", first_request),
+        trial("calls: each occurrence is tried before rarer faults, and the rest count as not tried", each_occurrence),
+        trial("calls: a search finds one unsafe retry among 32 of grpcio", || {
+            suite("grpc", "gRPC shop.Till/Charge from client1 to n1: n1 replied OK, but client1 got a close")
+        })
+        .and([Need::Module("pytest"), Need::Module("grpc")]),
+        trial("calls: a search finds one unsafe retry among 32 commits", || {
+            suite("postgresql", "COMMIT (INSERT) from")
+        })
+        .and([Need::Module("pytest"), Need::Module("psycopg"), Need::Program("pg_ctlcluster")]),
+        trial("calls: a path with a random word is hit by its position", random_path),
+        trial("calls: a change of the unsafe call's payload is no fix", half_fix).and([
+            Need::Module("pytest"),
+            Need::Module("psycopg"),
+            Need::Program("pg_ctlcluster"),
+        ]),
+        trial("calls: keepalives notice a cut through the proxy, and data waits for its end", keepalives),
     ]
 }
 
@@ -72,7 +88,7 @@ fn every_call() {
     );
     let ended =
         temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1 --shard 1/1").expect(1);
-    for text in ["an order is there twice", "-> web:80 POST /orders/*", "done, but 500", "not tried"] {
+    for text in ["an order is there twice", "-> web:80 POST /orders/*", "done, but closed", "not tried"] {
         assert_says(&ended, text);
     }
     let runs = temblor.json_lines("results/latest/runs.jsonl");
@@ -92,4 +108,70 @@ fn first_request() {
     assert_says(&ended, "at the call app -> web:80 POST /first/*");
     assert_says(&temblor.run("export --format markdown").expect(0), "failure 1 of 1");
     assert_says(&temblor.run("export --format zip").expect(2), "choose one of its runs, such as");
+}
+
+fn each_occurrence() {
+    let temblor = orders(
+        "idempotent",
+        "test = [{ name = 'load', when = 'during', judges = true, command = [RUN, 'web1', 'many'] }]",
+    );
+    let scenario = "[[scenario]]\nsystems = ['orders.toml']\nfaults = ['call']";
+    temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 9\ncanary = false\nsearch = {{}}\n{scenario}"));
+    temblor.run_in_time("campaign night.toml", 0);
+    let items = temblor.json_lines("results/latest/worklist.jsonl");
+    let count =
+        |outcome: &str| items.iter().filter(|of| of["fault"] == "done, but closed" && of["outcome"] == outcome).count();
+    assert_eq!([count("held"), count("not-tried")], [6, 15]);
+}
+
+/// A suite of the benchmark, after a search that has failed.
+fn searched(name: &str) -> Temblor {
+    let temblor = Temblor::new();
+    let read = |file: &str| {
+        std::fs::read_to_string(format!("{}/benches/calls/suites/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    };
+    let tests = format!("test_{name}.py");
+    temblor.write(&tests, read(&tests));
+    temblor.write("suite.toml", read(&format!("{name}.toml")) + "environment.UNSAFE_AT = '3'\n");
+    let ended = temblor.run("run suite.toml --for 1h --fail-fast --jobs 1 --seed 1 --shard 1/1").expect(1);
+    assert_says(&ended, "done, but closed at #3");
+    temblor
+}
+
+fn half_fix() {
+    let temblor = searched("postgresql");
+    let changed = r#"DO NOTHING" + " RETURNING key" * (number == 3)"#;
+    temblor.write("test_postgresql.py", temblor.read("test_postgresql.py").replace("DO NOTHING\"", changed));
+    assert_says(
+        &temblor.run("regressions verify --trust --regressions results/search-suite.regressions").expect(1),
+        "still there",
+    );
+}
+
+fn random_path() {
+    let temblor =
+        orders("", "test = [{ name = 'load', when = 'during', judges = true, command = [RUN, 'web1', 'slug'] }]");
+    let ended = temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1").expect(1);
+    assert_says(&ended, "done, but closed at #1");
+}
+
+fn suite(name: &str, words: &str) {
+    let temblor = searched(name);
+    let runs = temblor.json_lines("results/latest/runs.jsonl");
+    let folder = runs.iter().find(|run| run["failure"].is_object()).unwrap()["folder"].as_str().unwrap();
+    assert_says(&temblor.run(&format!("explain results/latest/{folder}")), words);
+    let items = temblor.json_lines("results/latest/worklist.jsonl");
+    assert!(items.iter().any(|of| of["item"].as_str().unwrap().starts_with("done, but closed at #32")));
+    assert!(!json!(items).to_string().contains("hunter2"));
+}
+
+fn keepalives() {
+    let temblor = Temblor::new();
+    temblor.write("peers.py", include_str!("../stores/keepalives.py"));
+    temblor.write(
+        "peers.toml",
+        "format = 1\nabout = 'a'\nnodes = 1\nnemesis = ['partition', 'call']\nmodel.settle = '200ms'\nready.port = 80\n\
+         process = [{ name = 'a', command = ['python3', '{here}/peers.py'] }]\ntest = [{ name = 'up', command = ['true'] }]",
+    );
+    temblor.run_in_time(&format!("up peers.toml -- python3 peers.py {}", env!("CARGO_BIN_EXE_temblor")), 0);
 }

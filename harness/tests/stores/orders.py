@@ -1,4 +1,4 @@
-"""`orders.py serve`: a list behind HTTP. `orders.py HOST`: an adapter that retries. `orders.py HOST test|check`: tests."""
+"""`orders.py serve`: a list behind HTTP. `orders.py HOST`: an adapter that retries. `orders.py HOST test|slug|many|check`: tests."""
 
 import json
 import os
@@ -51,6 +51,12 @@ if sys.argv[1] == "serve":
         threading.Thread(target=serve, args=server.accept()).start()
 elif "test" in sys.argv:
     call(f"POST /orders/{os.environ['TEMBLOR_SEED']}")
+elif "slug" in sys.argv:
+    word = "".join("bdfgklmn"[byte % 8] + "aeiou"[byte % 5] for byte in os.urandom(4))
+    assert call(f"POST /{word}/{word}").count(word) == 1, "an order is there twice"
+elif "many" in sys.argv:
+    for order in ["search", *range(20)]:
+        call(f"POST /orders/{order}")
 elif "check" in sys.argv:
     assert len(found := call("GET /orders")) == len(set(found)), "an order is there twice"
 else:
