@@ -235,8 +235,8 @@ impl Registry {
         OpenCall { id, route, identity, at_ns, operation, line, content: Vec::new(), fingerprint, is_partial: true }
     }
 
-    /// Takes the server's reply to any call.
-    pub(super) fn answered(&mut self, call: &OpenCall, reply: &str) {
+    /// Takes the server's reply to any call. It is no retry for a fault that has its connection, which is `hit_by`.
+    pub(super) fn answered(&mut self, call: &OpenCall, reply: &str, hit_by: Option<u32>) {
         let access = call.identity.access;
         if let Some(id) = call.id {
             let likeness = likeness(&call.content);
@@ -253,7 +253,11 @@ impl Registry {
             if *is_held && fault.hold == Some(Hold::Write) && is_rival {
                 self.notices.push(CallNotice::Written(*id));
             }
-            if call.route.from != first.route.from || hit.got.is_none() || call.at_ns < hit.got_ns {
+            if hit_by == Some(*id)
+                || call.route.from != first.route.from
+                || hit.got.is_none()
+                || call.at_ns < hit.got_ns
+            {
                 continue;
             }
             // A retry may have a new id or time in it, or be encrypted.

@@ -196,7 +196,7 @@ impl Relay {
             }
             (Piece::Answer(reply), target) => {
                 let Some(call) = self.open.pop_front() else { return };
-                registry.answered(&call, &reply);
+                registry.answered(&call, &reply, target.as_ref().map(|target| target.id));
                 if let Some(target) = target.filter(|target| replies == target.number && !target.is_done) {
                     target.take_answer(call, reply, registry);
                 }
@@ -213,6 +213,7 @@ impl Relay {
     }
 
     fn handle_stream(&mut self, stream: u32, event: StreamEvent<'_>, registry: &mut Registry) {
+        let hit_by = self.target.as_ref().map(|target| target.id);
         match (event, self.target.as_mut().filter(|target| target.stream == Some(stream))) {
             (StreamEvent::Payload(bytes), _) => {
                 self.streams.get_mut(&stream).into_iter().for_each(|call| call.add(bytes))
@@ -221,7 +222,7 @@ impl Relay {
             (StreamEvent::ReplyFrame { is_last }, Some(target)) => target.begin_frame(is_last, registry.now_ns),
             (StreamEvent::Answer(status), target) => {
                 let Some(call) = self.streams.remove(&stream) else { return };
-                registry.answered(&call, &status);
+                registry.answered(&call, &status, hit_by);
                 if let Some(target) = target {
                     target.take_answer(call, status, registry);
                     (target.is_done, target.length) = (true, Some(target.reply.len()));
