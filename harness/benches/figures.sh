@@ -21,7 +21,7 @@ measurements=(
   "crash-states-redb crash_states redb 45"
   "calls-postgresql calls postgresql 2"
   "calls-grpc calls grpc 2"
-  "calls-shop calls shop 5"
+  "calls-shop calls shop 1"
   "calls-deltalake calls deltalake 5"
   "calls-slatedb calls slatedb 4"
   "calls-lance calls lance 2"

@@ -21,8 +21,8 @@ use temblor::systems::daemons::Real;
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/stores.toml");
 const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/body.toml");
 const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/example/shop/shop.toml");
-const POSTGRESQL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/suites/postgresql.toml");
-const GRPC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/suites/grpc.toml");
+const POSTGRESQL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/tests/postgresql.toml");
+const GRPC: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/calls/tests/grpc.toml");
 /// The number of payments in each of these two suites.
 const PAYMENTS: u32 = 32;
 const SCRATCH: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/calls");

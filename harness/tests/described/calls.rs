@@ -128,7 +128,7 @@ fn each_occurrence() {
 fn searched(name: &str) -> Temblor {
     let temblor = Temblor::new();
     let read = |file: &str| {
-        std::fs::read_to_string(format!("{}/benches/calls/suites/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+        std::fs::read_to_string(format!("{}/benches/calls/tests/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap()
     };
     let tests = format!("test_{name}.py");
     temblor.write(&tests, read(&tests));
