@@ -191,14 +191,33 @@ fn what_a_sentence_names_is_drawn_and_every_property_has_its_pictures() {
     assert!(troubles.is_empty(), "{}", troubles.join("\n"));
 }
 
-/// README's picture, from the beginning of a run of `temblor run etcd --variant serializable --seed 1`.
+/// The second is from the beginning of a run of `temblor run etcd --variant serializable --seed 1`.
 #[apply(trial!)]
-fn the_picture_of_readme_is_what_a_page_draws() {
-    let history = History::open(&folder().join("../histories/etcd-stale-read")).unwrap();
+fn the_pictures_of_readme_are_what_a_page_draws() {
+    let temblor = Temblor::new();
+    let command = include_str!("../../README.md").lines().find(|line| line.contains("--bug quorum-of-half")).unwrap();
+    temblor.run(command.trim_start_matches("temblor ")).expect(1);
+    compare_picture(
+        "readme-leaders.svg",
+        "Raft with a wrong quorum",
+        &temblor.file("results/latest"),
+        "one-leader-per-term",
+    );
+    compare_picture(
+        "readme.svg",
+        "etcd with local reads",
+        &folder().join("../histories/etcd-stale-read"),
+        "linearizable",
+    );
+}
+
+fn compare_picture(file: &str, title: &str, run: &Path, property: &str) {
+    let history = History::open(run).unwrap();
     let verdict = history.judge(&Options::default()).unwrap();
     let violation = violations(&verdict)[0];
+    assert_eq!(violation.0.property, property);
     let (witness, diagram) = (violation.1, diagram(&history, violation).unwrap());
-    let page = DrawnViolation { property: "linearizable", witness, diagram: &diagram }.drawn(0).into_string();
+    let page = DrawnViolation { property, witness, diagram: &diagram }.drawn(0).into_string();
     let between = |text: &str, from: &str, to: &str| {
         text.split_once(from).and_then(|(_, rest)| rest.split_once(to)).expect(from).0.to_owned()
     };
@@ -215,12 +234,12 @@ fn the_picture_of_readme_is_what_a_page_draws() {
     let svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"witness\" width=\"{wide}\" height=\"{high}\" viewBox=\"0 0 {wide} {high}\">\
          <style>\n{style}\n</style><rect width=\"100%\" height=\"100%\" rx=\"6\" style=\"fill: var(--ground)\"/>\
-         <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">etcd with local reads: {}.</text>\
+         <text x=\"16\" y=\"28\" style=\"font-size: 17px; font-weight: 600; fill: var(--wrong)\">{title}: {}.</text>\
          <text x=\"16\" y=\"50\" style=\"font-size: 14px; fill: var(--fault)\">{cause}</text>\
          <g transform=\"translate(16 70)\">{drawing}</g></svg>\n",
         witness.sentence
     );
     let mut troubles = Vec::new();
-    compare("readme.svg", &svg.replace("><", ">\n<"), &mut troubles);
+    compare(file, &svg.replace("><", ">\n<"), &mut troubles);
     assert!(troubles.is_empty(), "{}", troubles.join("\n"));
 }
