@@ -26,7 +26,12 @@ pub fn trials() -> Vec<Trial> {
             Need::Module("psycopg"),
             Need::Program("pg_ctlcluster"),
         ]),
-        trial("calls: keepalives notice a cut through the proxy, and data waits for its end", keepalives),
+        trial("calls: keepalives notice a cut through the proxy, and data waits for its end", || {
+            script(include_str!("../stores/keepalives.py"))
+        }),
+        trial("calls: a server that has just begun to listen is behind the proxy too", || {
+            script(include_str!("../stores/late_listener.py"))
+        }),
     ]
 }
 
@@ -165,9 +170,9 @@ fn suite(name: &str, words: &str) {
     assert!(!json!(items).to_string().contains("hunter2"));
 }
 
-fn keepalives() {
+fn script(program: &str) {
     let temblor = Temblor::new();
-    temblor.write("peers.py", include_str!("../stores/keepalives.py"));
+    temblor.write("peers.py", program);
     temblor.write(
         "peers.toml",
         "format = 1\nabout = 'a'\nnodes = 1\nnemesis = ['partition', 'call']\nmodel.settle = '200ms'\nready.port = 80\n\

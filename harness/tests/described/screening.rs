@@ -143,7 +143,7 @@ fn longer_wait(flaw: &str, words: &str) {
 
 fn slow_restart() {
     let temblor = registers("");
-    let command = "test -e {data}/seen && sleep 30; touch {data}/seen; exec {here}/store.py lin-kv none";
+    let command = "test -e {data}/seen && sleep 50; touch {data}/seen; exec {here}/store.py lin-kv none";
     describe(&temblor, &format!("adapter.command = ['sh', '-c', '{command}']"));
     let scenario = "systems = ['store.toml']\nfaults = ['kill']\ntime-limit = '1s'\nnemesis-interval = '400ms'";
     temblor.write(

@@ -13,7 +13,7 @@ use super::calls::Diversion;
 use super::connections::{Connections, ResetTarget, RouterFrame};
 use super::journal::{PacketJournal, PacketOutcome};
 use super::link::{Forwarding, MachineLink};
-use super::packet::{EVERYONE, Endpoint, HEADERS, PacketHeaders};
+use super::packet::{EVERYONE, Endpoint, HEADERS, PacketHeaders, reset};
 use super::sniffer::Sniffer;
 use super::tap::Tap;
 use super::traffic::Traffic;
@@ -126,6 +126,7 @@ impl Switch {
             Some(packet) if self.is_behind_proxy(&packet, is_twin) => self.carry_behind_proxy(&packet, is_twin, frame),
             Some(packet) if is_twin && !self.is_proxied(packet.to, packet.from, &packet) => {}
             None if is_twin => {}
+            Some(packet) if self.escapes_proxy(&packet) => self.refuse(&packet),
             // Each kernel drops what is not for its groups, and the sender's makes its own copy.
             Some(mut packet) if packet.to.machine == EVERYONE => {
                 for to in (0..self.taps.len()).filter(|to| *to != machine) {
@@ -143,7 +144,20 @@ impl Switch {
         packet.segment.is_some() && self.diversion.as_ref().is_some_and(|diversion| diversion.has(caller, server))
     }
 
-    /// Whether it is between the proxy and a server.
+    /// Whether a server that has just begun to listen accepts a connection which it has refused to the proxy.
+    fn escapes_proxy(&self, packet: &PacketHeaders) -> bool {
+        packet.segment.is_some_and(|segment| !segment.resets && !segment.opens)
+            && self.diversion.as_ref().is_some_and(|diversion| diversion.was_refused(packet.to, packet.from))
+    }
+
+    /// Turns that into the refusal, or none of the connection's calls would be seen.
+    fn refuse(&mut self, &PacketHeaders { from, to, segment, .. }: &PacketHeaders) {
+        let expects = segment.and_then(|segment| segment.expects).unwrap_or(0);
+        self.send(from.machine, &reset(to, from, expects, 0));
+        self.carry(from.machine, &reset(from, to, 0, expects));
+    }
+
+    /// Whether a packet is between the proxy and a server.
     fn is_behind_proxy(&self, packet: &PacketHeaders, is_twin: bool) -> bool {
         let (caller, server) = if is_twin { (packet.from, packet.to) } else { (packet.to, packet.from) };
         self.is_proxied(caller, server, packet)

@@ -1,6 +1,7 @@
 //! Which packets go to twins.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -9,10 +10,11 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::testbed::machines::packet::{Endpoint, PacketHeaders};
 use crate::testbed::machines::tap::Tap;
 
-/// The stages of a connection: the server has yet to accept it, the proxy has it, or it bypasses the proxy.
+/// The stages of a connection: the server has yet to accept it, the proxy has it, it bypasses the proxy, or it was refused.
 const CONNECTING: u8 = 0;
 const PROXIED: u8 = 1;
 const DIRECT: u8 = 2;
+const REFUSED: u8 = 3;
 /// After so many new connections, those are forgotten that had ended the time before.
 const GENERATION: u64 = 8_192;
 /// The most frames that wait of one connection. TCP sends the others again.
@@ -49,10 +51,17 @@ pub(super) struct Opening {
 }
 
 impl Opening {
-    /// Sends it on: to the twin, or else to the server, which then refuses it itself.
-    pub fn release(&self, is_proxied: bool) {
-        self.stage.store(if is_proxied { PROXIED } else { DIRECT }, Ordering::SeqCst);
-        if is_proxied { &self.twin } else { &self.machine }.write(&self.frame);
+    /// Sends it on to the twin.
+    pub fn accept(&self) {
+        self.stage.store(PROXIED, Ordering::SeqCst);
+        self.twin.write(&self.frame);
+    }
+
+    /// The proxy could not connect. Sends it on to the server, which then refuses it itself.
+    pub fn bypass(&self, error: &io::Error) {
+        self.stage
+            .store(if error.kind() == io::ErrorKind::ConnectionRefused { REFUSED } else { DIRECT }, Ordering::SeqCst);
+        self.machine.write(&self.frame);
     }
 }
 
@@ -63,7 +72,14 @@ impl Diversion {
 
     /// Whether the proxy has the connection that `caller` has opened.
     pub fn has(&self, caller: Endpoint, server: Endpoint) -> bool {
-        self.flows.get(&(caller, server)).is_some_and(|flow| flow.stage.load(Ordering::SeqCst) != DIRECT)
+        self.flows
+            .get(&(caller, server))
+            .is_some_and(|flow| matches!(flow.stage.load(Ordering::SeqCst), CONNECTING | PROXIED))
+    }
+
+    /// Whether the server has refused that connection to the proxy.
+    pub fn was_refused(&self, caller: Endpoint, server: Endpoint) -> bool {
+        self.flows.get(&(caller, server)).is_some_and(|flow| flow.stage.load(Ordering::SeqCst) == REFUSED)
     }
 
     /// Takes a frame that has passed its link to this machine, if it is from a diverted caller. Returns whether it was.
@@ -72,7 +88,8 @@ impl Diversion {
             return false;
         };
         let known = self.flows.get(&(from, to)).filter(|flow| !segment.opens || flow.sequence == segment.sequence);
-        match known.map(|flow| flow.stage.load(Ordering::SeqCst)) {
+        // If a refusal gets lost, the same SYN comes again.
+        match known.map(|flow| flow.stage.load(Ordering::SeqCst)).filter(|stage| *stage != REFUSED) {
             Some(PROXIED) => _ = self.twins[to.machine].write(frame),
             Some(CONNECTING) => {}
             None if segment.opens && self.links.contains(&(from.machine, to.machine)) => {

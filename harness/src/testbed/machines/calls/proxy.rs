@@ -76,10 +76,13 @@ impl CallProxy {
 
 impl Twins {
     async fn serve(self: Rc<Self>, opening: Opening) {
-        let Ok(server) = self.connect(&opening).await else { return opening.release(false) };
+        let server = match self.connect(&opening).await {
+            Ok(server) => server,
+            Err(error) => return opening.bypass(&error),
+        };
         let (sender, accepted) = oneshot::channel();
         self.awaited.borrow_mut().insert((opening.caller.address(), opening.server.address()), sender);
-        opening.release(true);
+        opening.accept();
         let Ok(Ok(caller)) = timeout(HANDSHAKE, accepted).await else { return reset(server) };
         let route = Route { from: opening.caller.machine, to: opening.server.machine, port: opening.server.port };
         // The programs have decided already how to pack their bytes.
