@@ -76,7 +76,10 @@ impl Comparison {
             _ => self.compared,
         };
         let notes = [
-            ("indexes applied again, taken for replay because no start is reported", self.batches.assumed_restarts),
+            (
+                "returns to an earlier index, taken for replay because no start is reported",
+                self.batches.assumed_restarts,
+            ),
             ("snapshots whose content was not checked, for lack of a state hash to compare", self.unchecked_snapshots),
             (
                 "snapshots out of order with their node's entries, which only a later hash can prove wrong",

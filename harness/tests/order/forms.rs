@@ -31,7 +31,9 @@ const FORMS: &[Case] = &[
     ("won term 3.1;|won term 3.2;", ". LEADER", 3, "not a whole number"),
     ("won term 1a;|won term 1b;", ". LEADER", 3, "<term:hex>"),
     ("won term 2;|won term 2 at last", ". LEADER", 1, "term 2"),
-    ("won term 2;won term 3;|won term 2", ". LEADER", 0, "unfinished last line"),
+    ("won term 2;won term 3;|won term 2", ". LEADER", 3, "add a newline"),
+    ("won term 2;won term 3;|won term 2", ". LEADER --crashed n2", 0, "unfinished last line"),
+    ("won term 2;|won term 3", ". LEADER", 0, "OK: every"),
     (r#"{"msg":"sent x","ts":1};|{"msg":"got x","ts":3};"#, ". MESSAGES", 0, "OK: every"),
     (
         "won the election;|term 2;won the election;",
@@ -58,6 +60,34 @@ const FORMS: &[Case] = &[
     ("got a;got b;|got a;got b;", ". --text 'deliver=got <id>' --require total-order --fail-untested", 0, "OK: every"),
     ("won term 2;won term 2;|idle;", ". LEADER", 0, "OK, but untested"),
     ("won term 2;won term 2;|idle;", ". LEADER --fail-untested", 4, "NOTHING TO JUDGE"),
+];
+
+const EXCERPTS: &[Case] = &[
+    ("term 6;...;won;|term 6;won;", ". --text leader=won --text 'term=term <term>'", 3, "no `term` line"),
+    ("won term 1;[snip];won term 3;|won term 2;", ". LEADER", 0, "OK: every"),
+    ("a@1;b@2;c@3;|a@1;(1 more lines);c@3;", ". ENTRIES", 3, "n2.log:2 stands for lines"),
+    ("a@1;b@2;c@3;|a@1;...;x@3;", ". ENTRIES", 1, "different entries at index 3"),
+    ("10:00:03 c@3;10:00:02 b@2;10:00:01 a@1;|a@1;", ". ENTRIES", 2, "newest lines first"),
+    ("10:00:03 won term 3;10:00:02 won term 2;10:00:01 won term 1;|won term 2;", ". LEADER", 1, "term 2"),
+    (
+        "May 12 10:00:00 up;May 12 10:00:01 won term 4;May 12 10:00:00 up;May 12 10:00:01 won term 4;|won term 5;",
+        ". LEADER --text start=up",
+        0,
+        "copies of earlier lines",
+    ),
+    ("00:00:00 up;00:00:01 won term 4;00:00:00 up;00:00:01 won term 4;|up;", ". LEADER --text start=up", 1, "term 4"),
+    ("May 12 10:00:00 got a;May 12 10:00:00 got a;|sent a;", ". MESSAGES", 1, "no-duplication"),
+    ("won term 1;10:00:00 won;term 2;|won term 2;", ". LEADER", 3, "join the two"),
+    (r#"{"won":1};{"won":{"long":"2"}};|{"won":2};"#, r#". --text 'leader={"won":<term>}'"#, 3, "not a whole number"),
+    ("at 1 set;|at 1 ;", ". --text 'deliver=at <pos> <entry>'", 1, "different entries"),
+    (
+        "g won 2;|n2 leads 2;g won 3;",
+        ". --text 'leader=<group> won <term>' --text 'follows=<node> leads <term>'",
+        3,
+        "<group>",
+    ),
+    ("term 2;g won;|term 2;g won;", ". --text 'leader=<group> won' --text 'term=term <term>'", 1, "term 2"),
+    ("won term 2;|null leads 3;won term 3;", ". LEADER --text 'follows=<node> leads <term>'", 0, "OK: every"),
 ];
 
 const INDEXES: &[Case] = &[
@@ -114,7 +144,7 @@ fn shell(logs: &str, line: &str) -> Ended {
 
 #[apply(trial!)]
 fn each_set_of_logs_has_its_verdict() {
-    for (logs, arguments, code, text) in FORMS.iter().chain(INDEXES) {
+    for (logs, arguments, code, text) in FORMS.iter().chain(EXCERPTS).chain(INDEXES) {
         let ended = shell(logs, &format!("temblor check {arguments}"));
         assert_eq!(ended.code, Some(*code), "{logs} {arguments}: {}", ended.said());
         assert_says(&ended, text);

@@ -24,10 +24,10 @@ pub(crate) struct LogArgs {
     logs: bool,
     /// The part of a log line that marks an event, such as 'leader=won term <term>' or
     /// 'deliver=applied <id> at <pos>' (repeatable). If nodes share a file, add one like
-    /// 'node=<node> |'. 'run=TEXT' separates test runs
-    #[arg(long, value_name = "KEY=TEXT", value_parser = text)]
+    /// 'node=<node> |'. 'run=PATTERN' separates test runs
+    #[arg(long, value_name = "EVENT=PATTERN", value_parser = text)]
     text: Vec<(Key, String)>,
-    /// Use the log strings and promises from this description
+    /// Use the log patterns and promises from this description
     #[arg(long, value_name = "SYSTEM")]
     texts_from: Option<String>,
     /// Nodes that crashed, whose logs may be missing their last lines
@@ -67,8 +67,9 @@ impl LogArgs {
         let mut settings = Settings { texts, promises: Vec::new(), crashed, is_settled: self.settled, options };
         if let Some(name) = &self.texts_from {
             let real = Real::find(name, None)?.filter(|real| !real.description.texts().is_empty());
-            let description =
-                real.ok_or_else(|| usage(format!("{name} is not a description that defines log strings")))?.description;
+            let description = real
+                .ok_or_else(|| usage(format!("{name} is not a description that defines log patterns")))?
+                .description;
             settings.texts.extend(description.texts().into_iter().map(|(key, text)| (key, text.to_owned())));
             settings.promises = description.promises_of_logs().map(str::to_owned).collect();
             settings.options.fifo_gaps = settings.options.fifo_gaps.or(description.gaps);
@@ -92,6 +93,8 @@ fn text(argument: &str) -> Result<(Key, String), String> {
     let keys = || Key::ALL.into_iter().chain(Key::OF_FILES);
     match keys().find(|key| key.name() == name) {
         Some(key) if !text.is_empty() => Ok((key, key.with_owner(text))),
-        _ => Err(format!("write KEY=TEXT; the keys are {}", keys().map(Key::name).collect::<Vec<_>>().join(", "))),
+        _ => {
+            Err(format!("write EVENT=PATTERN; the events are {}", keys().map(Key::name).collect::<Vec<_>>().join(", ")))
+        }
     }
 }

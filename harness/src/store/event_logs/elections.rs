@@ -5,6 +5,9 @@ use serde_json::{Map, Value};
 use super::texts::{Fact, Key};
 use super::{EventLogs, Op};
 
+/// What programs log in place of a name while there is no leader or no vote.
+const NOBODY: [&str; 4] = ["null", "nil", "none", "undefined"];
+
 impl Fact {
     /// Its term and its group, as the value of an op.
     pub fn claim(&self) -> Value {
@@ -19,7 +22,8 @@ impl EventLogs {
         let mut value = fact.claim();
         let Some(name) = &fact.node else { return Some(Op::other(fact.key.name(), value)) };
         let other = self.node_called(name);
-        if other.is_none() {
+        let bare = name.trim_matches(|c: char| !c.is_alphanumeric());
+        if other.is_none() && !NOBODY.iter().any(|nobody| nobody.eq_ignore_ascii_case(bare)) {
             self.note_unknown(fact.key, name);
         }
         match (fact.key, fact.number.and(other)) {

@@ -99,6 +99,9 @@ impl PatternMatches {
         if let Some(tag) = tags(&self.text).find(|tag| !known.contains(&&*tag.replace(":hex", ""))) {
             text += &format!("; {tag} is not a placeholder (`{name}` has {})", known.join(", "));
         }
+        if let Some(tag) = self.key.placeholders().iter().find(|tag| self.text.matches(**tag).count() > 1) {
+            text += &format!("; only the first {tag} is a placeholder");
+        }
         match &self.closest {
             (_, line) if line.is_empty() => text,
             (0, line) => format!("{text}; no line is close, and the first is: {}", clipped(line, 200)),

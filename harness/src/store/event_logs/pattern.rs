@@ -106,6 +106,12 @@ impl Pattern {
             fact.set_word(placeholder, value);
             return true;
         }
+        if let [Part::Number { placeholder, .. }] = self.parts[..]
+            && value.starts_with(['{', '['])
+        {
+            fact.set_number(placeholder, None, value);
+            return true;
+        }
         Search::new(self, value, true, fact).matches(0, 0)
     }
 }
@@ -174,7 +180,7 @@ impl<'a> Search<'a> {
                     .end_of_string(at)
                     .and_then(|quote| if closes(&quote) { Some(quote) } else { self.line.rfind('"') });
                 let end = end.unwrap_or(self.line.trim_end().len());
-                self.take(placeholder, part, at..end)
+                self.take(placeholder, part, at..end.max(at))
             }
             Part::Phrase(placeholder) => self.take(placeholder, part, at..self.line.len()),
             Part::Number { placeholder, is_hex } => self.number(placeholder, is_hex, part, at),
@@ -183,7 +189,7 @@ impl<'a> Search<'a> {
 
     /// Matches a placeholder with as little of `room` as it can, or with all of it at the end of the pattern.
     fn take(&mut self, placeholder: &str, part: usize, room: Range<usize>) -> bool {
-        if room.is_empty() {
+        if room.is_empty() && !(placeholder == "<entry>" && self.is_last(part)) {
             return false;
         }
         let shortest = if self.is_last(part) { room.end } else { room.start + 1 };

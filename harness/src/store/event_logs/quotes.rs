@@ -55,7 +55,8 @@ impl Quotes {
         if fact.key == Key::Term {
             self.latest_terms.insert((node, fact.group.clone()), number);
         } else if fact.has_earlier_term
-            && let Some(term) = self.latest_terms.get(&(node, fact.group.clone()))
+            && let Some(term) =
+                self.latest_terms.get(&(node, fact.group.clone())).or(self.latest_terms.get(&(node, None)))
         {
             self.terms.insert(number, *term);
         }

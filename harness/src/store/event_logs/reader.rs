@@ -81,7 +81,8 @@ impl LineReader {
         facts
     }
 
-    fn facts_in(&self, text: &str) -> Vec<Fact> {
+    /// The same without regard to other lines.
+    pub fn facts_in(&self, text: &str) -> Vec<Fact> {
         let line = Line::new(text);
         let mut strings = Vec::new();
         if text.contains('\\')
@@ -120,7 +121,8 @@ impl LineReader {
             (Key::Leader | Key::Vote, None)
                 if fact.flaw.is_none() && self.rules.iter().any(|rule| rule.key == Key::Term) =>
             {
-                fact.number = self.terms.get(&of_fact()).copied();
+                // Groups may share their terms.
+                fact.number = self.terms.get(&of_fact()).or(self.terms.get(&(fact.owner.clone(), None))).copied();
                 fact.has_earlier_term = true;
                 if fact.number.is_none() {
                     fact.flaw = Some("no `term` line of its node precedes it".to_owned());

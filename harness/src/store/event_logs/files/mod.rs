@@ -1,5 +1,6 @@
 //! Makes a history from the log files of a run that temblor did not make.
 
+mod excerpts;
 mod inputs;
 mod lines;
 mod reading;
@@ -19,6 +20,7 @@ use temblor_checkers::header::{FORMAT, Header};
 use temblor_checkers::logs::SUMMARY;
 use temblor_checkers::options::Options;
 use temblor_checkers::table::{PropertyKind, find};
+use temblor_checkers::verdict::Outcome;
 
 use self::inputs::Inputs;
 use self::reading::{LogNode, Reading, TestRun};
@@ -123,14 +125,34 @@ pub(crate) fn convert(paths: &[PathBuf], settings: &Settings) -> Result<(File, S
     let texts = if own.is_empty() { &COURSE[..] } else { &own };
     settings.check_owners()?;
     let inputs = Inputs::of(paths)?;
-    let mut reading = Reading::of(&inputs, texts, settings)?;
+    let reading = Reading::of(&inputs, texts, settings, false)?;
+    let can_read_again = !inputs.logs.iter().flat_map(|log| &log.paths).any(|path| lines::is_pipe(path));
+    // A last line without a newline is mostly whole, but no violation may rest on that.
+    if reading.has_open_last_line
+        && can_read_again
+        && let Ok(trusting) = Reading::of(&inputs, texts, settings, true)
+    {
+        let (file, source) = history_of(trusting, &inputs, texts, settings)?;
+        if check(|| Ok(FromStart { file: &file, at: 0 }), &settings.options)?.outcome != Outcome::Violation {
+            return Ok((file, source));
+        }
+    }
+    history_of(reading, &inputs, texts, settings)
+}
+
+fn history_of(
+    mut reading: Reading<'_>,
+    inputs: &Inputs,
+    texts: &[(Key, &str)],
+    settings: &Settings,
+) -> Result<(File, Source)> {
     let is_truncated = reading.is_full();
     let mut runs: Vec<TestRun> = std::mem::take(&mut reading.runs).into_values().collect();
     let members =
         if settings.has_shared_files() { members(&reading.nodes, &runs) } else { (0..reading.nodes.len()).collect() };
-    let crashed = crashed(&settings.crashed, &reading.nodes, &inputs)?;
+    let crashed = crashed(&settings.crashed, &reading.nodes, inputs)?;
     let conversion = Conversion { settings, texts, reading: &reading, members, crashed, is_truncated };
-    let mut sentences = conversion.sentences(&inputs);
+    let mut sentences = conversion.sentences(inputs);
     let write = |run| conversion.write(run).context("failed to write a temporary file");
     let (file, numbers) = if runs.len() == 1 {
         write(runs.remove(0))?
@@ -193,6 +215,12 @@ impl Conversion<'_> {
         if self.members.len() == 1 && !self.settings.has_shared_files() {
             sentences.push(
                 "assumed: all lines are of one node (if nodes share the file, add --text 'node=PATTERN' with <node>)"
+                    .to_owned(),
+            );
+        }
+        if (matches.has(Key::Follows) || matches.has(Key::Vote)) && !matches.has(Key::Identity) {
+            sentences.push(
+                "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern)"
                     .to_owned(),
             );
         }

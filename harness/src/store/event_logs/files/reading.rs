@@ -1,11 +1,14 @@
 //! Reads log files, and gives each event to its node and its test run.
 
+mod damage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
+use super::excerpts::{self, Timeline};
 use super::inputs::{Inputs, Log, distinct, is_valid_name, number_in};
 use super::lines::{LineEnd, Lines};
 use super::{NODES_MAX, Settings, of_course};
@@ -28,6 +31,9 @@ pub(super) struct Reading<'a> {
     texts: &'a [(Key, &'a str)],
     naming: Naming,
     has_shared_files: bool,
+    /// Whether a last line without a newline counts as whole, and whether an event was skipped because it did not.
+    trusts_last_lines: bool,
+    pub has_open_last_line: bool,
     pub nodes: Vec<LogNode>,
     by_name: BTreeMap<String, usize>,
     /// The test runs that have events, by the number of separators before them.
@@ -78,16 +84,25 @@ struct Cursor {
     title: String,
     /// The nodes that have had lines since then, and are not yet counted as present.
     present: BTreeSet<usize>,
+    timeline: Timeline,
+    has_copies: bool,
 }
 
 impl<'a> Reading<'a> {
-    pub fn of(inputs: &Inputs, texts: &'a [(Key, &'a str)], settings: &'a Settings) -> Result<Self> {
+    pub fn of(
+        inputs: &Inputs,
+        texts: &'a [(Key, &'a str)],
+        settings: &'a Settings,
+        trusts_last_lines: bool,
+    ) -> Result<Self> {
         let naming = Naming::of(texts).map_err(|(at, why)| usage(format!("{:?}: {why}", texts[at].1)))?;
         let mut reading = Self {
             settings,
             texts,
             naming,
             has_shared_files: settings.has_shared_files(),
+            trusts_last_lines,
+            has_open_last_line: false,
             nodes: Vec::new(),
             by_name: BTreeMap::new(),
             runs: BTreeMap::new(),
@@ -117,6 +132,13 @@ impl<'a> Reading<'a> {
                 "the `run` pattern matches {first}, but {other}, so their test runs can't be paired"
             )));
         }
+        let has_group = |wanted| texts.iter().any(|(key, text)| *key == wanted && text.contains("<group>"));
+        if has_group(Key::Leader) != has_group(Key::Follows)
+            && [Key::Leader, Key::Follows].iter().all(|key| reading.matches.has(*key))
+        {
+            let why = "`leader` and `follows` lines can't be compared unless both patterns have <group>, or neither";
+            reading.unused.insert(Key::Follows, why.to_owned());
+        }
         inputs.left_out.iter().for_each(|path| reading.look_into(path));
         if reading.runs.is_empty() {
             reading.run(&Cursor::default());
@@ -137,6 +159,7 @@ impl<'a> Reading<'a> {
         for path in &log.paths {
             cursor.file = path.display().to_string();
             other_lines += self.read_file(path, &mut cursor)?;
+            self.check_order(&cursor)?;
         }
         self.end_run(&mut cursor);
         // As a node, it would lack every message.
@@ -161,6 +184,7 @@ impl<'a> Reading<'a> {
         let mut lines = Lines::open(path).with_context(failed)?;
         let mut other_lines = 0;
         let mut first_other = None;
+        let mut other = String::new();
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
             if self.is_full() {
@@ -170,9 +194,14 @@ impl<'a> Reading<'a> {
                 break;
             }
             let text = decoded(&lines.bytes);
+            let text = without_colours(&text);
             // Rotation by truncation leaves zeros before the next line.
-            if !self.read_line(without_colours(&text).trim_start_matches('\0'), end, cursor)? && !text.trim().is_empty()
-            {
+            let (text, before) = (text.trim_start_matches('\0'), std::mem::take(&mut other));
+            if !self.read_line(text, end, cursor)? && !text.trim().is_empty() {
+                if cursor.line <= excerpts::LINES_MAX {
+                    self.look_for_lost_events(&before, text, cursor);
+                    other = text.to_owned();
+                }
                 other_lines += 1;
                 first_other.get_or_insert(cursor.line);
             }
@@ -202,6 +231,7 @@ impl<'a> Reading<'a> {
                 None => {
                     self.end_run(cursor);
                     cursor.run += 1;
+                    cursor.timeline.begin_run();
                     cursor.title = format!("{}: {}", cursor.place(), clipped(text.trim(), 100));
                 }
             }
@@ -212,12 +242,15 @@ impl<'a> Reading<'a> {
             self.drop_open_ends(&mut facts, end, node, cursor);
         }
         let mut writer = node;
-        for mut fact in facts {
+        for (nth, mut fact) in facts.into_iter().enumerate() {
             if let Some(node) = node {
                 self.nodes[node].check_owner(&mut fact);
             }
             if let (None, Some(name)) = (node, &fact.owner) {
                 writer = Some(self.node_named(name, cursor)?);
+            }
+            if nth == 0 && writer.is_some_and(|writer| self.is_copy(writer, text, cursor)) {
+                break;
             }
             self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
             match (writer, &fact.flaw) {
@@ -238,28 +271,6 @@ impl<'a> Reading<'a> {
             _ if self.settings.texts.is_empty() => of_course(text).into_iter().collect(),
             Some(node) => self.nodes[node].reader.read(text),
             None => self.shared_reader.read(text),
-        }
-    }
-
-    /// Handles a line whose end may be missing: `term 1` may be the beginning of `term 12`.
-    fn drop_open_ends(&mut self, facts: &mut Vec<Fact>, end: LineEnd, node: Option<usize>, cursor: &Cursor) {
-        if end == LineEnd::Shortened {
-            self.notes.push(format!("the end of the very long line {}", cursor.place()));
-            for fact in facts.iter_mut().filter(|fact| fact.is_open_ended) {
-                fact.flaw = Some("it is too long".to_owned());
-            }
-            return;
-        }
-        let has_crashed =
-            |name: &String| node.is_none_or(|node| self.nodes[node].is_called(name, Path::new(&cursor.file)));
-        let is_whole = !facts.is_empty() && facts.iter().all(|fact| !fact.is_open_ended);
-        if is_whole || self.settings.is_settled && !self.settings.crashed.iter().any(has_crashed) {
-            return;
-        }
-        facts.retain(|fact| !fact.is_open_ended);
-        self.notes.push(format!("the unfinished last line of {}", cursor.file));
-        for node in self.nodes.iter_mut().filter(|node| node.log == cursor.log) {
-            node.is_unfinished = true;
         }
     }
 

@@ -1,0 +1,104 @@
+//! What happens to a log on its way into a bug report: parts are left out or pasted twice, lines wrap, and the newest comes first.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, HashSet};
+
+use temblor_workloads::chance::of_bytes;
+
+/// Only so many lines of a file are looked at. Nobody pastes more.
+pub(super) const LINES_MAX: u64 = 20_000;
+/// A timestamp is within so many bytes of the beginning of its line, and its date within so many before the time.
+const PREFIX_MAX: usize = 200;
+const DATE: usize = 11;
+/// A clock may step back once.
+const STEPS_BACK_MIN: u32 = 2;
+
+/// The timestamps of the events in one file. Only those of the same node are compared, since clocks differ.
+#[derive(Default)]
+pub(super) struct Timeline {
+    /// By node: that of its previous event.
+    previous: BTreeMap<usize, Timestamp>,
+    lines: HashSet<u64>,
+    is_within_copy: bool,
+    steps_forward: u32,
+    steps_back: u32,
+}
+
+struct Timestamp {
+    date: Vec<u8>,
+    time: Vec<u8>,
+}
+
+impl Timeline {
+    /// Takes a line with an event. Returns whether it has come before, date and time included, and later ones since.
+    pub fn is_repeated(&mut self, node: usize, line: &str) -> bool {
+        let Some(now) = Timestamp::of(line) else { return false };
+        let order = self.previous.get(&node).and_then(|previous| now.compare(previous));
+        let is_known = !self.lines.insert(of_bytes(line.as_bytes())) && now.has_date();
+        // The copy of the node's last line is no earlier than that line.
+        if is_known && (order == Some(Ordering::Less) || self.is_within_copy) {
+            self.is_within_copy = true;
+            return true;
+        }
+        self.is_within_copy = false;
+        self.steps_forward += u32::from(order == Some(Ordering::Greater));
+        self.steps_back += u32::from(order == Some(Ordering::Less));
+        self.previous.insert(node, now);
+        false
+    }
+
+    /// Each test run may have a clock of its own.
+    pub fn begin_run(&mut self) {
+        self.previous.clear();
+        self.lines.clear();
+    }
+
+    pub fn is_newest_first(&self) -> bool {
+        self.steps_back >= STEPS_BACK_MIN && self.steps_forward == 0
+    }
+}
+
+impl Timestamp {
+    /// The first `12:34:56` in a line, with its fraction and with what precedes it.
+    fn of(line: &str) -> Option<Self> {
+        let bytes = &line.as_bytes()[..line.len().min(PREFIX_MAX)];
+        let at = bytes.windows(8).position(|text| has_form(text, b"00:00:00"))?;
+        let time = bytes[at..].iter().take_while(|byte| byte.is_ascii_digit() || b":.,".contains(byte));
+        Some(Self { date: bytes[at.saturating_sub(DATE)..at].to_vec(), time: time.copied().collect() })
+    }
+
+    /// A time without one may count from the start of its program.
+    fn has_date(&self) -> bool {
+        matches!(self.date[..], [.., b'0'..=b'9' | b' ', b'0'..=b'9', b' ' | b'T'])
+    }
+
+    fn compare(&self, other: &Self) -> Option<Ordering> {
+        let is_sortable = |date: &[u8]| [b"0000-00-00", b"0000/00/00"].iter().any(|form| has_form(date, *form));
+        let passes_midnight = self.time.starts_with(b"00") && other.time.starts_with(b"23");
+        if self.date == other.date {
+            (!passes_midnight).then(|| self.time.cmp(&other.time))
+        } else {
+            (is_sortable(&self.date) && is_sortable(&other.date)).then(|| self.date.cmp(&other.date))
+        }
+    }
+}
+
+/// Whether a text begins like this form, in which `0` is any digit.
+fn has_form(text: &[u8], form: &[u8]) -> bool {
+    let fits = |(byte, wanted): (&u8, &u8)| if *wanted == b'0' { byte.is_ascii_digit() } else { byte == wanted };
+    text.len() >= form.len() && text.iter().zip(form).all(fits)
+}
+
+/// Whether a line stands for others that were left out: `...`, `[snip]`, `(20 lines omitted)`.
+pub(super) fn is_elision(line: &str) -> bool {
+    let text = line.trim().trim_matches(|c| "[]()<>-# ".contains(c));
+    let words = text.trim_matches(|c: char| ".… ".contains(c) || c.is_ascii_digit());
+    let is_dots = text.chars().all(|c| ".… ".contains(c)) && (text.contains('…') || text.matches('.').count() >= 3);
+    let mut known = ["snip", "snipped", "omitted", "lines omitted", "lines skipped", "more lines"].iter();
+    is_dots || known.any(|known| words.eq_ignore_ascii_case(known))
+}
+
+/// Whether a line may be the rest of the one before it.
+pub(super) fn may_continue(before: &str, line: &str) -> bool {
+    Timestamp::of(before).is_some() && Timestamp::of(line).is_none()
+}

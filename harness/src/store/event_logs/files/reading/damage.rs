@@ -1,0 +1,98 @@
+//! Lines that can't be taken as they stand: cut off, wrapped, repeated, or in the place of others.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::{Cursor, Reading};
+use crate::host::exit::usage;
+use crate::store::event_logs::files::excerpts::{LINES_MAX, is_elision, may_continue};
+use crate::store::event_logs::files::lines::LineEnd;
+use crate::store::event_logs::texts::{Fact, Key};
+use crate::store::event_logs::{Arrival, Ending};
+
+impl Reading<'_> {
+    /// Handles a line whose end may be missing: `term 1` may be the beginning of `term 12`.
+    pub(super) fn drop_open_ends(&mut self, facts: &mut Vec<Fact>, end: LineEnd, node: Option<usize>, cursor: &Cursor) {
+        if end == LineEnd::Shortened {
+            self.notes.push(format!("the end of the very long line {}", cursor.place()));
+            for fact in facts.iter_mut().filter(|fact| fact.is_open_ended) {
+                fact.flaw = Some("it is too long".to_owned());
+            }
+            return;
+        }
+        let has_crashed =
+            |name: &String| node.is_none_or(|node| self.nodes[node].is_called(name, Path::new(&cursor.file)));
+        let is_whole = !facts.is_empty() && facts.iter().all(|fact| !fact.is_open_ended);
+        let has_crashed = self.settings.crashed.iter().any(has_crashed);
+        if is_whole || self.settings.is_settled && !has_crashed {
+            return;
+        }
+        // The programs of courses are stopped in the middle of their output.
+        if let Some(fact) =
+            facts.iter().find(|fact| fact.is_open_ended && !has_crashed && !self.settings.texts.is_empty())
+        {
+            if self.trusts_last_lines {
+                return;
+            }
+            self.has_open_last_line = true;
+            self.leave_unused(fact.key, &cursor.place(), "it may be cut off; if it is whole, add a newline after it");
+        }
+        facts.retain(|fact| !fact.is_open_ended);
+        self.notes.push(format!("the unfinished last line of {}", cursor.file));
+        for node in self.nodes.iter_mut().filter(|node| node.log == cursor.log) {
+            node.is_unfinished = true;
+        }
+    }
+
+    /// Looks at a line without an event. `before` is the line before it, if that had none either.
+    pub(super) fn look_for_lost_events(&mut self, before: &str, line: &str, cursor: &Cursor) {
+        if is_elision(line) {
+            return self.skip_elision(cursor);
+        }
+        if may_continue(before, line) {
+            for fact in ["", " "].map(|space| self.shared_reader.facts_in(&[before, line].join(space))).concat() {
+                self.leave_unused(fact.key, &cursor.place(), "only together with the line before it; join the two");
+            }
+        }
+    }
+
+    /// Any node of this log may have changed its term or applied entries meanwhile.
+    fn skip_elision(&mut self, cursor: &Cursor) {
+        self.shared_reader.reset();
+        let own = Vec::from_iter((0..self.nodes.len()).filter(|node| self.nodes[*node].log == cursor.log));
+        own.iter().for_each(|node| self.nodes[*node].reader.reset());
+        if !self.naming.has_deliveries {
+            return;
+        }
+        let why = format!("{} stands for lines that were left out; remove it if they had no events", cursor.place());
+        self.unused.entry(Key::Deliver).or_insert(why);
+        let events = &mut self.run(cursor).events;
+        for node in own {
+            events.end(node, Arrival::default(), Ending::Killed);
+            events.begin(node, Arrival::default());
+        }
+    }
+
+    /// Whether a line with an event of this node is a second copy.
+    pub(super) fn is_copy(&mut self, node: usize, line: &str, cursor: &mut Cursor) -> bool {
+        if cursor.line > LINES_MAX || !cursor.timeline.is_repeated(node, line) {
+            return false;
+        }
+        self.nodes[node].reader.reset();
+        self.shared_reader.reset();
+        if !std::mem::replace(&mut cursor.has_copies, true) {
+            self.notes.push(format!("copies of earlier lines with the same timestamps, from {} on", cursor.place()));
+        }
+        true
+    }
+
+    /// Refuses a file that has been read in the wrong order, if that matters.
+    pub(super) fn check_order(&self, cursor: &Cursor) -> Result<()> {
+        let is_ordered = |(key, _): &(Key, &str)| matches!(key, Key::Deliver | Key::Term | Key::Start | Key::Run);
+        if cursor.timeline.is_newest_first() && (self.settings.is_settled || self.texts.iter().any(is_ordered)) {
+            return Err(usage(format!("{} has its newest lines first; reverse it, for example with tac", cursor.file)));
+        }
+        Ok(())
+    }
+}
