@@ -10,6 +10,8 @@ pub(super) const LINES_MAX: u64 = 20_000;
 /// A timestamp is within so many bytes of the beginning of its line, and its date within so many before the time.
 const PREFIX_MAX: usize = 200;
 const DATE: usize = 11;
+/// The most lines that one is wrapped into.
+const WRAPPED_MAX: usize = 8;
 /// A clock may step back once.
 const STEPS_BACK_MIN: u32 = 2;
 
@@ -36,7 +38,7 @@ impl Timeline {
         let order = self.previous.get(&node).and_then(|previous| now.compare(previous));
         let is_known = !self.lines.insert(of_bytes(line.as_bytes())) && now.has_date();
         // The copy of the node's last line is no earlier than that line.
-        if is_known && (order == Some(Ordering::Less) || self.is_within_copy) {
+        if is_known && (order != Some(Ordering::Equal) || self.is_within_copy) {
             self.is_within_copy = true;
             return true;
         }
@@ -94,11 +96,42 @@ pub(super) fn is_elision(line: &str) -> bool {
     let text = line.trim().trim_matches(|c| "[]()<>-# ".contains(c));
     let words = text.trim_matches(|c: char| ".… ".contains(c) || c.is_ascii_digit());
     let is_dots = text.chars().all(|c| ".… ".contains(c)) && (text.contains('…') || text.matches('.').count() >= 3);
-    let mut known = ["snip", "snipped", "omitted", "lines omitted", "lines skipped", "more lines"].iter();
-    is_dots || known.any(|known| words.eq_ignore_ascii_case(known))
+    let mut known =
+        ["snip", "snipped", "omitted", "line omitted", "lines omitted", "lines skipped", "more lines"].iter();
+    // grep puts two dashes between the parts that it shows.
+    is_dots || line == "--" || known.any(|known| words.eq_ignore_ascii_case(known))
 }
 
-/// Whether a line may be the rest of the one before it.
-pub(super) fn may_continue(before: &str, line: &str) -> bool {
-    Timestamp::of(before).is_some() && Timestamp::of(line).is_none()
+/// Whether a line ends within a number, whose other digits begin the next one.
+pub(super) fn wraps_in_number(line: &str, next: &str) -> bool {
+    line.ends_with(|c: char| c.is_ascii_digit())
+        && unquoted(next).starts_with(|c: char| c.is_ascii_digit())
+        && Timestamp::of(line).is_some()
+        && Timestamp::of(next).is_none()
+}
+
+/// A line without the marks of a quotation in Markdown.
+fn unquoted(line: &str) -> &str {
+    line.trim_start_matches("> ")
+}
+
+/// A line with a timestamp and the lines without one after it, as long as none of them has an event.
+#[derive(Default)]
+pub(super) struct Paragraph(Vec<String>);
+
+impl Paragraph {
+    /// Takes such a line. Returns what may have been logged, if it is the rest of another one.
+    pub fn add(&mut self, line: &str) -> Vec<String> {
+        if Timestamp::of(line).is_some() {
+            self.0 = vec![line.to_owned()];
+        } else if (1..WRAPPED_MAX).contains(&self.0.len()) {
+            self.0.push(unquoted(line).to_owned());
+            return vec![self.0.concat(), self.0.join(" ")];
+        }
+        Vec::new()
+    }
+
+    pub fn end(&mut self) {
+        self.0.clear();
+    }
 }

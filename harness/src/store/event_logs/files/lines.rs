@@ -48,6 +48,12 @@ impl Lines {
         Ok(Self { input, bytes: Vec::new(), number: 0, has_line_feeds: false, is_after_return: false })
     }
 
+    /// The next line, if it has been read into the buffer already.
+    pub fn peek(&self) -> &[u8] {
+        let buffer = self.input.buffer();
+        &buffer[..memchr::memchr2(b'\n', b'\r', buffer).unwrap_or(0)]
+    }
+
     /// Reads the next line; `None` at the end.
     pub fn advance(&mut self) -> io::Result<Option<LineEnd>> {
         self.bytes.clear();

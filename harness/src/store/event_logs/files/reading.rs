@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use super::excerpts::{self, Timeline};
+use super::excerpts::{self, Paragraph, Timeline};
 use super::inputs::{Inputs, Log, distinct, is_valid_name, number_in};
 use super::lines::{LineEnd, Lines};
 use super::{NODES_MAX, Settings, of_course};
@@ -86,6 +86,9 @@ struct Cursor {
     present: BTreeSet<usize>,
     timeline: Timeline,
     has_copies: bool,
+    paragraph: Paragraph,
+    /// Whether the number at the end of this line goes on in the next.
+    is_wrapped: bool,
 }
 
 impl<'a> Reading<'a> {
@@ -184,7 +187,6 @@ impl<'a> Reading<'a> {
         let mut lines = Lines::open(path).with_context(failed)?;
         let mut other_lines = 0;
         let mut first_other = None;
-        let mut other = String::new();
         while let Some(end) = lines.advance().with_context(failed)? {
             cursor.line = lines.number;
             if self.is_full() {
@@ -196,11 +198,13 @@ impl<'a> Reading<'a> {
             let text = decoded(&lines.bytes);
             let text = without_colours(&text);
             // Rotation by truncation leaves zeros before the next line.
-            let (text, before) = (text.trim_start_matches('\0'), std::mem::take(&mut other));
-            if !self.read_line(text, end, cursor)? && !text.trim().is_empty() {
-                if cursor.line <= excerpts::LINES_MAX {
-                    self.look_for_lost_events(&before, text, cursor);
-                    other = text.to_owned();
+            let (text, is_excerpt) = (text.trim_start_matches('\0'), cursor.line <= excerpts::LINES_MAX);
+            cursor.is_wrapped = is_excerpt && excerpts::wraps_in_number(text, &decoded(lines.peek()));
+            if self.read_line(text, end, cursor)? || text.trim().is_empty() {
+                cursor.paragraph.end();
+            } else {
+                if is_excerpt {
+                    self.look_for_lost_events(text, cursor);
                 }
                 other_lines += 1;
                 first_other.get_or_insert(cursor.line);
@@ -252,6 +256,7 @@ impl<'a> Reading<'a> {
             if nth == 0 && writer.is_some_and(|writer| self.is_copy(writer, text, cursor)) {
                 break;
             }
+            damage::check_end(&mut fact, cursor);
             self.matches.count(writer.unwrap_or(usize::MAX), fact.pattern);
             match (writer, &fact.flaw) {
                 (_, Some(flaw)) => self.leave_unused(fact.key, &cursor.place(), flaw),

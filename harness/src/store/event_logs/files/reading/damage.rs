@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{Cursor, Reading};
 use crate::host::exit::usage;
-use crate::store::event_logs::files::excerpts::{LINES_MAX, is_elision, may_continue};
+use crate::store::event_logs::files::excerpts::{LINES_MAX, is_elision};
 use crate::store::event_logs::files::lines::LineEnd;
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::store::event_logs::{Arrival, Ending};
@@ -45,14 +45,18 @@ impl Reading<'_> {
         }
     }
 
-    /// Looks at a line without an event. `before` is the line before it, if that had none either.
-    pub(super) fn look_for_lost_events(&mut self, before: &str, line: &str, cursor: &Cursor) {
+    /// Looks at a line without an event.
+    pub(super) fn look_for_lost_events(&mut self, line: &str, cursor: &mut Cursor) {
         if is_elision(line) {
+            cursor.paragraph.end();
             return self.skip_elision(cursor);
         }
-        if may_continue(before, line) {
-            for fact in ["", " "].map(|space| self.shared_reader.facts_in(&[before, line].join(space))).concat() {
-                self.leave_unused(fact.key, &cursor.place(), "only together with the line before it; join the two");
+        let joined =
+            cursor.paragraph.add(line).into_iter().map(|text| (text, "only with the lines before it; join them"));
+        let plain = line.contains("**").then(|| (line.replace("**", ""), "only without its **; remove them"));
+        for (text, why) in joined.chain(plain) {
+            for fact in self.shared_reader.facts_in(&text) {
+                self.leave_unused(fact.key, &cursor.place(), why);
             }
         }
     }
@@ -94,5 +98,14 @@ impl Reading<'_> {
             return Err(usage(format!("{} has its newest lines first; reverse it, for example with tac", cursor.file)));
         }
         Ok(())
+    }
+}
+
+/// Refuses an event whose last placeholder may have too little or too much.
+pub(super) fn check_end(fact: &mut Fact, cursor: &Cursor) {
+    if fact.is_open_ended && cursor.is_wrapped {
+        fact.flaw = Some("its number seems to go on in the next line; join them".to_owned());
+    } else if fact.is_open_ended && fact.entry.as_ref().is_some_and(|entry| entry.contains(" <--")) {
+        fact.flaw = Some("its entry seems to end with a remark after <--; remove that".to_owned());
     }
 }
