@@ -30,6 +30,10 @@ impl LoadFailures {
         self.0.is_empty()
     }
 
+    pub fn assertions(&self) -> impl Iterator<Item = &LoadFailure> {
+        self.0.iter().filter(|failure| failure.kind == FailureKind::Assertion)
+    }
+
     pub fn add(&mut self, mut new: LoadFailure) {
         // An outage fails whichever case is running.
         if new.kind != FailureKind::Assertion {

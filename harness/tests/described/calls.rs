@@ -20,6 +20,7 @@ pub fn trials() -> Vec<Trial> {
             suite("postgresql", "COMMIT (INSERT) from")
         })
         .and([Need::Module("pytest"), Need::Module("psycopg"), Need::Program("pg_ctlcluster")]),
+        trial("calls: a message that fail-on no longer matches is no fix", reworded),
         trial("calls: a path with a random word is hit by its position", random_path),
         trial("calls: a change of the unsafe call's payload is no fix", half_fix).and([
             Need::Module("pytest"),
@@ -151,6 +152,16 @@ fn half_fix() {
         &temblor.run("regressions verify --trust --regressions results/search-suite.regressions").expect(1),
         "still there",
     );
+}
+
+fn reworded() {
+    let load = "{ name = 'load', when = 'during', fail-on = ['there twice'], command = [RUN, 'web1', 'slug'] }";
+    let temblor = orders("", &format!("test = [{load}, {{ name = 'up', command = ['true'] }}]"));
+    temblor.run("run orders.toml --nemesis call --for 1h --fail-fast --jobs 1 --seed 1").expect(1);
+    temblor.write("orders.py", temblor.read("orders.py").replace("an order is there twice", "duplicate"));
+    let ended =
+        temblor.run("regressions verify --close --trust --regressions results/search-orders.regressions").expect(3);
+    assert_says(&ended, "still fails, with a message that `fail-on` does not match");
 }
 
 fn random_path() {

@@ -17,6 +17,7 @@ use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::Execution;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
 use crate::runner::sources::feedback::observed_in;
+use crate::store::load_failures::{LoadFailure, LoadFailures};
 use crate::store::ranking::violations;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -123,6 +124,9 @@ impl Probe<'_> {
             NeededFaults::Any if missed.len() < self.plan.faults.len() => missed.clear(),
             NeededFaults::Any => {}
         }
+        if let Some(why) = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed) {
+            return Ok(Evidence::Undecided(why));
+        }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
             let observed = observed_in(run, &self.plan.nodes);
             let instead = missed.iter().flat_map(|fault| fault.aimed_at(&steps(self.plan, fault, &observed))).collect();
@@ -139,6 +143,30 @@ impl Probe<'_> {
             Some(fault) => Evidence::Untested(miss_in_words(fault)),
             None => self.unexercised(judged, run).map_or_else(|| self.clean(run), Evidence::Untested),
         })
+    }
+
+    /// Why the test that failed can't show the failure any more. No other plan could make up for that.
+    fn changed_test(&self, run: &Execution) -> Option<String> {
+        let Cause { property, shape, error, .. } = self.saved;
+        if property != TESTS_PASS {
+            return None;
+        }
+        let of_load: LoadFailures =
+            serde_json::from_value(run.ended.facts["reached"]["load_failures"].clone()).unwrap_or_default();
+        let is_own = |failure: &&LoadFailure| has_run(shape, &failure.test, &[failure.case.clone()].into());
+        // Among many faults, the case may also fail in ways that have always been tolerated.
+        let is_alike = |failure: &&LoadFailure| {
+            self.plan.faults.len() == 1 || error.as_ref().is_some_and(|error| share_a_word(error, &failure.message))
+        };
+        if let Some(LoadFailure { message, .. }) = of_load.assertions().filter(is_own).find(is_alike) {
+            return Some(format!("`{shape}` still fails, with a message that `fail-on` does not match: {message:?}"));
+        }
+        let tests = observed_in(run, &self.plan.nodes).tests;
+        let has_other_cases =
+            tests.iter().any(|(test, cases)| !cases.is_empty() && shape.starts_with(&format!("{test}: ")));
+        let is_gone =
+            has_other_cases && of_load.is_empty() && !tests.iter().any(|(test, cases)| has_run(shape, test, cases));
+        is_gone.then(|| format!("`{shape}` was skipped or did not run; if it was renamed, drop this failure"))
     }
 
     fn clean(&self, run: &Execution) -> Evidence {
@@ -188,6 +216,13 @@ fn has_run(shape: &str, test: &str, passed: &BTreeSet<String>) -> bool {
     passed.iter().map(|case| format!("{test}: {case}")).any(|now| {
         is_shape_of(shape, &now) || without_suite(TESTS_PASS, &now).is_some_and(|now| is_shape_of(shape, &now))
     })
+}
+
+/// Whether two messages of failed assertions have a telling word in common.
+fn share_a_word(one: &str, other: &str) -> bool {
+    let words =
+        |text| str::split(text, |c: char| !c.is_alphabetic()).filter(|word| word.len() > 3 && !word.contains("ssert"));
+    words(one).any(|word| words(other).any(|its| its == word))
 }
 
 fn is_shape_of(shape: &str, text: &str) -> bool {

@@ -67,6 +67,7 @@ impl<'a> Retries<'a> {
             inquiries,
             pace: Pace::new(self.width),
             running: BTreeMap::new(),
+            turn: 0,
             begun: 0,
             is_over: false,
             error: None,
@@ -93,6 +94,8 @@ struct Tries<'a> {
     inquiries: &'a mut [Inquiry],
     /// The longest run of each.
     longest: Vec<Duration>,
+    /// The position after the one that had the latest try.
+    turn: usize,
     pace: Pace,
     running: BTreeMap<u64, Running>,
     begun: u64,
@@ -117,11 +120,15 @@ impl Tries<'_> {
         let now = Instant::now();
         let queues = [(Priority::Required, required), (Priority::OfFixed, optional), (Priority::Optional, optional)];
         for (priority, deadline) in queues {
-            for (at, inquiry) in self.inquiries.iter_mut().enumerate() {
+            // Required tries take turns, so that a failure which needs many can't keep the others from getting theirs.
+            let first = if priority == Priority::Required { self.turn } else { 0 };
+            for at in (first..self.inquiries.len()).chain(0..first) {
+                let inquiry = &mut self.inquiries[at];
                 let expected = if priority == Priority::Optional { self.longest[at] } else { Duration::ZERO };
                 let has_time = deadline.is_none_or(|deadline| now + expected < deadline)
                     && end.is_none_or(|end| now + length(inquiry) < end);
                 if has_time && let Some(next) = inquiry.next(priority) {
+                    self.turn = at + 1;
                     return Some((at, next));
                 }
             }
