@@ -163,7 +163,7 @@ impl Evidence<'_> {
         };
         let silent = Vec::from_iter(end.correct().into_iter().filter(is_silent).map(|node| end.name(node).to_owned()));
         if matches!(feed, Feed::DeliveryOrder | Feed::SenderOrder) && !silent.is_empty() {
-            return Some(format!("the `deliver` text matched no known message in the log of {}", listed(silent)));
+            return Some(format!("the `deliver` pattern matched no known message in the log of {}", listed(silent)));
         }
         logs.unknown_name(if needs_senders { DELIVER } else { feed.report().filter(|_| feed.is_of_elections())? })
     }
@@ -175,9 +175,9 @@ impl Evidence<'_> {
             _ if ledger.logs.declares(key) => ledger
                 .logs
                 .unknown_name(key)
-                .unwrap_or_else(|| format!("{fact} (no log line matched the `{key}` text)")),
+                .unwrap_or_else(|| format!("{fact} (no log line matched the `{key}` pattern)")),
             Some(_) if !["append", "commit"].contains(&f) => {
-                format!("{fact} (report it, or give the log a `{key}` text)")
+                format!("{fact} (report it, or give the log a `{key}` pattern)")
             }
             _ => fact,
         }

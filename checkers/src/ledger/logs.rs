@@ -140,7 +140,9 @@ impl Logs {
             key => key,
         };
         let name = quoted(self.summary.unknown_names.get(key)?);
-        Some(format!("a `{key}` line names {name}, which is not a known node (an `identity` text can name each node)"))
+        Some(format!(
+            "a `{key}` line names {name}, which is not a known node (an `identity` pattern can name each node)"
+        ))
     }
 
     /// If a program counts its nodes from 0, every other number means the wrong node.

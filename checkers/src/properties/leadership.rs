@@ -100,8 +100,9 @@ impl Property for OneLeaderPerTerm {
                 tally.add(None, Rank::First, at.index, || strayed(&term, [owner, view], end));
             }
         }
-        let unknown = (indications == 0 && lacks_terms)
-            .then_some("the claims to lead name no terms (put <term> in the `leader` text, or add a `term` text)");
+        let unknown = (indications == 0 && lacks_terms).then_some(
+            "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
+        );
         Finding { unknown: unknown.map(str::to_owned), ..Finding::of_safety(tally, indications.saturating_sub(1)) }
     }
 }

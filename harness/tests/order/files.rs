@@ -44,7 +44,7 @@ const CASES: &[(&str, &str, i32, &str)] = &[
         1,
         "VIOLATION of total-order.",
     ),
-    ("got a,|got a,", "--text 'deliver=got <id>' --require fifo-order", 3, "a `broadcast` text"),
+    ("got a,|got a,", "--text 'deliver=got <id>' --require fifo-order", 3, "a `broadcast` pattern"),
     ("put a,got a,got a,|put a,", "--text 'deliver=got <id>' --text 'broadcast=put <id>'", 3, "was broadcast twice"),
     ("p1 won (x) 3,|p1 won () 3,", "--text 'leader={name} won (<*>) <term>'", 0, "OK"),
     ("b 1,", "--text 'deliver=got'", 2, "needs either <id>"),

@@ -102,7 +102,23 @@ const EXCERPTS: &[Case] = &[
     ("won term 2;|null leads 3;won term 3;", ". LEADER --text 'follows=<node> leads <term>'", 0, "OK: every"),
 ];
 
+const NAMES: &[Case] = &[
+    ("n1 leads 3;|n2 leads 3;", ". FOLLOWS", 1, "in term 3"),
+    ("n1 leads 3;|n1 leads 3;", ". FOLLOWS", 0, "OK: every"),
+    ("east leads 3;|west leads 3;", ". FOLLOWS", 3, "pass ID=empty.log"),
+    ("east leads 3;|west leads 3;||", "n1.log n2.log east=n3.log west=n4.log FOLLOWS", 1, "in term 3"),
+    ("idle;|id=1 won term 5;|id=2 1 leads 5;", ". LEADER FOLLOWS", 3, "the lines of n2 have the ID 1"),
+    ("idle;|id=1 won term 5;|id=2 1 leads 5;", ". LEADER FOLLOWS --text 'identity=id=<node> '", 0, "OK: every"),
+    ("idle;|id=2 won term 5;|id=3 1 leads 5;", ". LEADER FOLLOWS", 1, "n3 followed n1"),
+    ("idle;|gid=3 won term 5;|gid=3 1 leads 5;", ". LEADER FOLLOWS", 1, "n3 followed n1"),
+    ("region 1 won term 5;|region 2 won term 5;", ". LEADER", 1, "of one region"),
+    ("won 0xf0000;|won 0x100000;", ". --text 'leader=won 0x<term:hex>0000'", 0, "OK: every"),
+    ("won 0x100000;|won 0x100000;", ". --text 'leader=won 0x<term:hex>0000'", 1, "term 16"),
+];
+
 const INDEXES: &[Case] = &[
+    ("up;a@1;b@2;c@3;|up;a@1;b@2;b@2;c@3;", ". ENTRIES --require no-duplication", 1, "n2 applied index 2 twice"),
+    ("up;a@1;b@2;|up;a@1;b@2;b@2;c@3;", ". ENTRIES --require no-duplication", 0, "OK"),
     ("a@1;b@1;c@2;|a@1;b@1;up;x@2;", ". ENTRIES --settled", 1, "different entries at index 2"),
     ("a@1;b@2;b@2;c@3;up;|a@1;b@2;b@2;c@3;", ". ENTRIES", 0, "OK: every"),
     ("up;a@1;b@2;a@1;|up;a@1;", ". ENTRIES", 1, "applied index 1 twice"),
@@ -149,6 +165,7 @@ fn shell(logs: &str, line: &str) -> Ended {
     }
     let line = line
         .replace("LEADER", "--text 'leader=won term <term>'")
+        .replace("FOLLOWS", "--text 'follows=<node> leads <term>'")
         .replace("MESSAGES", "--text 'broadcast=sent <id>' --text 'deliver=got <id>'")
         .replace("ENTRIES", "--text 'deliver=<entry>@<pos>' --text 'installed=snapshot <pos>' --text 'state=hash <hash> <pos>' --text start=up");
     temblor.shell(&format!("cd logs && {line}"))
@@ -156,7 +173,7 @@ fn shell(logs: &str, line: &str) -> Ended {
 
 #[apply(trial!)]
 fn each_set_of_logs_has_its_verdict() {
-    for (logs, arguments, code, text) in FORMS.iter().chain(EXCERPTS).chain(INDEXES) {
+    for (logs, arguments, code, text) in FORMS.iter().chain(EXCERPTS).chain(NAMES).chain(INDEXES) {
         let ended = shell(logs, &format!("temblor check {arguments}"));
         assert_eq!(ended.code, Some(*code), "{logs} {arguments}: {}", ended.said());
         assert_says(&ended, text);

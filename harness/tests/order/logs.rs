@@ -60,7 +60,7 @@ fn a_file_that_is_written_at_sigterm_is_judged() {
 #[apply(trial!)]
 #[needs(Need::PYTHON, Need::Machines)]
 fn lines_that_never_leave_their_buffer_prove_nothing() {
-    assert_says(&chat("buffered", "").run_in_time(QUIET, 3), "no log line matched the `deliver` text");
+    assert_says(&chat("buffered", "").run_in_time(QUIET, 3), "no log line matched the `deliver` pattern");
     assert_says(&chat("stderr endless loses", "").run_in_time(QUIET, 1), "VIOLATION of agreement.");
 }
 

@@ -111,6 +111,7 @@ impl Comparison {
     /// Compares the batches at one index.
     fn compare_entries(&mut self, at_index: &[Batch], batches: &Batches, ledger: &Ledger) {
         let mut variants: Vec<&Batch> = Vec::new();
+        let mut repeating: BTreeSet<Node> = BTreeSet::new();
         let mut own_longest: Option<&Batch> = None;
         for batch in at_index {
             own_longest.take_if(|own| own.node != batch.node);
@@ -121,6 +122,8 @@ impl Comparison {
                 if !can_be_same(other, batch, batches) {
                     self.disputed.insert(batch.index);
                     self.anomalies.push(difference(other, batch, batches));
+                    self.anomalies
+                        .extend(repetition(other, batch, batches).filter(|it| repeating.insert(it.wrong.node)));
                 } else if differ_within_batch(other, batch, batches) {
                     let [other, wrong] = [other, batch].map(|batch| batches.step(batch, usize::MAX));
                     self.anomalies.push(Anomaly { kind: AnomalyKind::State, other, wrong });
@@ -268,4 +271,14 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
         (AnomalyKind::Fork, one, other)
     };
     Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
+}
+
+/// The second round of a batch that is the other one several times over. Repeated ids are found without a comparison.
+fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
+    let (short, long) = if one.entries.len() < other.entries.len() { (one, other) } else { (other, one) };
+    let once = batches.entries_of(short);
+    let is_repeated = contents(long, batches).zip(once.iter().cycle()).all(|(content, entry)| content == entry.content);
+    (is_repeated && once.len() < long.entries.len() && !matches!(once[0].content, Content::Message(_))).then(|| {
+        Anomaly { kind: AnomalyKind::Repeated, other: batches.step(long, 0), wrong: batches.step(long, once.len()) }
+    })
 }

@@ -27,8 +27,13 @@ pub(super) fn read(line: &str, at: usize, is_hex: bool, next: &str) -> Option<Nu
     let has_prefix = matches!(bytes[at..], [b'0', b'x' | b'X', ..]);
     if has_prefix || is_hex || line[..at].ends_with("0x") {
         let first = if has_prefix { at + 2 } else { at };
-        let end = end_of(first, u8::is_ascii_hexdigit);
+        let mut end = end_of(first, u8::is_ascii_hexdigit);
         let is_word = !has_prefix && bytes.get(end).is_some_and(u8::is_ascii_alphabetic);
+        // The pattern may spell out the low digits, as in `0x<term:hex>00000000`.
+        let low_digits = next.split(|c: char| !c.is_ascii_hexdigit()).next().unwrap_or_default();
+        if line[first..end].ends_with(low_digits) {
+            end -= low_digits.len();
+        }
         return (end > at && !is_word).then(|| Number { end, value: u64::from_str_radix(&line[first..end], 16).ok() });
     }
     let mut end = end_of(at, u8::is_ascii_digit);

@@ -1,5 +1,6 @@
 //! Makes a history from the log files of a run that temblor did not make.
 
+mod clues;
 mod excerpts;
 mod inputs;
 mod lines;
@@ -220,9 +221,12 @@ impl Conversion<'_> {
         }
         if (matches.has(Key::Follows) || matches.has(Key::Vote)) && !matches.has(Key::Identity) {
             sentences.push(
-                "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern)"
+                "assumed: lines refer to nodes by these names or numbers (if not, add an `identity` pattern; for a node without a log, pass ID=empty.log)"
                     .to_owned(),
             );
+        }
+        if let Some(word) = self.reading.clues.group_word {
+            sentences.push(format!("assumed: all leaders are of one {word} (if not, add <group> to the patterns)"));
         }
         if self.crashed.is_empty() {
             sentences.push("assumed: no node crashed, so `survives` holds (list crashes with --crashed)".to_owned());
@@ -303,6 +307,9 @@ impl Conversion<'_> {
         if promised.is_empty() {
             let usual = USUAL.iter().filter(|(_, key)| self.texts.iter().any(|(its, _)| its == key));
             promised = usual.map(|(name, _)| *name).collect();
+            if self.texts.iter().any(|(key, text)| *key == Key::Follows && text.contains("<term")) {
+                promised.push("one-leader-per-term");
+            }
             if naming.has_indexes {
                 // A correct log may hold a command twice, and drop what a deposed leader proposed.
                 promised.retain(|name| !["no-duplication", "validity"].contains(name));

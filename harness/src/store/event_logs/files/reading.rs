@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
+use super::clues::Clues;
 use super::excerpts::{self, Paragraph, Timeline};
 use super::inputs::{Inputs, Log, distinct, is_valid_name, number_in};
 use super::lines::{LineEnd, Lines};
@@ -44,6 +45,7 @@ pub(super) struct Reading<'a> {
     shared_reader: LineReader,
     pub matches: Matches,
     pub quotes: Quotes,
+    pub clues: Clues,
     events: usize,
     /// What was not read, in words.
     pub notes: Vec<String>,
@@ -113,6 +115,7 @@ impl<'a> Reading<'a> {
             shared_reader: reader_for(texts, "<*>", None),
             matches: Matches::new(texts),
             quotes: Quotes::default(),
+            clues: Clues::default(),
             events: 0,
             notes: Vec::new(),
             unused: BTreeMap::new(),
@@ -142,6 +145,7 @@ impl<'a> Reading<'a> {
             let why = "`leader` and `follows` lines can't be compared unless both patterns have <group>, or neither";
             reading.unused.insert(Key::Follows, why.to_owned());
         }
+        reading.check_numbers();
         inputs.left_out.iter().for_each(|path| reading.look_into(path));
         if reading.runs.is_empty() {
             reading.run(&Cursor::default());
@@ -152,6 +156,19 @@ impl<'a> Reading<'a> {
 
     pub fn is_full(&self) -> bool {
         self.events >= EVENTS_MAX || self.runs.len() > RUNS_MAX
+    }
+
+    /// Drops the numbers that nodes got from their names, if their lines contradict them. Followers would name the wrong leader.
+    fn check_numbers(&mut self) {
+        let numbers = Vec::from_iter(self.nodes.iter().map(|node| node.number));
+        if self.matches.has(Key::Follows)
+            && let Some((node, id)) = self.clues.misnumbered(&numbers)
+        {
+            let name = &self.nodes[node].name;
+            self.notes
+                .push(format!("the numbering of nodes by their names, since the lines of {name} have the ID {id}"));
+            self.nodes.iter_mut().for_each(|node| node.number = None);
+        }
     }
 
     /// Returns the number of its separators.
@@ -282,6 +299,7 @@ impl<'a> Reading<'a> {
     fn push(&mut self, node: usize, fact: Fact, text: &str, cursor: &Cursor) -> Result<()> {
         let quote = self.quotes.add(&cursor.file, cursor.line, text).context("failed to write a temporary file")?;
         self.quotes.link_term(quote, node, &fact);
+        self.clues.add(node, &fact, text);
         self.events += 1;
         let TestRun { events, active, .. } = self.run(cursor);
         let has_earlier_events = !active.insert(node);

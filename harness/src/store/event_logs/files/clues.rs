@@ -1,0 +1,51 @@
+//! What the lines about leaders show beyond their patterns: that nodes have other numbers, or that there are several groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::store::event_logs::texts::{Fact, Key};
+
+/// What systems call a consensus group.
+const GROUP_WORDS: [&str; 5] = ["group", "region", "shard", "partition", "tablet"];
+
+#[derive(Default)]
+pub(super) struct Clues {
+    /// By node: the first `id=N` of its lines, or `None` if that varies.
+    ids: BTreeMap<usize, Option<u64>>,
+    /// A word for a group in a `leader` line whose pattern has no `<group>`.
+    pub group_word: Option<&'static str>,
+}
+
+impl Clues {
+    pub fn add(&mut self, node: usize, fact: &Fact, line: &str) {
+        if !matches!(fact.key, Key::Leader | Key::Follows) {
+            return;
+        }
+        let line = line.to_ascii_lowercase();
+        if fact.key == Key::Leader && fact.group.is_none() && self.group_word.is_none() {
+            self.group_word = GROUP_WORDS.into_iter().find(|word| line.contains(word));
+        }
+        let is_of_leader = |id: &u64| fact.node.as_ref().is_some_and(|leader| *leader == id.to_string());
+        if let Some(id) = first_id(&line).filter(|id| !is_of_leader(id)) {
+            self.ids.entry(node).or_insert(Some(id)).take_if(|earlier| *earlier != id);
+        }
+    }
+
+    /// A node whose lines carry the number that temblor gave to another one, and that number.
+    pub fn misnumbered(&self, numbers: &[Option<u64>]) -> Option<(usize, u64)> {
+        let ids: Vec<(usize, u64)> = self.ids.iter().map(|(node, id)| Some((*node, (*id)?))).collect::<Option<_>>()?;
+        // An id that nodes share is that of their cluster or their group.
+        let distinct: BTreeSet<u64> = ids.iter().map(|(_, id)| *id).collect();
+        if ids.len() < 2 || distinct.len() < ids.len() {
+            return None;
+        }
+        ids.into_iter().find(|(node, id)| numbers[*node] != Some(*id) && numbers.contains(&Some(*id)))
+    }
+}
+
+/// The number in `id=2`, `myid:2` or `"node_id": 2`.
+fn first_id(line: &str) -> Option<u64> {
+    line.split("id").skip(1).find_map(|rest| {
+        let value = rest.trim_start_matches('"').strip_prefix(['=', ':'])?.trim_start_matches([' ', '"']);
+        value.split(|c: char| !c.is_ascii_alphanumeric()).next()?.parse().ok()
+    })
+}
