@@ -94,7 +94,7 @@ pub enum Verb {
     /// Merge the results of a campaign's shards
     #[command(after_help = MERGE_EXAMPLES)]
     Merge(MergeArgs),
-    /// List, add or rerun saved failures
+    /// List, add or rerun regressions
     #[command(after_help = REGRESSIONS_EXAMPLES)]
     Regressions(RegressionsArgs),
     /// Delete old runs from a results directory

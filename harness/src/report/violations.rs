@@ -13,7 +13,7 @@ use temblor_checkers::verdict::{Verdict, Witness};
 
 use crate::host::files::{RECORD_MAX, read_text};
 use crate::host::terminal::Paint;
-use crate::host::text::{clipped, harmless};
+use crate::host::text::{clipped, harmless, wrap};
 use crate::report::diagram::evidence::{self, Evidence};
 use crate::report::diagram::frames::{self, Frames, Sought};
 use crate::report::diagram::message_ids::MessageIds;
@@ -88,10 +88,23 @@ pub(crate) fn own_error(run: &Path, violation: Violation<'_>) -> Option<String> 
     Some(format!("{}'s own error: \"{error}\"", violation.1.node.as_ref()?))
 }
 
+/// The notes that a run printed when it ended. They have the errors of nodes that did not start.
+pub(crate) fn notes_of(run: &Path) -> String {
+    let facts = facts_of(run);
+    let notes = facts["notes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    // The run may have been moved since.
+    let notes = notes.filter(|note| !note.starts_with("log: ")).take(LOG_LINES);
+    notes.map(|note| wrap(&clipped(&harmless(note), 3 * WIDTH), 2) + "\n").collect()
+}
+
+fn facts_of(run: &Path) -> Value {
+    let facts = read_text(&run.join("run.json"), RECORD_MAX).ok();
+    facts.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+}
+
 /// For a node that did not survive: its command, and the end of its log, if the run folder exists.
 fn log(run: &Path, witness: &Witness, style: Style) -> String {
-    let facts = read_text(&run.join("run.json"), RECORD_MAX).ok();
-    let facts: Value = facts.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    let facts = facts_of(run);
     let mut text = String::new();
     if let Some(command) = facts["node_command"].as_str() {
         text.push_str(&format!("\nNodes were started as:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));

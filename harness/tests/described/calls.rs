@@ -21,6 +21,7 @@ pub fn trials() -> Vec<Trial> {
         })
         .and([Need::Module("pytest"), Need::Module("psycopg"), Need::Program("pg_ctlcluster")]),
         trial("calls: a message that fail-on no longer matches is no fix", reworded),
+        trial("calls: items share the seed of their tests, and only S3 may report a conflict", conflict),
         trial("calls: a path with a random word is hit by its position", random_path),
         trial("calls: a change of the unsafe call's payload is no fix", half_fix).and([
             Need::Module("pytest"),
@@ -162,6 +163,23 @@ fn reworded() {
     let ended =
         temblor.run("regressions verify --close --trust --regressions results/search-orders.regressions").expect(3);
     assert_says(&ended, "still fails, with a message that `fail-on` does not match");
+}
+
+fn conflict() {
+    let temblor = orders(
+        "idempotent",
+        "test = [{ name = 'load', when = 'during', judges = true, command = [RUN, 'web1', 'locks'] }]",
+    );
+    let scenario = "[[scenario]]\nsystems = ['orders.toml']\nfaults = ['call']";
+    temblor.write("night.toml", format!("seed = 1\njobs = 1\nruns = 4\ncanary = false\nsearch = {{}}\n{scenario}"));
+    temblor.run_in_time("campaign night.toml", 0);
+    let items = temblor.json_lines("results/latest/worklist.jsonl");
+    let conflicts = Vec::from_iter(items.iter().filter(|of| of["fault"] == "lost, and 409"));
+    assert!(conflicts.len() == 1 && conflicts[0].to_string().contains("PUT /bucket"), "{conflicts:?}");
+    let held = items.iter().filter(|of| of["outcome"] == "held").count();
+    let seeds = temblor.read("seeds");
+    let first = seeds.lines().next().unwrap();
+    assert!(held >= 2 && seeds.lines().filter(|seed| *seed == first).count() >= held, "{held}: {seeds}");
 }
 
 fn random_path() {

@@ -98,3 +98,15 @@ fn a_full_disk_of_the_host_is_no_violation_and_hides_none() {
         assert!(!temblor.read("files").contains("regressions"), "{build}");
     }
 }
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_campaign_quotes_the_error_of_a_build_that_does_not_start() {
+    let temblor = store("");
+    temblor.write("store.py", "import no_such_module");
+    temblor.write("night.toml", "runs = 1\ncanary = false\n[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']");
+    for (command, code) in [("campaign night.toml", 4), ("explain results/latest/runs/000000", 0)] {
+        let ended = temblor.run(command).expect(code);
+        assert!(ended.out.contains("No module named 'no_such_module'"), "{}", ended.said());
+    }
+}

@@ -1,4 +1,4 @@
-"""`orders.py serve`: a list behind HTTP. `orders.py HOST`: an adapter that retries. `orders.py HOST test|slug|many|check`: tests."""
+"""`orders.py serve`: a list behind HTTP. `orders.py HOST`: an adapter that retries. `orders.py HOST NAME`: tests."""
 
 import json
 import os
@@ -22,11 +22,11 @@ def serve(connection, peer):
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
 
-def call(line):
+def call(line, headers=""):
     while True:
         try:
             with socket.create_connection((sys.argv[1], 80), 2) as connection:
-                connection.sendall(f"{line} HTTP/1.1\r\nAuthorization: hunter2\r\n\r\n".encode())
+                connection.sendall(f"{line} HTTP/1.1\r\n{headers}Authorization: hunter2\r\n\r\n".encode())
                 own = connection.getsockname()
                 connection.shutdown(socket.SHUT_WR)
                 found, peer = json.loads(connection.makefile("rb").read().split(b"\r\n\r\n")[-1])
@@ -54,6 +54,11 @@ elif "test" in sys.argv:
 elif "slug" in sys.argv:
     word = "".join("bdfgklmn"[byte % 8] + "aeiou"[byte % 5] for byte in os.urandom(4))
     assert call(f"POST /{word}/{word}").count(word) == 1, "an order is there twice"
+elif "locks" in sys.argv:
+    with open(f"{sys.path[0]}/seeds", "a") as seeds:
+        print(os.environ["TEMBLOR_SEED"], file=seeds)
+    call("PUT /bucket", "If-None-Match: *\r\nx-amz-content-sha256: 0\r\n")
+    call("PUT /other", "If-None-Match: *\r\n")
 elif "many" in sys.argv:
     for order in ["search", *range(20)]:
         call(f"POST /orders/{order}")

@@ -290,7 +290,7 @@ impl Group<'_> {
 
 impl RegressionLine {
     /// The different failure that its plan shows today, which is then the only one in `shows`.
-    pub(super) fn other_symptom(&self) -> Option<&Symptom> {
+    pub(crate) fn other_symptom(&self) -> Option<&Symptom> {
         let Identity { symptom, shows, .. } = &self.identity;
         if self.today != Today::FailsOtherwise || shows.len() != 1 {
             return None;

@@ -7,7 +7,6 @@ use temblor_checkers::options::Options;
 use temblor_workloads::faults::{FAULTS, name_of};
 use temblor_workloads::plan::{Aim, Crash, Fault, Kind};
 
-use super::failure_summary::FailureSummary;
 use super::recurrence::nemesis_entry;
 use super::regressions::{self, Regression};
 use super::situations;
@@ -84,13 +83,9 @@ fn asks_for(cell: &Cell, entry: &str) -> bool {
 }
 
 /// Gives the folder of a search a copy of the failures that it has found or tried, for `temblor merge`.
-pub(crate) fn export(
-    context: &CampaignContext<'_>,
-    earlier: &[RegressionLine],
-    failures: &[FailureSummary],
-) -> Result<()> {
+pub(crate) fn export(context: &CampaignContext<'_>, earlier: &[RegressionLine], found: &[String]) -> Result<()> {
     let is_wanted = |name: &str| {
-        failures.iter().any(|failure| failure.regression.as_deref() == Some(name))
+        found.iter().any(|found| found == name)
             || earlier.iter().any(|line| line.name == name && line.today != Today::NotRun)
     };
     copy(&context.definition.regressions, &context.folder.below("regressions"), is_wanted)

@@ -60,14 +60,16 @@ pub(crate) fn keep_latest(regressions: &Path, name: &str, plan: &Plan) -> Result
 
 /// The other saved plans of a failure by their file names, or why they can't be read.
 pub(super) fn others(regressions: &Path, regression: &Regression) -> Vec<(String, Result<Plan>)> {
-    let read = |path: &Path| {
-        let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
-        Ok(regression.adopted(Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?))
-    };
     match files(&folder(regressions, &regression.name())) {
-        Ok(paths) => paths.iter().map(|path| (name_of(path), read(path))).collect(),
+        Ok(paths) => paths.iter().map(|path| (name_of(path), read_plan(path, regression))).collect(),
         Err(error) => vec![(String::new(), Err(error))],
     }
+}
+
+/// The plan in a file, for the system and the settings of a regression.
+pub(crate) fn read_plan(path: &Path, regression: &Regression) -> Result<Plan> {
+    let text = read_text(path, PLAN_MAX).with_context(|| format!("failed to read {}", path.display()))?;
+    Ok(regression.adopted(Plan::parse(&text).map_err(|error| anyhow!("{}, {error}", path.display()))?))
 }
 
 /// Deletes the plans of a failure.

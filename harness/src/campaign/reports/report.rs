@@ -3,12 +3,15 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use temblor_checkers::verdict::NEVER_STARTED;
+
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use super::wordings;
 use crate::campaign::failures::earlier;
+use crate::campaign::failures::regressions::NEEDS_FAULTS;
 use crate::campaign::pool::disk_quota;
 use crate::campaign::records::folder::regressions_of;
 use crate::campaign::records::record::{Line, Today};
@@ -21,6 +24,8 @@ use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::sources::explore::{ACCOUNT, DATA};
 use crate::store::history::History;
+use crate::systems::daemons::ASSERTIONS_HOLD;
+use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// The greatest width of the systems' names, in columns.
 const NAME_MAX: usize = 46;
@@ -127,18 +132,23 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     if !summary.failures.is_empty() || is_interrupted {
         return text;
     }
-    if let Some(open) = summary.regressions.iter().find(|line| matches!(line.today, Today::Unclear | Today::Untried)) {
+    // A broken build makes no regression obsolete.
+    let mut started = summary.regressions.iter().filter(|line| !line.why.contains(NEVER_STARTED));
+    if let Some(open) = started.find(|line| matches!(line.today, Today::Unclear | Today::Untried)) {
         let name = quoted(&open.name);
-        let _ = writeln!(text, "to drop a saved failure that is obsolete:");
+        let _ = writeln!(text, "to drop a regression that is obsolete:");
         let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
     }
     if summary.runs.contains_key(RunMark::Undecided.name()) {
         let lines = journal::read(&folder.join("runs.jsonl")).unwrap_or_default();
         let undecided = lines.into_iter().filter_map(|line| match line {
-            Line::Run(run) if run.mark == RunMark::Undecided => run.folder,
+            Line::Run(run) if run.mark == RunMark::Undecided => Some((run.folder?, run.why)),
             _ => None,
         });
-        if let Some(first) = undecided.min() {
+        if let Some((first, why)) = undecided.min() {
+            if why.starts_with(NEVER_STARTED) {
+                text += &violations::notes_of(&folder.join(&first));
+            }
             let _ = writeln!(
                 text,
                 "to see why a run could not be checked:\n  temblor check {}",
@@ -217,7 +227,12 @@ pub fn headline(failure: &FailureSummary) -> String {
 /// Which system broke which promise, and how often.
 pub fn details(failure: &FailureSummary) -> String {
     let FailureSummary { system, property, was, .. } = failure;
-    let shape = failure.shape.replacen(": ", ", needs ", 1);
+    let shape = match failure.shape.strip_suffix(NEEDS_FAULTS) {
+        Some(shape) => format!("{shape}, needs faults"),
+        // These quote the name of a test case or of an assertion.
+        None if [TESTS_PASS, ASSERTIONS_HOLD].contains(&property.as_str()) => failure.shape.clone(),
+        None => failure.shape.replacen(": ", ", needs ", 1),
+    };
     let changed = match (&failure.back, failure.is_changed) {
         _ if failure.was_hidden => {
             "; the last campaign also violated this property, but another failure hid it".to_owned()
@@ -230,7 +245,8 @@ pub fn details(failure: &FailureSummary) -> String {
         }
     };
     if failure.count == 0 {
-        return format!("{system}: {property} ({shape}), only in its old plan{changed}");
+        let plan = if failure.is_new { "the plan of another failure" } else { "its old plan" };
+        return format!("{system}: {property} ({shape}), only in {plan}{changed}");
     }
     let also = if failure.also.is_empty() { String::new() } else { format!(", also {}", failure.also.join(", ")) };
     let scenarios =
@@ -250,7 +266,8 @@ pub fn details(failure: &FailureSummary) -> String {
 
 /// The name that `temblor regressions verify` takes.
 pub fn kept_as(failure: &FailureSummary) -> Option<String> {
-    failure.regression.as_ref().map(|name| format!("kept as {name}"))
+    let words = if failure.is_new && failure.count == 0 { "found while retrying" } else { "kept as" };
+    failure.regression.as_ref().map(|name| format!("{words} {name}"))
 }
 
 /// The commands that show and repeat a failure, for the folder where the campaign began; `folder` is that of the campaign.

@@ -243,10 +243,55 @@ pub(super) fn tidy(context: &CampaignContext<'_>, others: usize) -> Result<()> {
     for failure in &summary.failures {
         reopen(context, failure, &summary.regressions).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
+    let mut found: Vec<String> = kept.into_iter().cloned().collect();
+    for failure in summary.failures.iter().filter(|failure| failure.is_new && failure.count == 0) {
+        match save_from_retry(context, failure, &summary.regressions) {
+            Ok(name) => found.extend(name),
+            Err(error) => note(&format!("warning: {error:#}")),
+        }
+    }
     if remembered::is_used(context) {
-        remembered::export(context, &summary.regressions, &summary.failures)?;
+        remembered::export(context, &summary.regressions, &found)?;
     }
     Ok(())
+}
+
+/// Saves a new failure that only the retry of another one showed, since that may pass next time, or be deleted. Returns its name.
+fn save_from_retry(
+    context: &CampaignContext<'_>,
+    failure: &FailureSummary,
+    earlier: &[RegressionLine],
+) -> Result<Option<String>> {
+    let folder = &context.definition.regressions;
+    let saved = regressions::load_for(&context.definition.cells, folder)?;
+    let Some(line) = earlier.iter().find(|line| failure.regression.as_ref() == Some(&line.name)) else {
+        return Ok(None);
+    };
+    // In virtual time, the same retry shows it again.
+    let retried = saved.iter().find(|saved| saved.name() == line.name && saved.is_real());
+    let Some((retried, symptom)) = retried.zip(line.other_symptom()) else { return Ok(None) };
+    let run = context.folder.below(&CampaignFolder::run_of_saved(&line.name));
+    let regression = Regression {
+        property: symptom.property.clone(),
+        violation: failure.shape.clone(),
+        shape: symptom.shape.clone(),
+        sentence: failure.sentence.clone(),
+        program: None,
+        found: None,
+        symptoms: BTreeSet::new(),
+        needs_faults: false,
+        before: 0,
+        plan: situations::read_plan(&run.join("plan.json"), retried)?,
+        ..retried.clone()
+    };
+    let name = regression.name();
+    if !regression.keep(folder)? {
+        situations::keep_latest(folder, &name, &regression.plan)?;
+    }
+    let mut progress = Progress::read(folder, &name).reopened();
+    progress.learn_idle_faults(&regression.plan, &run);
+    progress.save(folder, &name)?;
+    Ok(Some(name))
 }
 
 /// If a run showed a known failure that its saved plans did not, its clean tries are void, and the next campaign gets that plan too.

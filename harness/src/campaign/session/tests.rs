@@ -6,6 +6,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -110,6 +111,14 @@ impl Project {
 
     fn is_saved(&self) -> bool {
         self.saved().join(format!("{}.json", self.name)).exists()
+    }
+
+    fn saved_crash(&self) -> Option<String> {
+        regressions::load(&self.saved())
+            .unwrap()
+            .iter()
+            .find(|saved| saved.property == "survives")
+            .map(Regression::name)
     }
 
     fn is_marked_fixed(&self) -> bool {
@@ -229,6 +238,7 @@ impl Project {
         let folder = RunFolder::at(scratch.join(format!("run-{number}"))).unwrap();
         let header = json!(header(&runner.spec(plan, scratch)).unwrap().with_checksum());
         fs::write(folder.file("history.jsonl"), history(build, header)).unwrap();
+        fs::write(folder.file("plan.json"), json!(plan).to_string()).unwrap();
         let verdict = History::open(folder.path()).unwrap().judge(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
         let ended = RunEnd { aborted: is_stopped, notes: Vec::new(), facts: json!({}), failure: None };
@@ -304,6 +314,44 @@ fn expected_exit(night: Night, was_fixed: bool, has_failed: bool) -> Option<Exit
     })
 }
 
+fn search_of(build: Build) -> Night {
+    let command = Command::Search { time: Time::Ample, fails_fast: false, shards: 1, expects_another: false };
+    Night { build, command, is_interrupted: false }
+}
+
+#[test]
+fn a_failure_that_only_a_retry_showed_outlives_that_regression() {
+    let mut project = Project::new();
+    project.play(search_of(Build::CrashingDifferently));
+    regressions::forget(&project.saved(), &project.name).unwrap();
+    assert_eq!(project.play(search_of(Build::CrashingDifferently)), Exit::Violation);
+    assert_eq!(regressions::load(&project.saved()).unwrap().len(), 1);
+    assert_eq!(project.play(search_of(Build::Fixed)), Exit::Clean);
+}
+
+#[test]
+fn regressions_that_need_many_tries_take_turns() {
+    let project = Project::new();
+    let mut other = regressions::load(&project.saved()).unwrap().remove(0);
+    (other.before, other.plan.seed) = (1, 78);
+    other.keep(&project.saved()).unwrap();
+    let (interrupts, stopper) = Interrupts::stoppable();
+    let seeds = Mutex::new(Vec::new());
+    let run = |runner: &Runner, plan: &Plan, scratch: &Path, _: &Interrupts| {
+        seeds.lock().unwrap().push(plan.seed);
+        project.run(search_of(Build::Refusing), &stopper, runner, plan, scratch)
+    };
+    let scratch = tempfile::tempdir_in(project.folder.path()).unwrap();
+    project.search(
+        project.definition(""),
+        1,
+        &Retries { progress: |_| {}, ..Retries::unlimited(&run, scratch.path(), &interrupts) },
+    );
+    let mut seeds = seeds.into_inner().unwrap();
+    seeds[..2].sort_unstable();
+    assert!(seeds.len() > 2 && seeds[..2] == [77, 78], "{seeds:?}");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
@@ -316,6 +364,11 @@ proptest! {
         for night in nights {
             let was_fixed = project.is_marked_fixed();
             let exit = project.play(night);
+            // The crash gets a regression of its own, which the model does not follow.
+            let crash = project.saved_crash();
+            let has_searched = matches!(night.command, Command::Search { .. }) && exit == Exit::Violation;
+            prop_assert_eq!(crash.is_some(), has_searched && night.build == Build::CrashingDifferently, "{:?}", night);
+            crash.iter().for_each(|name| regressions::forget(&project.saved(), name).unwrap());
             let has_failed = project.failures.swap(0, Ordering::Relaxed) > 0;
             if let Some(expected) = expected_exit(night, was_fixed, has_failed) {
                 prop_assert_eq!(exit, expected, "{:?}", night);

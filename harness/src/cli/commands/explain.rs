@@ -13,7 +13,7 @@ use crate::host::terminal::{Paint, answer_in_colours, is_watched};
 use crate::host::text::counted;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::roster;
-use crate::report::violations::{Violation, in_full, is_broken, violations};
+use crate::report::violations::{Violation, in_full, is_broken, notes_of, violations};
 use crate::report::{explanation, reading, summary};
 use crate::runner::sources::explore::ACCOUNT;
 use crate::store::history::History;
@@ -44,6 +44,9 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         let picture = scene::drawn(&history, &verdict, None, style)?;
         let picture = picture.map_or(String::new(), |picture| format!("\n{picture}"));
         show(&format!("{}\n{picture}", summary::closing(&verdict)), style)?;
+        if let Some(run) = history.folder().filter(|_| verdict.never_started()) {
+            answer(&style.charset.text(&notes_of(run)))?;
+        }
         return Ok(Exit::Clean);
     }
     show(&in_words(&args.path, &history, &verdict, args.all, style)?, style)?;

@@ -88,7 +88,7 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     summary.exit = exit.code();
     summary.outcome = word(exit).to_owned();
     for (shard, runs) in &summary.here.shards {
-        note(&wrap(&format!("shard {shard}: {runs} runs"), 0));
+        note(&wrap(&format!("shard {shard}: {}", counted(runs, "run", "runs")), 0));
     }
     let unmerged = search::report::merge(
         &Vec::from_iter(parts.iter().map(|part| part.folder.path())),

@@ -140,7 +140,7 @@ fn name_other_folders(folder: &Path, is_empty: bool, verb: &str) {
         );
     }
     if !others.is_empty() {
-        note("these directories have saved failures:");
+        note("these directories have regressions:");
     }
     for other in others {
         note(&format!("  temblor regressions {verb} --regressions {}", quoted_path(&other)));

@@ -57,6 +57,9 @@ impl Effects {
 pub(crate) fn described(fault: &Fault) -> String {
     let name = name_of(&fault.fault);
     match fault.step() {
+        Some(_) if fault.fault.remote_call().is_some_and(|call| call.name.is_none()) => {
+            format!("the call of fault #{}", fault.id)
+        }
         Some(step) => format!("the {} at `{step}`", name.trim_end_matches("-at-io")),
         None => format!("{name} #{}", fault.id),
     }

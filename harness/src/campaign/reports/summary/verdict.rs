@@ -10,7 +10,7 @@ use crate::campaign::records::status::RunMark;
 use crate::campaign::reports::coverage::unevaluated;
 use crate::campaign::reports::explored;
 use crate::host::exit::Exit;
-use crate::host::text::counted;
+use crate::host::text::{counted, listed};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 
 /// The most combinations to name.
@@ -33,12 +33,15 @@ impl Summary {
                 match (self.finished, explored::of_all(self)) {
                     (0, _) => "only plans of earlier failures ran".to_owned(),
                     (_, Some(explored)) => crate::campaign::records::reached::in_brief(&explored),
+                    _ if of(RunMark::Violation) == 0 => format!("apart from retries, 0 of {runs} had a violation"),
                     _ => format!("{} of {runs} had a violation", of(RunMark::Violation)),
                 },
             );
         }
-        for regression in self.regressions.iter().filter(|regression| regression.today == Today::Unclear) {
-            say(Exit::Inconclusive, format!("{} could not be tried again: {}", regression.name, regression.why));
+        let unclear = Vec::from_iter(self.regressions.iter().filter(|regression| regression.today == Today::Unclear));
+        for alike in unclear.chunk_by(|one, other| one.why == other.why) {
+            let names = listed(alike.iter().map(|regression| regression.name.as_str()));
+            say(Exit::Inconclusive, format!("{names} could not be tried again: {}", alike[0].why));
         }
         let untried =
             others(&self.regressions, &self.failures).filter(|regression| regression.today == Today::Untried).count();
