@@ -17,6 +17,7 @@ if data.exists() and flaw.endswith("moves"):
 while data.exists() and flaw == "hangs":
     time.sleep(1)
 data.touch()
+read_times = []
 for line in sys.stdin:
     request = json.loads(line)
     kind = request["body"]["type"]
@@ -28,4 +29,9 @@ for line in sys.stdin:
             file.write(str(request["body"]["element"]).ljust(400_000 if flaw.startswith("pads") else 0) + "\n")
     elif kind == "read":
         body["value"] = [int(word) for word in data.read_text().split()] + ([987_654] if flaw == "pads-and-invents" else [])
+        # With a longer pause before it, a read is the final one.
+        read_times.append(time.monotonic())
+        if flaw == "wavers" and len(read_times) > 1 and read_times[-1] - read_times[-2] > 0.8 or flaw == "forgets":
+            body["value"].pop()
+            flaw = name
     print(json.dumps({"src": request["dest"], "dest": request["src"], "body": body}), flush=True)

@@ -110,3 +110,18 @@ fn a_campaign_quotes_the_error_of_a_build_that_does_not_start() {
         assert!(ended.out.contains("No module named 'no_such_module'"), "{}", ended.said());
     }
 }
+
+#[apply(trial!)]
+#[needs(Need::PYTHON, Need::Machines)]
+fn a_replica_whose_read_goes_back_has_the_rest_of_its_time_to_settle() {
+    for (afterwards, code) in [("none", 0), ("forgets", 1), ("wavers", 1)] {
+        let temblor = store(&format!("wavers {afterwards}"));
+        temblor.write("store.toml", STORE.replace("'2s'", "'9s'"));
+        let adds = [1, 2].map(|element| json!({ "when": { "at_us": element }, "node": "n1", "add": element }));
+        temblor.write_plan("store.toml --time-limit 300ms", &json!({ "operations": adds }));
+        temblor.run_in_time("run store.toml --plan plan.json", code);
+        let ops = temblor.json_lines("results/latest/history.jsonl");
+        let last = ops.iter().rfind(|op| op["f"] == "read").unwrap();
+        assert!(last["time"].as_u64() > Some(9_000_000_000), "{last}");
+    }
+}

@@ -89,6 +89,24 @@ fn a_leader_is_not_missed_without_a_start_or_a_match() {
 
 #[apply(trial!)]
 #[needs(Need::Machines)]
+fn only_a_settled_command_shortens_the_wait_for_logged_leaders() {
+    let temblor = Temblor::new();
+    let process = "name = 'p', command = ['sh', '-c', 'echo leads; exec sleep 99'], leader = ['leads']";
+    let settled = "test = [{ name = 's', when = 'settled', command = ['true'] }, { name = 't', command = ['true'] }]";
+    for (tests, settle_s) in [(settled, 60), ("", 3_u64)] {
+        describe(
+            &temblor,
+            &format!("nodes = 1\npromises.logs = ['eventual-leadership']\nprocess = [{{ {process} }}]\n{tests}"),
+        );
+        temblor.run_in_time(&format!("{QUIET} --settle {settle_s}"), 0);
+        let ops = temblor.json_lines("results/latest/history.jsonl");
+        let end_ns = ops.last().unwrap()["time"].as_u64().unwrap();
+        assert_eq!(end_ns > settle_s * 1_000_000_000, tests.is_empty());
+    }
+}
+
+#[apply(trial!)]
+#[needs(Need::Machines)]
 fn an_untested_run_fails_on_request() {
     let temblor = Temblor::new();
     let process = "name = 'p', command = ['sh', '-c', 'echo leads 1; exec sleep 99'], leader = ['leads <term>']";

@@ -6,6 +6,7 @@ use temblor_checkers::guarantees::Guarantees;
 use super::state::MemberState;
 use crate::run::conductor::Conductor;
 use crate::store::event_logs::judges;
+use crate::systems::daemons::test_commands::When;
 use crate::systems::daemons::{Layout, MemberView};
 
 impl Conductor<'_> {
@@ -38,6 +39,11 @@ impl Conductor<'_> {
             }
             if !self.serves(node) {
                 self.obligations.crashed(node);
+                // A second leader may still come, so only a `settled` command shortens the wait. Lines that end a leadership are
+                // read too late even for that.
+                if !self.layout.has_event_logs && self.layout.tests.iter().any(|test| test.when == When::Settled) {
+                    self.obligations.add_candidate(node);
+                }
             }
         }
     }

@@ -120,7 +120,11 @@ impl Conductor<'_> {
             if is_answered { waited_ns } else { waited_ns.saturating_sub(self.longest_timeout_ns() - TIMEOUT_NS) };
         drain.met_since = if is_met { drain.met_since.or(Some(now_ns)) } else { None };
         let has_time = waited_ns < bound_ns || !is_answered && now_ns < drain.polls_ns;
-        let is_over = drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time;
+        let is_over = match self.obligations.has_gone_back {
+            // Reading until the replies agree would let a flaky replica pass.
+            true if self.phases.recovery.overdue.is_none() => !self.has_time_to_settle(),
+            _ => drain.met_since.is_some_and(|since| now_ns - since >= calm_ns) || !has_time,
+        };
         if is_over && !self.watches_restarts() || is_gone {
             self.orders.push(Order::Weigh);
             self.phases.current = Phase::Weighing { met: drain.met_since.is_some(), again: drain.again };

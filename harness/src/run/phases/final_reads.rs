@@ -210,6 +210,18 @@ impl Conductor<'_> {
         matches!(self.workload.finals, Finals::Content(_)) && header.promises.keys().chain(required).any(is_of_contents)
     }
 
+    /// Whether this is a final read of all that a node has, at a time when the node may still change its answer.
+    pub(in crate::run) fn is_settling_read(&self, asked: Asked) -> bool {
+        let reads_all = matches!(self.workload.finals, Finals::Content(all) if all == asked);
+        reads_all && self.phases.finals.have_begun() && self.has_time_to_settle() && self.judges_contents()
+    }
+
+    /// Whether the system still has some of its time after the heal.
+    pub(super) fn has_time_to_settle(&self) -> bool {
+        let drain_ns = self.phases.readiness.drain_ns;
+        self.awaits_recovery() && self.now_ns < drain_ns + self.task.bound_ms * 1_000_000
+    }
+
     /// Whether the polls of logs show what is owed, so that the drain can end before its bound.
     pub(in crate::run) fn follows_polls(&self) -> bool {
         self.workload.asks == Ask::Send && (self.task.is_real || self.task.plan.settle_us.is_some())

@@ -4,7 +4,7 @@
 //! The controller ends a run when no obligation is left, not after a fixed time. This is not judgement: the checkers only use
 //! the history. A message is dropped once every running node has it, so the memory depends on the messages in flight.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use temblor_checkers::header::{Acknowledges, Header};
@@ -15,6 +15,8 @@ use super::sets::{NodeSet, RunSet};
 #[derive(Debug, Default)]
 pub struct Obligations {
     live: NodeSet,
+    /// The nodes that owe no messages, but whose logs show when they lead.
+    candidates: NodeSet,
     open: BTreeMap<u64, Open>,
     closed: RunSet,
     /// Whether a node must deliver what it broadcast, also if no client got a reply.
@@ -33,6 +35,8 @@ pub struct Obligations {
     indexes: BTreeMap<usize, u64>,
     /// Whether deliveries have positions instead.
     has_positions: bool,
+    /// Whether a read has lacked what its node had shown before. Then a complete read does not show that the node has settled.
+    pub(super) has_gone_back: bool,
 }
 
 /// A decision on one of the proposed values.
@@ -91,9 +95,14 @@ impl Obligations {
     /// Records that `node` claims to lead the nodes of its role in this term.
     pub fn led(&mut self, role: usize, node: usize, term: u64) {
         let leader = self.leaders.entry(role).or_default();
-        if self.live.contains(node) && leader.is_none_or(|(_, led)| led <= term) {
+        if (self.live.contains(node) || self.candidates.contains(node)) && leader.is_none_or(|(_, led)| led <= term) {
             *leader = Some((node, term));
         }
+    }
+
+    /// Lets a node that takes no requests count as a leader.
+    pub(crate) fn add_candidate(&mut self, node: usize) {
+        self.candidates.insert(node);
     }
 
     /// Records a report of `node`; a node that steps down or enters a later term does not lead any more.
@@ -178,6 +187,21 @@ impl Obligations {
         }
     }
 
+    /// Records a read of all that `node` has. It owes again what it had shown before, and lacks now.
+    pub(crate) fn holds_only(&mut self, node: usize, messages: &BTreeSet<u64>) {
+        for message in std::mem::take(&mut self.closed).runs.into_iter().flat_map(|(first, last)| first..=last) {
+            if messages.contains(&message) {
+                self.closed.insert(message);
+            } else {
+                self.open.insert(message, Open { delivered: self.live.clone(), is_owed: true, ..Open::default() });
+            }
+        }
+        for (_, open) in self.open.iter_mut().filter(|(message, _)| !messages.contains(message)) {
+            self.has_gone_back |= open.delivered.contains(node);
+            open.delivered.remove(node);
+        }
+    }
+
     /// Records the position of a delivered message.
     pub fn placed(&mut self, message: u64, position: u64) {
         self.has_positions = true;
@@ -219,6 +243,7 @@ impl Obligations {
     /// Records that a fault crashed `node`, which ends all its obligations and all others to it.
     pub fn crashed(&mut self, node: usize) {
         self.live.remove(node);
+        self.candidates.remove(node);
         self.exited(node);
         self.open.values_mut().for_each(|open| open.broadcast_by.remove(node));
         let complete: Vec<u64> =
@@ -413,6 +438,18 @@ mod tests {
         owed.crashed(1);
         owed.led(0, 1, 7);
         assert!(!owed.met());
+    }
+
+    #[test]
+    fn what_a_later_read_lacks_is_owed_again() {
+        let mut owed = Obligations::new(2);
+        for (node, message) in [(0, 7), (1, 7), (0, 8), (1, 8)] {
+            owed.delivered(node, message);
+        }
+        owed.holds_only(1, &[7].into());
+        assert_eq!(owed.unmet(), 1);
+        owed.delivered(1, 8);
+        assert!(owed.met());
     }
 
     #[test]

@@ -33,6 +33,13 @@ impl Conductor<'_> {
         self.rewritten(client, pending.node, outcome);
         // Nobody reads what is written after the final reads.
         let are_followed = !self.phases.is_rewriting() && (self.workload.asks != Ask::Send || self.follows_polls());
+        if are_followed && matches!(outcome, Outcome::Done(_)) && self.is_settling_read(pending.asked) {
+            let held = reaction
+                .facts
+                .iter()
+                .filter_map(|fact| if let Fact::Holds(element) = fact { Some(*element) } else { None });
+            self.obligations.holds_only(pending.node, &held.collect());
+        }
         for fact in reaction.facts.into_iter().filter(|_| are_followed) {
             match fact {
                 Fact::Acknowledged(element) => self.obligations.acknowledged(pending.node, element),
