@@ -8,7 +8,7 @@ use rand::seq::SliceRandom;
 
 use super::requested::selection;
 use super::{Draft, DrawError, Wishes, check_size, steady};
-use crate::plan::{Kind, Link, Plan, When};
+use crate::plan::{Kind, Link, Plan, Scene, When};
 use crate::setting::Setting;
 use crate::workloads::Pattern;
 
@@ -76,6 +76,10 @@ pub fn draw_storm(
     let Storm { mut draft, .. } = storm;
     draft.spare_the_dead();
     draft.plan.nodes.clone_from(&setting.nodes);
+    if draft.has_no_requests() {
+        // Only a scene waits until the user's tests have reached a server.
+        draft.plan.scenes.push(Scene::new(0, setting.bound_ms.saturating_mul(1_000), None));
+    }
     draft.sort();
     draft.shape_data();
     draft.add_details();

@@ -6,7 +6,7 @@ use super::roles::three_roles;
 use super::{durable, settings, wishes};
 use crate::draw::{StormLimits, Wishes, draw_storm};
 use crate::faults::name_of;
-use crate::plan::Plan;
+use crate::plan::{Ask, Plan};
 use crate::setting::Setting;
 use crate::validity::{check, check_against};
 
@@ -66,4 +66,15 @@ fn a_storm_scales_with_the_patience_and_keeps_its_limits() {
     let fixed = StormLimits { keeps_length: true, keeps_rate: true, length_max_us: None };
     let plans = storms(&durable(), &Wishes { rate: 10, ..wishes(&["all"]) }, fixed);
     assert_eq!(plans.iter().filter(|plan| (plan.length_us, plan.operations.len()) == (3_000_000, 30)).count(), 200);
+}
+
+#[test]
+fn a_storm_waits_for_the_tests_that_are_its_only_load() {
+    let setting = Setting { asks: Ask::Own, patience_us: Some(1_000_000), ..durable() };
+    let plans = storms(&setting, &Wishes { workload: "tests".to_owned(), ..wishes(&["all"]) }, StormLimits::default());
+    assert!(!plans.is_empty());
+    for plan in plans {
+        assert_eq!(Vec::from_iter(plan.scenes.iter().map(|scene| scene.at_us)), [0]);
+        check(&plan).unwrap();
+    }
 }
