@@ -152,6 +152,8 @@ pub(crate) const NO_EVENTS: &str = "the history has no";
 pub(crate) const HARDLY_TESTED: &str = "the run tested almost nothing";
 /// Ends the reason why a queue that returned few of its elements has no verdict.
 pub(crate) const MAYBE_DEQUEUED: &str = "dequeues without a reply may have taken the rest";
+/// The same for the adds to a counter.
+pub(crate) const MAYBE_ADDED: &str = "those without a reply could hide the rest";
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 

@@ -14,7 +14,9 @@ use crate::property::{Ending, Finding, Remark, UNREPORTED, listed};
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
-use crate::verdict::{Counts, HARDLY_TESTED, Judgement, Outcome, PropertyVerdict, Standing};
+use crate::verdict::{
+    Counts, HARDLY_TESTED, Judgement, MAYBE_ADDED, MAYBE_DEQUEUED, Outcome, PropertyVerdict, Standing,
+};
 
 /// One property, judged.
 pub struct Judged {
@@ -150,13 +152,15 @@ pub(super) fn outcome(
     }
     // A crash may fall between storing a snapshot and reporting the deliveries in it.
     let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
+    let lacks_replies =
+        |why: &str| !counts.bites.is_empty() && (why.ends_with(MAYBE_ADDED) || why.ends_with(MAYBE_DEQUEUED));
     let unknown = counted().filter(|p| p.judgement == Judgement::Unknown);
     let unknown = unknown.map(|p| match p.reason.as_deref().unwrap_or_default() {
         // Other runs of a search may make up for that.
         why @ (test_commands::UNMET | test_commands::UNUSED | test_commands::NO_OVERLAP) => {
             format!("{HARDLY_TESTED}: {why}")
         }
-        why if may_lack_reports && why.contains(UNREPORTED) => {
+        why if may_lack_reports && why.contains(UNREPORTED) || lacks_replies(why) => {
             format!("{HARDLY_TESTED}: {} is unknown: {why}", p.property)
         }
         why => format!("{} is unknown: {why}", p.property),

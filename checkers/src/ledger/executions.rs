@@ -17,6 +17,18 @@ const KEPT: usize = 10;
 pub const SHAPES: usize = 200;
 /// How many lines of its output a failure keeps.
 const LINES: usize = 12;
+/// Errors in a test's own code, which no fault of a server causes.
+const OWN_ERRORS: [&str; 9] = [
+    "NameError: ",
+    "UnboundLocalError: ",
+    "AttributeError: module ",
+    "SyntaxError: invalid syntax",
+    "ImportError: ",
+    "ModuleNotFoundError: ",
+    "IndentationError: ",
+    "ReferenceError: ",
+    ": command not found",
+];
 
 /// All of them.
 #[derive(Debug, Default)]
@@ -49,6 +61,8 @@ pub struct Executions {
     pub doubt: Option<String>,
     /// The first failed assertion of load.
     pub load_assertion: Option<String>,
+    /// By the name of a load test: the first error in its own code.
+    own_errors: BTreeMap<String, String>,
     /// The load that has failed since any last passed.
     streak: Option<Streak>,
     pub contacts: Contacts,
@@ -176,6 +190,11 @@ impl Executions {
         }
     }
 
+    /// A load test that never passed and has an error in its own code, and that error.
+    pub fn broken_load(&self) -> Option<(&String, &String)> {
+        self.own_errors.iter().find(|(name, _)| !self.passed.contains_key(*name))
+    }
+
     /// Keeps what explains a later failure.
     fn follow_load(&mut self, (name, node): (&str, Node), (kind, at): (Kind, Moment), value: &Value) {
         match kind {
@@ -188,6 +207,11 @@ impl Executions {
                     .chain([value])
                     .find(|of| of["kind"] == "assertion")
                     .and_then(|of| owned(&of["cause"]));
+                if let Some(cause) =
+                    value["cause"].as_str().filter(|cause| OWN_ERRORS.iter().any(|error| cause.contains(error)))
+                {
+                    self.own_errors.entry(name.to_owned()).or_insert_with(|| cause.to_owned());
+                }
                 self.load_assertion = self.load_assertion.take().or(assertion);
                 let cause = owned(&value["cause"]).or(owned(&value["reason"])).filter(|_| self.contacts.are_recorded);
                 let first = cause.map(|cause| Streak { name: name.to_owned(), node, ended: at, cause, count: 0 });

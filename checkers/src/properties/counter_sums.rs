@@ -15,6 +15,7 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
+use crate::verdict::MAYBE_ADDED;
 
 use super::reads::{client, unread};
 
@@ -65,9 +66,7 @@ impl Property for CounterSums {
             let all: u64 = due.must.values().sum();
             if 10 * shows < all {
                 let node = end.name(read.answer.node);
-                vague = Some(format!(
-                    "the sum of {node} proves only {shows} of {all} adds: those without a reply could hide the rest"
-                ));
+                vague = Some(format!("the sum of {node} proves only {shows} of {all} adds: {MAYBE_ADDED}"));
             }
             exercised += shows;
         }

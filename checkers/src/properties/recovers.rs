@@ -125,10 +125,12 @@ fn left_behind(end: &Ending<'_>) -> Option<String> {
     let (service, correct) = (&end.ledger.service, end.correct());
     let node = correct.iter().find(|node| service.read_after_heal.get(node) == Some(&false))?;
     let are_peers = end.ledger.guarantees.is_some() && service.reader_changes > FAILOVERS;
+    let error =
+        end.ledger.nodes.get(*node).error.as_ref().map_or(String::new(), |error| format!("its last error: {error}; "));
     end.founders()
         .filter(|node| correct.contains(node) || end.ledger.members.has_left(*node))
         .all(|node| service.read_in_calm.contains(&node) || are_peers && service.read_under_faults.contains(&node))
-        .then(|| format!("{} served no read after the heal, though every node did at first", end.name(*node)))
+        .then(|| format!("{} served no read after the heal, though every node did at first ({error}if it needs more time, raise --settle)", end.name(*node)))
 }
 
 fn never_ready(node: Node, restarted: Moment, healed: Moment, end: &Ending<'_>) -> Proof {

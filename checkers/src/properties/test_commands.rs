@@ -65,6 +65,13 @@ fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Endi
     if let Some(name) = all.unended().find_map(|(_, name)| name) {
         return Some(format!("the test {} has not ended", shortened(name)));
     }
+    if let Some((name, error)) = all.broken_load() {
+        return Some(format!(
+            "the test {} never passed, and has an error in its own code: {}",
+            shortened(name),
+            quoted(error)
+        ));
+    }
     match &all.undecided {
         Some(which) if judged == 0 || all.lacks_final => {
             return Some(format!("a test that judges {which}"));

@@ -103,7 +103,7 @@ const EXCERPTS: &[Case] = &[
 ];
 
 const NAMES: &[Case] = &[
-    ("n1 leads 3;|n2 leads 3;", ". FOLLOWS", 1, "in term 3"),
+    ("n1 leads 3;|n2 leads 3;", ". FOLLOWS", 1, "term 3"),
     ("n1 leads 3;|n1 leads 3;", ". FOLLOWS", 0, "OK: every"),
     ("east leads 3;|west leads 3;", ". FOLLOWS", 3, "pass ID=empty.log"),
     ("east leads 3;|west leads 3;||", "n1.log n2.log east=n3.log west=n4.log FOLLOWS", 1, "in term 3"),
@@ -111,6 +111,8 @@ const NAMES: &[Case] = &[
     ("idle;|id=1 won term 5;|id=2 1 leads 5;", ". LEADER FOLLOWS --text 'identity=id=<node> '", 0, "OK: every"),
     ("idle;|id=2 won term 5;|id=3 1 leads 5;", ". LEADER FOLLOWS", 1, "n3 followed n1"),
     ("idle;|gid=3 won term 5;|gid=3 1 leads 5;", ". LEADER FOLLOWS", 1, "n3 followed n1"),
+    ("idle;|tid=3 won term 5;|tid=7 1 leads 5;", ". LEADER FOLLOWS", 1, "n3 followed n1"),
+    ("idle;|pid=8 node_id=1 won term 5;|pid=9 node_id=2 1 leads 5;", ". LEADER FOLLOWS", 3, "have the ID 1"),
     ("region 1 won term 5;|region 2 won term 5;", ". LEADER", 1, "of one region"),
     ("won 0xf0000;|won 0x100000;", ". --text 'leader=won 0x<term:hex>0000'", 0, "OK: every"),
     ("won 0x100000;|won 0x100000;", ". --text 'leader=won 0x<term:hex>0000'", 1, "term 16"),
@@ -118,6 +120,7 @@ const NAMES: &[Case] = &[
 
 const INDEXES: &[Case] = &[
     ("up;a@1;b@2;c@3;|up;a@1;b@2;b@2;c@3;", ". ENTRIES --require no-duplication", 1, "n2 applied index 2 twice"),
+    ("up;b@1;x@1;c@2;|up;b@1;b@1;x@1;x@1;c@2;", ". ENTRIES --require no-duplication", 1, "n2 applied index 1 twice"),
     ("up;a@1;b@2;|up;a@1;b@2;b@2;c@3;", ". ENTRIES --require no-duplication", 0, "OK"),
     ("a@1;b@1;c@2;|a@1;b@1;up;x@2;", ". ENTRIES --settled", 1, "different entries at index 2"),
     ("a@1;b@2;b@2;c@3;up;|a@1;b@2;b@2;c@3;", ". ENTRIES", 0, "OK: every"),

@@ -273,12 +273,22 @@ fn difference(one: &Batch, other: &Batch, batches: &Batches) -> Anomaly {
     Anomaly { kind, other: batches.step(reference, common), wrong: batches.step(wrong, common) }
 }
 
-/// The second round of a batch that is the other one several times over. Repeated ids are found without a comparison.
+/// An entry that one batch repeats, and that the other one has once although it is whole. Repeated ids need no comparison.
 fn repetition(one: &Batch, other: &Batch, batches: &Batches) -> Option<Anomaly> {
     let (short, long) = if one.entries.len() < other.entries.len() { (one, other) } else { (other, one) };
-    let once = batches.entries_of(short);
-    let is_repeated = contents(long, batches).zip(once.iter().cycle()).all(|(content, entry)| content == entry.content);
-    (is_repeated && once.len() < long.entries.len() && !matches!(once[0].content, Content::Message(_))).then(|| {
-        Anomaly { kind: AnomalyKind::Repeated, other: batches.step(long, 0), wrong: batches.step(long, once.len()) }
+    if short.may_lack_head || short.may_lack_tail {
+        return None;
+    }
+    let mut counts: BTreeMap<Content, usize> = BTreeMap::new();
+    contents(short, batches).for_each(|content| *counts.entry(content).or_default() += 1);
+    let mut positions = BTreeMap::new();
+    contents(long, batches).enumerate().find_map(|(position, content)| {
+        let earlier = positions.insert(content, position)?;
+        let [other, wrong] = [earlier, position].map(|position| batches.step(long, position));
+        (counts.get(&content) == Some(&1) && !matches!(content, Content::Message(_))).then_some(Anomaly {
+            kind: AnomalyKind::Repeated,
+            other,
+            wrong,
+        })
     })
 }

@@ -6,6 +6,10 @@ use crate::store::event_logs::texts::{Fact, Key};
 
 /// What systems call a consensus group.
 const GROUP_WORDS: [&str; 5] = ["group", "region", "shard", "partition", "tablet"];
+/// What may precede `id` in the name of a field with a node's own ID. Processes, threads and requests have IDs too.
+const ID_PREFIXES: [&str; 9] = ["", "my", "local", "node", "server", "member", "broker", "replica", "raft"];
+/// Bounds the time for a very long line.
+const NAMES_MAX: usize = 20;
 
 #[derive(Default)]
 pub(super) struct Clues {
@@ -44,8 +48,12 @@ impl Clues {
 
 /// The number in `id=2`, `myid:2` or `"node_id": 2`.
 fn first_id(line: &str) -> Option<u64> {
-    line.split("id").skip(1).find_map(|rest| {
-        let value = rest.trim_start_matches('"').strip_prefix(['=', ':'])?.trim_start_matches([' ', '"']);
+    let is_of_node = |at: &usize| {
+        let mut words = line[..*at].trim_end_matches(['_', '-', '.']).rsplit(|c: char| !c.is_ascii_alphabetic());
+        words.next().is_some_and(|prefix| ID_PREFIXES.contains(&prefix))
+    };
+    line.match_indices("id").map(|(at, _)| at).take(NAMES_MAX).filter(is_of_node).find_map(|at| {
+        let value = line[at + 2..].trim_start_matches('"').strip_prefix(['=', ':'])?.trim_start_matches([' ', '"']);
         value.split(|c: char| !c.is_ascii_alphanumeric()).next()?.parse().ok()
     })
 }
