@@ -16,6 +16,7 @@ use temblor_checkers::verdict::Witness;
 use self::selection::{Selection, Weight};
 use crate::host::files::{open_within, read_within};
 use crate::host::sort::SortCold;
+use crate::store::event_logs::reader::without_colours;
 use crate::store::history::History;
 use crate::store::logs;
 
@@ -96,6 +97,7 @@ fn read(folder: &Path, name: &str, clock: Clock, mut take: impl FnMut(i64, Strin
     for line in BufReader::new(file.take(LOG_MAX)).split(b'\n').map_while(Result::ok) {
         length += line.len() + 1;
         let line = String::from_utf8_lossy(&line);
+        let line = without_colours(&line);
         let seen = growth.get(growth.partition_point(|(_, bytes)| *bytes < length));
         // The earliest time at which it can have been written.
         let seen_ms = seen.map(|(ms, _)| (ms - logs::TIMES_MS.cast_signed()).max(0));
@@ -164,7 +166,8 @@ mod tests {
             "system": { "notable": { "store": ["lost leader"], "other": ["listening"] } } });
         std::fs::write(run.path().join("run.json"), record.to_string()).unwrap();
         let start = |second: u32| format!("00:00:0{second}.100 version 3.4\n00:00:0{second}.200 listening on 2379\n");
-        let errors: String = (1..6).map(|nth| format!("00:00:07.{nth}00 ERROR peer {nth} is away\n")).collect();
+        let errors: String =
+            (1..6).map(|nth| format!("00:00:07.{nth}00 \x1b[31mERROR\x1b[0m peer {nth} is away\n")).collect();
         let log = format!("{}00:00:06.500 lost leader at term 2\n{errors}{}", start(0), start(8));
         std::fs::write(run.path().join("nodes/n1.store.log"), log).unwrap();
         let step = json!({ "index": 1, "time": 9_000_000_000_u64, "process": "client 1", "what": "", "fact": "" });

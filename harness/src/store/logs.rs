@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::error_line::{self, Severity};
+use super::event_logs::reader::without_colours;
 use crate::host::files::{open_regular, open_within};
 
 /// The file beside the logs that says when they grew. Each line has the time of the run in ms, a length in bytes, and a log's name.
@@ -119,5 +120,5 @@ fn tail(path: &Path, within: Range<u64>, most: u64) -> std::io::Result<Vec<u8>> 
 }
 
 fn printable(line: &str) -> String {
-    line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
+    without_colours(line).chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
 }
