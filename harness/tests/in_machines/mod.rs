@@ -4,6 +4,7 @@
 //! This test program is everything: it starts itself again for each case, contained as a run is, and once more for each
 //! machine.
 
+mod backoff;
 mod faults;
 mod lives;
 mod multicast;
@@ -54,7 +55,7 @@ pub fn trials() -> Vec<Trial> {
 }
 
 fn cases() -> impl Iterator<Item = Case> {
-    faults::CASES.into_iter().chain(lives::CASES).chain(multicast::CASES)
+    faults::CASES.into_iter().chain(backoff::CASES).chain(lives::CASES).chain(multicast::CASES)
 }
 
 fn pass(case: &str) {

@@ -40,6 +40,8 @@ struct Way {
     next: Option<u32>,
     /// The sequence number that it expects from the other end.
     expects: Option<u32>,
+    /// The acknowledgement that it waits for. Until that passes, TCP retransmits at growing intervals.
+    awaits: Option<u32>,
     /// The last lost frame, if none has passed since.
     late: Option<Vec<u8>>,
     /// Whether a FIN of this end has passed, or a reset of either.
@@ -79,6 +81,9 @@ impl Connections {
         if let Some(expects) = packet.segment.and_then(|segment| segment.expects) {
             way.expects = Some(expects);
         }
+        if let Some(segment) = packet.segment.filter(|segment| segment.length > 0) {
+            way.awaits = later(way.awaits, Some(segment.sequence.wrapping_add(segment.length)));
+        }
         !connection.is_reset
     }
 
@@ -91,7 +96,12 @@ impl Connections {
         if let Some(segment) = packet.segment {
             way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
             way.has_ended |= segment.finishes || segment.resets;
-            ways[1 - at].has_ended |= segment.resets;
+            way.awaits.take_if(|_| segment.resets);
+            let other = &mut ways[1 - at];
+            other.has_ended |= segment.resets;
+            if segment.resets || later(other.awaits, segment.expects) == segment.expects {
+                other.awaits = None;
+            }
         }
     }
 
@@ -108,10 +118,11 @@ impl Connections {
     /// continues at once; otherwise it could wait for as long as the cut lasted.
     pub fn late(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut late = Vec::new();
-        // A late frame would draw a reset, though the silent end has sent nothing new.
-        for ((_, low, high), connection) in self.all.iter_mut().filter(|(_, connection)| !connection.is_silent) {
+        for ((_, low, high), connection) in &mut self.all {
             for (way, (sender, receiver)) in connection.ways.iter_mut().zip([(low, high), (high, low)]) {
-                if (sender.machine, receiver.machine) == (from, to) {
+                // A late frame draws a reset, which a silent end only gets if it would send again.
+                let stays_silent = connection.is_silent && way.awaits.is_none();
+                if (sender.machine, receiver.machine) == (from, to) && !stays_silent {
                     late.extend(way.late.take().map(|frame| (to, frame)));
                 }
             }
@@ -155,20 +166,40 @@ impl Connections {
     /// Resets the connection of a dropped packet. Returns the frames to send, and whether the connection was open.
     pub fn reset(&mut self, packet: &PacketHeaders) -> (Vec<RouterFrame>, bool) {
         let Some(segment) = packet.segment.filter(|segment| !segment.resets) else { return (Vec::new(), false) };
-        let (ends, _) = ends(packet);
+        let (ends, at) = ends(packet);
         let Some(connection) = self.all.get_mut(&ends) else { return (Vec::new(), false) };
         let was_open = connection.is_open();
         let mut sent = if was_open { connection.reset(&ends, ResetTarget::Both) } else { Vec::new() };
         connection.is_reset = true;
+        connection.ways[at].awaits = None;
         let behind = segment.sequence.wrapping_add(segment.length);
         let answer = reset(packet.to, packet.from, segment.expects.unwrap_or(0), behind);
         sent.push((packet.from.machine, answer));
         (sent, was_open)
     }
 
-    /// Removes a machine with its connections.
+    /// Removes a machine's connections, except for the ends of peers that still retransmit to it.
     pub fn forget(&mut self, machine: usize) {
-        self.all.retain(|(_, low, high), _| low.machine != machine && high.machine != machine);
+        self.all.retain(|(_, low, high), connection| {
+            let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
+            connection.ways[at] = Way::default();
+            (connection.is_reset, connection.is_silent) = (false, false);
+            connection.ways[1 - at].awaits.is_some()
+        });
+    }
+
+    /// The resets with which a machine that has just booted would answer its peers' next retransmissions. Those could take as
+    /// long again as the outage. A peer with a late frame gets its answer when that is sent.
+    pub(super) fn resets_after_boot(&self, machine: usize) -> Vec<Vec<u8>> {
+        let mut resets = Vec::new();
+        for ((_, low, high), connection) in &self.all {
+            for (way, (sender, receiver)) in connection.ways.iter().zip([(low, high), (high, low)]) {
+                if receiver.machine == machine && way.late.is_none() {
+                    resets.extend(way.awaits.map(|awaits| reset(*receiver, *sender, way.expects.unwrap_or(0), awaits)));
+                }
+            }
+        }
+        resets
     }
 
     fn forget_older_half(&mut self) {
@@ -209,6 +240,9 @@ impl Connection {
             ResetTarget::Accepter | ResetTarget::AccepterSilently => end != self.opener,
             ResetTarget::Opener => end == self.opener,
         };
+        for (way, end) in self.ways.iter_mut().zip([low, high]) {
+            way.awaits.take_if(|_| is_told(*end));
+        }
         let ends = [to_low, to_high].into_iter().filter(|(to, ..)| is_told(*to));
         ends.map(|(to, from, sequence)| (to.machine, reset(from, to, sequence.unwrap_or(0), 0))).collect()
     }
@@ -315,6 +349,24 @@ mod tests {
     #[test]
     fn a_machine_that_is_gone_has_no_connections() {
         let mut connections = established();
+        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(111)));
+        connections.forget(0);
+        assert!(connections.all.is_empty());
+    }
+
+    #[test]
+    fn a_peer_is_reset_after_each_boot_until_a_reset_has_passed() {
+        let mut connections = established();
+        connections.passed(&packet(SERVER, CLIENT, 0, 0, Some(110)));
+        connections.forget(0);
+        assert_eq!(connections.reset_all(1, 0, ResetTarget::Both).1, 0);
+        let sent = connections.resets_after_boot(0);
+        assert_eq!(sent, [super::reset(SERVER, CLIENT, 0, 111)]);
+        let answer = PacketHeaders::read(&sent[0]).unwrap();
+        connections.lost(&answer, &sent[0]);
+        connections.forget(0);
+        assert_eq!(connections.resets_after_boot(0), sent);
+        connections.passed(&answer);
         connections.forget(0);
         assert!(connections.all.is_empty());
     }

@@ -111,6 +111,12 @@ impl Switch {
         if let Some(before) = std::mem::replace(&mut self.taps[machine], tap.map(Arc::new)) {
             self.losses.overrun += before.overrun();
         }
+        if self.taps[machine].is_some() {
+            for frame in self.connections.resets_after_boot(machine) {
+                let packet = PacketHeaders::read(&frame).expect("the router can read its own resets");
+                self.forward(packet, self.clock.now_ns(), &frame);
+            }
+        }
     }
 
     /// Whether this is the current veth pair of a machine.
