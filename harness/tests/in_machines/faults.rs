@@ -100,6 +100,9 @@ fn partition_resets() {
 
 fn connections_are_reset() {
     let stage = Stage::set(2);
+    // Connections that have ended or were refused are no evidence.
+    drop(stage.connect());
+    stage.network.within(0, || TcpStream::connect((temblor::testbed::machines::address(1), 81))).unwrap_err();
     let (opened, accepted) = stage.connect();
     carry(&opened, &accepted);
     // The accepter has opened none of its own.

@@ -150,14 +150,12 @@ impl Connections {
                 && (ports.is_empty() || ports.contains(&accepter.port) || ports.contains(&connection.opener.port));
             let is_there = match target {
                 ResetTarget::Opener => connection.is_reset && !connection.is_silent,
-                ResetTarget::AccepterSilently => {
-                    connection.is_open() && connection.ways.iter().any(|way| !way.has_ended)
-                }
+                ResetTarget::AccepterSilently => connection.is_open() && !connection.has_ended(),
                 ResetTarget::Both | ResetTarget::Accepter => connection.is_open(),
             };
             if is_meant && is_there {
                 sent.extend(connection.reset(ends, target));
-                count += 1;
+                count += u64::from(!connection.has_ended());
             }
         }
         (sent, count)
@@ -175,7 +173,7 @@ impl Connections {
         let behind = segment.sequence.wrapping_add(segment.length);
         let answer = reset(packet.to, packet.from, segment.expects.unwrap_or(0), behind);
         sent.push((packet.from.machine, answer));
-        (sent, was_open)
+        (sent, was_open && !connection.has_ended())
     }
 
     /// Removes a machine's connections, except for the ends of peers that still retransmit to it.
@@ -227,6 +225,11 @@ impl Connection {
     /// Whether it is open: both ends have sent packets, and there was no reset.
     fn is_open(&self) -> bool {
         !self.is_reset && self.ways.iter().all(|way| way.next.is_some())
+    }
+
+    /// Whether its ends have closed or refused it themselves. Resetting it is then no evidence of an effect.
+    fn has_ended(&self) -> bool {
+        self.ways.iter().all(|way| way.has_ended)
     }
 
     /// Resets it. Returns the frames to send.
