@@ -3,10 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::packet::{Endpoint, HEADERS, PacketHeaders, reset};
+use super::packet::{Endpoint, PacketHeaders, Segment, reset};
 
-/// The longest lost frame to keep; TCP soon sends longer ones again in pieces.
-const LATE_MAX: usize = HEADERS + 1_500;
 /// The most conversations to remember; after that, the older half is dropped.
 const CONNECTIONS_MAX: usize = 1 << 16;
 
@@ -42,8 +40,12 @@ struct Way {
     expects: Option<u32>,
     /// The acknowledgement that it waits for. Until that passes, TCP retransmits at growing intervals.
     awaits: Option<u32>,
-    /// The last lost frame, if none has passed since.
-    late: Option<Vec<u8>>,
+    /// Whether the other end has announced a zero window.
+    is_blocked: bool,
+    /// The last lost frame with data, a SYN or a FIN, if no such frame has passed since.
+    late_data: Option<Vec<u8>>,
+    /// The last frame, if it was lost and had none of these.
+    late_control: Option<Vec<u8>>,
     /// Whether a FIN of this end has passed, or a reset of either.
     has_ended: bool,
 }
@@ -78,11 +80,8 @@ impl Connections {
         }
         let way = &mut connection.ways[at];
         way.last_ns = now_ns;
-        if let Some(expects) = packet.segment.and_then(|segment| segment.expects) {
-            way.expects = Some(expects);
-        }
-        if let Some(segment) = packet.segment.filter(|segment| segment.length > 0) {
-            way.awaits = later(way.awaits, Some(segment.sequence.wrapping_add(segment.length)));
+        if let Some(segment) = packet.segment {
+            way.note(segment);
         }
         !connection.is_reset
     }
@@ -92,13 +91,15 @@ impl Connections {
         let (ends, at) = ends(packet);
         let Some(Connection { ways, .. }) = self.all.get_mut(&ends) else { return };
         let way = &mut ways[at];
-        way.late = None;
+        way.late_control = None;
         if let Some(segment) = packet.segment {
+            way.late_data.take_if(|_| segment.length > 0 || segment.resets);
             way.next = later(way.next, Some(segment.sequence.wrapping_add(segment.length)));
             way.has_ended |= segment.finishes || segment.resets;
             way.awaits.take_if(|_| segment.resets);
             let other = &mut ways[1 - at];
             other.has_ended |= segment.resets;
+            other.is_blocked = segment.has_zero_window && !segment.resets;
             if segment.resets || later(other.awaits, segment.expects) == segment.expects {
                 other.awaits = None;
             }
@@ -109,25 +110,29 @@ impl Connections {
     pub fn lost(&mut self, packet: &PacketHeaders, frame: &[u8]) {
         let (ends, at) = ends(packet);
         let Some(way) = self.all.get_mut(&ends).map(|connection| &mut connection.ways[at]) else { return };
-        if packet.segment.is_some() && frame.len() <= LATE_MAX {
-            way.late = Some(frame.to_vec());
+        match packet.segment {
+            Some(segment) if segment.length > 0 => (way.late_data, way.late_control) = (Some(frame.to_vec()), None),
+            Some(_) => way.late_control = Some(frame.to_vec()),
+            None => {}
         }
     }
 
-    /// The last frame that each connection has lost on this link, if none has passed since. If they are sent again, TCP
-    /// continues at once; otherwise it could wait for as long as the cut lasted.
+    /// Passes the last frames that each connection has lost on this link, so that TCP continues at once; otherwise it could
+    /// wait for as long as the cut lasted.
     pub fn late(&mut self, from: usize, to: usize) -> Vec<RouterFrame> {
         let mut late = Vec::new();
-        for ((_, low, high), connection) in &mut self.all {
+        // A late frame would draw a reset, though the silent end has nothing to send.
+        for ((_, low, high), connection) in self.all.iter_mut().filter(|(_, connection)| !connection.stays_silent()) {
             for (way, (sender, receiver)) in connection.ways.iter_mut().zip([(low, high), (high, low)]) {
-                // A late frame draws a reset, which a silent end only gets if it would send again.
-                let stays_silent = connection.is_silent && way.awaits.is_none();
-                if (sender.machine, receiver.machine) == (from, to) && !stays_silent {
-                    late.extend(way.late.take().map(|frame| (to, frame)));
+                if (sender.machine, receiver.machine) == (from, to) {
+                    late.extend([way.late_data.take(), way.late_control.take()].into_iter().flatten());
                 }
             }
         }
-        late
+        for packet in late.iter().filter_map(|frame| PacketHeaders::read(frame)) {
+            self.passed(&packet);
+        }
+        late.into_iter().map(|frame| (to, frame)).collect()
     }
 
     /// Resets all connections from `from` to `to`. Returns the frames to send, and the number of connections.
@@ -182,17 +187,29 @@ impl Connections {
             let Some(at) = [low, high].iter().position(|end| end.machine == machine) else { return true };
             connection.ways[at] = Way::default();
             (connection.is_reset, connection.is_silent) = (false, false);
-            connection.ways[1 - at].awaits.is_some()
+            let peer = &connection.ways[1 - at];
+            peer.awaits.is_some() || peer.is_blocked
         });
     }
 
-    /// The resets with which a machine that has just booted would answer its peers' next retransmissions. Those could take as
-    /// long again as the outage. A peer with a late frame gets its answer when that is sent.
+    /// The resets for peers that still retransmit to a machine which has just booted.
     pub(super) fn resets_after_boot(&self, machine: usize) -> Vec<Vec<u8>> {
+        self.early_resets(|_, (_, to)| to == machine)
+    }
+
+    /// The same for connections on this link that were dropped silently.
+    pub(super) fn resets_after_silence(&self, link: (usize, usize)) -> Vec<Vec<u8>> {
+        self.early_resets(|connection, its| connection.is_silent && its == link)
+    }
+
+    /// The answers to the next retransmissions to ends that are gone, which could take as long again as the fault. A sender
+    /// with a late frame gets its answer when that is sent.
+    fn early_resets(&self, is_gone: impl Fn(&Connection, (usize, usize)) -> bool) -> Vec<Vec<u8>> {
         let mut resets = Vec::new();
         for ((_, low, high), connection) in &self.all {
             for (way, (sender, receiver)) in connection.ways.iter().zip([(low, high), (high, low)]) {
-                if receiver.machine == machine && way.late.is_none() {
+                let has_late = way.late_data.is_some() || way.late_control.is_some();
+                if is_gone(connection, (sender.machine, receiver.machine)) && !has_late {
                     resets.extend(way.awaits.map(|awaits| reset(*receiver, *sender, way.expects.unwrap_or(0), awaits)));
                 }
             }
@@ -206,6 +223,20 @@ impl Connections {
         let middle = times.len() / 2;
         let median = *times.select_nth_unstable(middle).1;
         self.all.retain(|_, connection| last_ns(connection) > median);
+    }
+}
+
+impl Way {
+    /// Records that its end has sent a segment, whatever becomes of it.
+    fn note(&mut self, segment: Segment) {
+        self.expects = segment.expects.or(self.expects);
+        let end = segment.sequence.wrapping_add(segment.length);
+        if segment.length > 0 {
+            self.awaits = later(self.awaits, Some(end));
+        } else if self.is_blocked && self.next == Some(end.wrapping_add(1)) {
+            // A window probe: at least one more byte waits to be sent.
+            self.awaits = later(self.awaits, self.next.map(|next| next.wrapping_add(1)));
+        }
     }
 }
 
@@ -225,6 +256,11 @@ impl Connection {
     /// Whether it is open: both ends have sent packets, and there was no reset.
     fn is_open(&self) -> bool {
         !self.is_reset && self.ways.iter().all(|way| way.next.is_some())
+    }
+
+    /// Whether it was dropped silently, and nobody retransmits on it.
+    fn stays_silent(&self) -> bool {
+        self.is_silent && self.ways.iter().all(|way| way.awaits.is_none())
     }
 
     /// Whether its ends have closed or refused it themselves. Resetting it is then no evidence of an effect.
@@ -274,7 +310,15 @@ mod tests {
     const SERVER: Endpoint = Endpoint { machine: 0, version: IpVersion::V4, port: 80 };
 
     fn packet(from: Endpoint, to: Endpoint, sequence: u32, length: u32, expects: Option<u32>) -> PacketHeaders {
-        let segment = Segment { sequence, length, expects, opens: expects.is_none(), resets: false, finishes: false };
+        let segment = Segment {
+            sequence,
+            length,
+            expects,
+            opens: expects.is_none(),
+            resets: false,
+            finishes: false,
+            has_zero_window: false,
+        };
         PacketHeaders { from, to, protocol: 6, segment: Some(segment) }
     }
 
@@ -334,6 +378,17 @@ mod tests {
         connections.lost(&one, &[1]);
         connections.passed(&other);
         assert_eq!(connections.late(1, 0), vec![]);
+    }
+
+    #[test]
+    fn lost_data_is_late_whatever_its_size_and_whatever_acknowledgements_follow() {
+        let mut connections = established();
+        let (data, ack) = (packet(CLIENT, SERVER, 111, 60_000, Some(0)), packet(CLIENT, SERVER, 60_111, 0, Some(0)));
+        let frame = vec![1; 60_000];
+        connections.lost(&data, &frame);
+        connections.passed(&ack);
+        connections.lost(&ack, &[2]);
+        assert_eq!(connections.late(1, 0), [(0, frame), (0, vec![2])]);
     }
 
     #[test]

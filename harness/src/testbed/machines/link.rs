@@ -24,6 +24,8 @@ pub struct MachineLink {
     lines: BTreeMap<Ports, VecDeque<Kept>>,
     /// Frames that faults have set aside, so that others overtake them.
     aside: Vec<Kept>,
+    /// Frames that a fault has dropped after they had waited, until the switch takes them.
+    pub(super) dropped: Vec<Vec<u8>>,
     waiting: usize,
     /// The number of frames so far.
     count: u64,
@@ -186,6 +188,7 @@ impl MachineLink {
         self.waiting -= kept.frame.len();
         if let Next::Lost(id) = next {
             self.counters.tally.dropped += 1;
+            self.dropped.push(kept.frame.clone());
             return self.policy.bite(*id, 1);
         }
         send(&kept.frame);

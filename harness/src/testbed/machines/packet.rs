@@ -69,6 +69,8 @@ pub struct Segment {
     pub resets: bool,
     /// Whether its sender has no more to send.
     pub finishes: bool,
+    /// Whether its sender has no room for more data.
+    pub has_zero_window: bool,
 }
 
 /// What the header of the Internet protocol says.
@@ -155,6 +157,7 @@ impl Segment {
             opens: flags & (SYN | ACK) == SYN,
             resets: flags & RST != 0,
             finishes: flags & FIN != 0,
+            has_zero_window: fixed[14..16] == [0, 0],
         })
     }
 }
@@ -210,8 +213,15 @@ mod tests {
         for version in [IpVersion::V4, IpVersion::V6] {
             let (from, to, header) = ends(version);
             let frame = reset(from, to, 7, 9);
-            let segment =
-                Segment { sequence: 7, length: 0, expects: Some(9), opens: false, resets: true, finishes: false };
+            let segment = Segment {
+                sequence: 7,
+                length: 0,
+                expects: Some(9),
+                opens: false,
+                resets: true,
+                finishes: false,
+                has_zero_window: true,
+            };
             assert_eq!(
                 PacketHeaders::read(&frame),
                 Some(PacketHeaders { from, to, protocol: 6, segment: Some(segment) })

@@ -112,10 +112,15 @@ impl Switch {
             self.losses.overrun += before.overrun();
         }
         if self.taps[machine].is_some() {
-            for frame in self.connections.resets_after_boot(machine) {
-                let packet = PacketHeaders::read(&frame).expect("the router can read its own resets");
-                self.forward(packet, self.clock.now_ns(), &frame);
-            }
+            self.forward_resets(self.connections.resets_after_boot(machine));
+        }
+    }
+
+    /// Puts resets on their links as if the machines had sent them, so that they meet the same faults.
+    fn forward_resets(&mut self, resets: Vec<Vec<u8>>) {
+        for frame in resets {
+            let packet = PacketHeaders::read(&frame).expect("the router can read its own resets");
+            self.forward(packet, self.clock.now_ns(), &frame);
         }
     }
 
@@ -221,6 +226,10 @@ impl Switch {
                 (FrameFate::Dropped, Some(id), None)
             }
             Forwarding::Reset(id) => {
+                if packet.segment.is_some_and(|segment| segment.resets) {
+                    // Nothing answers a reset, so it is simply lost.
+                    self.connections.lost(&packet, frame);
+                }
                 self.reset(&packet, Some((id, at)));
                 (FrameFate::Reset, Some(id), None)
             }
@@ -253,10 +262,15 @@ impl Switch {
             return None;
         }
         let (now_ns, count) = (self.clock.now_ns(), self.taps.len());
-        let Self { taps, links, waiting, losses, diversion, .. } = self;
+        let Self { taps, links, waiting, losses, diversion, connections, .. } = self;
         let mut next_ns = None;
         waiting.retain(|at| {
             let due_ns = links[*at].release(now_ns, |frame| write(&taps[at % count], frame, diversion, losses));
+            for frame in links[*at].dropped.drain(..) {
+                if let Some(packet) = PacketHeaders::read(&frame) {
+                    connections.lost(&packet, &frame);
+                }
+            }
             next_ns = next_ns.into_iter().chain(due_ns).min();
             links[*at].is_waiting()
         });
@@ -306,6 +320,7 @@ impl Switch {
             if !self.links[self.place(bite.from, bite.to)].policy.cuts_any_port() {
                 let late = self.connections.late(bite.from, bite.to);
                 self.send_all(late);
+                self.forward_resets(self.connections.resets_after_silence((bite.from, bite.to)));
             }
         }
         let is_cut = |from: Endpoint, to: Endpoint| {
