@@ -430,6 +430,20 @@ mod tests {
     }
 
     #[test]
+    fn a_window_probe_is_answered_after_a_boot_but_a_keepalive_is_not() {
+        for has_zero_window in [true, false] {
+            let mut connections = established();
+            let mut ack = packet(SERVER, CLIENT, 0, 0, Some(111));
+            ack.segment.as_mut().unwrap().has_zero_window = has_zero_window;
+            connections.passed(&ack);
+            connections.forget(0);
+            assert!(connections.resets_after_boot(0).is_empty());
+            connections.note(&packet(CLIENT, SERVER, 110, 0, Some(0)), 0);
+            assert_eq!(connections.resets_after_boot(0).len(), usize::from(has_zero_window));
+        }
+    }
+
+    #[test]
     fn numbers_begin_anew_behind_the_last() {
         assert_eq!(later(Some(u32::MAX), Some(3)), Some(3));
         assert_eq!(later(Some(3), Some(u32::MAX)), Some(3));
