@@ -57,14 +57,14 @@ fn goes_on_at_once() {
 }
 
 fn over_ipv6() {
-    let stage = Stage::set(2);
+    let stage = Stage::set(3);
     let (mut opened, mut accepted) = stage.connect_to(temblor::testbed::machines::address6(1).into());
     stage.network.apply(1, &Kind::Delay { delay_us: 50_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(50));
     stage.network.lift(1);
     stage.network.apply(2, &cut(PartitionMode::Drop), &BOTH);
     opened.write_all(b"?").unwrap();
-    sleep(Duration::from_millis(50));
+    stage.flush();
     assert!(frames(&stage.network.lift(2))[0] >= 1);
     accepted.read_exact(&mut [0]).unwrap();
     assert_eq!(connections(&stage.network.reset(&[(0, 1)])), 1);
@@ -148,6 +148,8 @@ fn numbers((from, to): (&UdpSocket, &UdpSocket)) -> Vec<u32> {
     for number in 0..PACKETS {
         from.send(&number.to_ne_bytes()).unwrap();
     }
+    // Only silence marks the last packet, so it has to outlast a stall of the switch.
+    to.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
     let mut bytes = [0; 4];
     std::iter::from_fn(|| to.recv(&mut bytes).ok().map(|_| u32::from_ne_bytes(bytes))).collect()
 }
@@ -183,7 +185,9 @@ fn kept() {
     stage.network.apply(2, &Kind::Rate { bytes_per_second: 1_000, links: vec![] }, &[(0, 1)]);
     assert!(carry(&opened, &accepted) >= Duration::from_millis(53));
     stage.network.lift(2);
-    assert!(carry(&opened, &accepted) < Duration::from_millis(50));
+    // Either fault would slow down every packet, whereas a busy host slows down only some.
+    let fastest = (0..20).map(|_| carry(&opened, &accepted)).min().unwrap();
+    assert!(fastest < Duration::from_millis(50), "{fastest:?}");
 }
 
 fn falls_silent() {

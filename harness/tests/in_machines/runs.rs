@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 
 use super::Case;
-use crate::command::Temblor;
+use crate::command::{Temblor, until};
 
 pub const CASES: [Case; 6] = [
     ("a run between machines is judged like any other, and its faults bite on packets", is_judged),
@@ -51,6 +51,7 @@ fn killed() {
     for nth in 0..times {
         let temblor = Temblor::new();
         let running = temblor.start("run toy --nemesis none --time-limit 60s");
+        until("temblor has started", || !temblor.own_processes().is_empty());
         // From the first moments of its machines until they are at work.
         sleep(Duration::from_millis(50 + 150 * (nth as u64 % 20)));
         let own = temblor.own_processes();

@@ -58,8 +58,17 @@ impl Stage {
         let [from, to] = [0, 1]
             .map(|at| self.network.within(at, || UdpSocket::bind(SocketAddr::from((address(at), PORT)))).unwrap());
         from.connect((address(1), PORT)).unwrap();
-        to.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+        to.set_read_timeout(Some(DEADLINE)).unwrap();
         (from, to)
+    }
+
+    /// Waits until the switch has seen all that the first machine has sent. A packet to the third machine follows it.
+    pub fn flush(&self) {
+        let [from, to] = [0, 2]
+            .map(|at| self.network.within(at, || UdpSocket::bind(SocketAddr::from((address(at), PORT)))).unwrap());
+        from.send_to(b"?", (address(2), PORT)).unwrap();
+        to.set_read_timeout(Some(DEADLINE)).unwrap();
+        to.recv(&mut [0]).unwrap();
     }
 }
 
