@@ -7,10 +7,12 @@ use crate::runner::Need;
 /// An adapter that a script leaves alone, beside daemons that lead this term.
 fn with_leaders(term: &str, promises: &str) -> Temblor {
     let temblor = Temblor::new();
+    // A script may end as soon as the nodes are ready, so each adapter waits for its daemon's line.
+    let script = "until test -e {data}/up; do sleep 0.02; done; exec \"$0\" adapter silent . -";
     let adapter =
-        format!("adapter = {{ command = ['{HERE}/player.py', 'adapter', 'silent', '.', '-'], asks = ['broadcast'] }}");
+        format!("adapter = {{ command = ['sh', '-c', '{script}', '{HERE}/player.py'], asks = ['broadcast'] }}");
     let process = format!(
-        "process = [{{ name = 'p', command = ['sh', '-c', 'echo leads {term}; exec sleep 99'], leader = ['leads <term>'] }}]"
+        "process = [{{ name = 'p', command = ['sh', '-c', 'echo leads {term}; touch up; exec sleep 99'], leader = ['leads <term>'] }}]"
     );
     describe(
         &temblor,

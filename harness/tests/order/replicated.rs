@@ -18,6 +18,8 @@ const MODES: [(&str, i32, &str); 8] = [
     ("disconnected", 0, "a connection error is no violation"),
 ];
 const QUIET: &str = "run my.toml --nemesis none --time-limit 0.3";
+/// A daemon creates this file after its lines, so that a short run can't end before them.
+const READY: &str = "ready = ['test', '-e', 'up']";
 
 pub fn trials() -> impl Iterator<Item = Trial> {
     MODES.into_iter().map(|(mode, code, text)| {
@@ -47,8 +49,10 @@ pub fn trials() -> impl Iterator<Item = Trial> {
 fn the_template_checks_a_daemon_and_explain_quotes_its_lines() {
     let temblor = Temblor::new();
     let lines = "echo became leader in term $1; echo installed a snapshot through index 4; echo applied $2 at index 5";
-    temblor.write("node.sh", format!("{lines}; exec sleep 99"));
+    temblor.write("node.sh", format!("{lines}; touch up; exec sleep 99"));
     temblor.run("new system my --replicated-log -- sh node.sh {number} {others.peers}").expect(0);
+    temblor
+        .write("my-test/my.toml", temblor.read("my-test/my.toml").replacen("about =", &format!("{READY}\nabout ="), 1));
     let ended = temblor.run_in_time("run my-test/my.toml --nodes 2 --nemesis none --time-limit 0.3 --settle 0.5", 1);
     assert_says(&ended, r#"different entries at index 5: "10.77.0.2:7000" and "10.77.0.1:7000""#);
     assert_says(&temblor.run("explain").expect(0), "nodes/n2.my.stdout.log:3 | applied 10.77.0.1:7000 at index 5");
@@ -91,12 +95,14 @@ fn a_leader_is_not_missed_without_a_start_or_a_match() {
 #[needs(Need::Machines)]
 fn only_a_settled_command_shortens_the_wait_for_logged_leaders() {
     let temblor = Temblor::new();
-    let process = "name = 'p', command = ['sh', '-c', 'echo leads; exec sleep 99'], leader = ['leads']";
+    let process = "name = 'p', command = ['sh', '-c', 'echo leads; touch up; exec sleep 99'], leader = ['leads']";
     let settled = "test = [{ name = 's', when = 'settled', command = ['true'] }, { name = 't', command = ['true'] }]";
     for (tests, settle_s) in [(settled, 60), ("", 3_u64)] {
         describe(
             &temblor,
-            &format!("nodes = 1\npromises.logs = ['eventual-leadership']\nprocess = [{{ {process} }}]\n{tests}"),
+            &format!(
+                "nodes = 1\n{READY}\npromises.logs = ['eventual-leadership']\nprocess = [{{ {process} }}]\n{tests}"
+            ),
         );
         temblor.run_in_time(&format!("{QUIET} --settle {settle_s}"), 0);
         let ops = temblor.json_lines("results/latest/history.jsonl");
@@ -109,8 +115,12 @@ fn only_a_settled_command_shortens_the_wait_for_logged_leaders() {
 #[needs(Need::Machines)]
 fn an_untested_run_fails_on_request() {
     let temblor = Temblor::new();
-    let process = "name = 'p', command = ['sh', '-c', 'echo leads 1; exec sleep 99'], leader = ['leads <term>']";
-    describe(&temblor, &format!("nodes = 1\npromises.logs = ['one-leader-per-term']\nprocess = [{{ {process} }}]"));
+    let process =
+        "name = 'p', command = ['sh', '-c', 'echo leads 1; touch up; exec sleep 99'], leader = ['leads <term>']";
+    describe(
+        &temblor,
+        &format!("nodes = 1\n{READY}\npromises.logs = ['one-leader-per-term']\nprocess = [{{ {process} }}]"),
+    );
     assert_says(&temblor.run_in_time(QUIET, 0), "OK, but untested");
     temblor.run_in_time(&format!("{QUIET} --fail-untested"), 4);
 }
