@@ -254,7 +254,9 @@ fn a_requested_fault_that_never_bit_is_3() {
     );
     assert!(ended.out.contains("INCONCLUSIVE") && ended.out.contains("partition"), "{}", ended.out);
     temblor.run("check results/latest").expect(3);
-    temblor.write("biting.json", PLAN.replace("\"n3\", \"n2\"]]", "\"n1\", \"n2\"]]"));
+    // The cut has no end of its own, so it also meets a message that is sent late.
+    let lasting = PLAN.replace("\"for_us\": 200000, ", "").replace("300000", "1500000");
+    temblor.write("biting.json", lasting.replace("\"n3\", \"n2\"]]", "\"n1\", \"n2\"]]"));
     temblor.run_in_time("run best-effort --plan biting.json", 0);
 }
 

@@ -151,7 +151,8 @@ fn the_second_interrupt_ends_the_run_at_once() {
 #[apply(trial!)]
 fn a_harness_that_is_stopped_goes_on_and_proves_nothing() {
     let temblor = Temblor::new();
-    let words = "run fifo --nodes 3 --nemesis none --seed 4 --time-limit 500ms";
+    // The run goes on to its end, which must not come before the signal.
+    let words = "run fifo --nodes 3 --nemesis none --seed 4 --time-limit 5s";
     let running = started(&temblor, words, (DELIVER, 20));
     kill(controller(&temblor), Signal::SIGSTOP).expect("the controller is there");
     let ended = running.end().expect(3);

@@ -29,8 +29,9 @@ fn run_until(
     let mut entry = json!({ "id": 1, "when": { "at_us": 100_000 }, "fault": fault });
     entry["for_us"] = json!(for_us);
     entry.as_object_mut().expect("it is an object").retain(|_, value| !value.is_null());
+    // The heal would cut a series of restarts short, so it comes long after them.
     let plan = json!({ "format": 1, "algorithm": "fifo", "over": "durable-eager", "seed": 7, "nodes": ["n1", "n2", "n3"],
-                       "length_us": 450_000, "requested": [name], "operations": operations, "faults": [entry] });
+                       "length_us": 1_500_000, "requested": [name], "operations": operations, "faults": [entry] });
     let temblor = Temblor::new();
     temblor.write("plan.json", plan.to_string());
     let words = format!("run fifo --over durable-eager --plan plan.json -x {executor} --beyond-model");

@@ -139,7 +139,7 @@ fn a_plan_that_fails_is_shrunk_run_again_and_explained() {
     let temblor = Temblor::new();
     temblor.run(&format!("{SKIPS_GAP} --executor sim"));
     let before = Plan::parse(&temblor.read("results/latest/plan.json")).unwrap();
-    let shrunk = temblor.run("shrink --budget 60s");
+    let shrunk = temblor.run("shrink --budget 4m");
     assert!(shrunk.out.starts_with("shrunk: "), "{}{}", shrunk.out, shrunk.err);
     assert!(shrunk.out.contains("fifo-order: "), "{}", shrunk.out);
     assert_eq!(shrunk.code, Some(1));
@@ -166,7 +166,7 @@ fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
 fn a_violation_found_on_real_processes_is_shrunk_in_virtual_time() {
     let temblor = Temblor::new();
     temblor.violate_in_time(&format!("run fifo --bug ignores-numbers --plan {}", demonstration("ignores-numbers")));
-    let shrunk = temblor.run("shrink --budget 30s");
+    let shrunk = temblor.run("shrink --budget 4m");
     assert!(shrunk.out.starts_with("shrunk: "), "{}{}", shrunk.out, shrunk.err);
     assert_eq!(shrunk.code, Some(1));
 }

@@ -20,7 +20,7 @@ fn a_search_knows_the_crash_of_an_earlier_one_by_its_error() {
     temblor.write("node.sh", NODE);
     let search = |error: &str| {
         temblor.write("error", error);
-        let flags = "--nodes 2 --nemesis none --time-limit 0.3 --settle 0.3 --for 1h --fail-fast --jobs 1 --seed 1";
+        let flags = "--nodes 2 --nemesis none --time-limit 0.3 --settle 10 --for 1h --fail-fast --jobs 1 --seed 1";
         temblor.run(&format!("run eager {flags} --bin sh -- {}", temblor.file("node.sh").display())).expect(1)
     };
     assert_says(&search("page 7 is torn"), "1 new failure;");

@@ -167,8 +167,11 @@ mod tests {
         let mut node = command.spawn().unwrap();
         let waits = Waits::of([Pid::from_raw(node.id().cast_signed())]);
         node.stdin.take().unwrap().write_all(b"go\n").unwrap();
-        sleep(Duration::from_millis(500));
-        let waited_ns = waits.longest_since_ns();
+        let mut waited_ns = 0;
+        while waited_ns <= 50_000_000 && waits.span_ns() < 30_000_000_000 {
+            sleep(Duration::from_millis(100));
+            waited_ns = waits.longest_since_ns();
+        }
         family.end();
         node.wait().unwrap();
         assert!(waited_ns > 50_000_000, "{waited_ns}");
