@@ -19,7 +19,7 @@ use clap::error::ErrorKind;
 use crate::command::Temblor;
 use crate::runner::Need;
 
-const RELEASES: [&str; 5] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5"];
+const RELEASES: [&str; 6] = ["621c35f", "8419b5c", "63564870", "c1b90ba7", "ec1ad2e5", "4d2e14ef"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
