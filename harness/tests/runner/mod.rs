@@ -104,18 +104,22 @@ pub fn run(mut trials: Vec<Trial>, first: &[&str]) -> ExitCode {
     // expect-test can only update a file from one process.
     let is_inline = arguments.nocapture || env::var_os("UPDATE_EXPECT").is_some();
     let tiers = Tiers::read(&Vec::from_iter(trials.iter().map(|(_, trial)| trial.name.as_str())));
-    // A test that is asked for by name runs, whatever its tier.
-    let runs_slow = is_strict() || arguments.include_ignored || arguments.filter.is_some() && !arguments.ignored;
     let shared = Arc::new((Pool::default(), Report::default()));
+    // A test that is asked for by name runs, whatever its tier.
+    let runs_slow = is_strict() || arguments.include_ignored || arguments.ignored || arguments.filter.is_some();
+    if !runs_slow {
+        // Slow tests are filtered out, so that "ignored" in the output always means that something is missing.
+        let all = trials.len();
+        trials.retain(|(_, trial)| !tiers.is_slow(&trial.name));
+        shared.1.add_slow(all - trials.len());
+    }
     let wrapped = trials.into_iter().map(|(position, trial)| {
         let shared = Arc::clone(&shared);
         let name = trial.name.clone();
-        let is_left_out = tiers.is_slow(&name) && !runs_slow;
-        if is_left_out && !arguments.ignored {
-            shared.1.add_slow();
-        }
+        // `--ignored` selects the slow tests alone.
+        let is_selected = arguments.ignored && tiers.is_slow(&name);
         libtest_mimic::Trial::ignorable_test(name, move || run_one(trial, (!is_inline).then_some(position), &shared))
-            .with_ignored_flag(is_left_out)
+            .with_ignored_flag(is_selected)
     });
     let conclusion = libtest_mimic::run(&arguments, wrapped.collect());
     if !arguments.list {

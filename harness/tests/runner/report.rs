@@ -40,8 +40,8 @@ impl Report {
         self.repeats.lock().unwrap().push(format!("  {name}\n    {delay}; then it {result}\n"));
     }
 
-    pub fn add_slow(&self) {
-        *self.slow.lock().unwrap() += 1;
+    pub fn add_slow(&self, count: usize) {
+        *self.slow.lock().unwrap() += count;
     }
 
     pub fn publish(&self) -> io::Result<()> {
