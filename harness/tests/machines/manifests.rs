@@ -6,9 +6,10 @@ use super::MIXED;
 use super::engines::recipe;
 use crate::command::Temblor;
 
-/// The workflow that builds releases.
+/// temblor's own workflows.
 const RELEASE: &str = "../../.github/workflows/release.yml";
-const GITHUB: &[&str] = &["github.yml", "github-push.yml", "github-upgrade.yml", RELEASE];
+const CI: &str = "../../.github/workflows/ci.yml";
+const GITHUB: &[&str] = &["github.yml", "github-push.yml", "github-upgrade.yml", RELEASE, CI];
 const KUBERNETES: [&str; 2] = ["kubernetes.yml", "kubernetes-merge.yml"];
 const GITLAB: &[&str] = &["gitlab.yml", "gitlab-push.yml", "gitlab-upgrade.yml"];
 
