@@ -157,8 +157,8 @@ fn the_index_has_every_page() {
 /// The targets of links within the repository exist, and so do their headings.
 #[apply(trial!)]
 fn links_lead_somewhere() {
-    let others =
-        "ARCHITECTURE CHANGELOG checkers/HISTORY harness/ci/CI node/PROTOCOL node/WRITE-YOUR-OWN workloads/PLAN";
+    let others = ".github/CONTRIBUTING ARCHITECTURE CHANGELOG checkers/HISTORY harness/ci/CI node/PROTOCOL \
+                  node/WRITE-YOUR-OWN workloads/PLAN";
     for page in pages().into_iter().chain(others.split(' ').map(|name| root().join(name).with_extension("md"))) {
         let text = read(&page);
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
