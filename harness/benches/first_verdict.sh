@@ -1,21 +1,30 @@
 #!/usr/bin/env bash
-# The time from an empty build folder to the first verdict: by README's command, and with --release. Each builds everything once.
-#   first_verdict.sh [FOLDER]      keeps the builds in this new folder
+# Times README's two commands in a fresh clone, from an empty build folder. Each revision takes a quarter of an hour on two cores.
+#   first_verdict.sh [REVISION]...      HEAD by default; the later revisions are compared with the first
+# Run it with an empty RUSTC_WORKSPACE_WRAPPER to build without .cargo/rustc. The output of the commands goes to stderr.
 set -euo pipefail
+shopt -s inherit_errexit
+checkout=$(realpath "$(dirname "$0")/../..")
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-mkdir "${1:-$scratch/target}"
-CARGO_TARGET_DIR=$(realpath "${1:-$scratch/target}")
-export CARGO_TARGET_DIR
-cd "$(dirname "$0")/../.."
-cargo fetch --quiet --locked
+unset CARGO_TARGET_DIR
 
 seconds() {
   local begun=$SECONDS
-  cargo run --quiet "$@" -- run fifo --nemesis partition,kill,pause --seed 7 --out "$scratch/results" >&2
+  "$@" >&2
   echo $((SECONDS - begun))
 }
-shopt -s inherit_errexit
-plain=$(seconds)
-release=$(seconds --release)
-echo "cargo run: $plain s; cargo run --release: $release s; ratio $((100 * plain / release)) %"
+
+for revision in "${@:-HEAD}"; do
+  git clone --quiet --no-checkout "$checkout" "$scratch/clone"
+  cd "$scratch/clone"
+  git checkout --quiet --detach "$(git -C "$checkout" rev-parse "$revision")"
+  cargo fetch --quiet --locked
+  verdict=$(seconds cargo run -- run fifo --nemesis partition,kill,pause --seed 7)
+  tests=$(seconds cargo test --workspace)
+  both=$((verdict + tests))
+  : "${first_verdict:=$verdict}" "${first_both:=$both}"
+  echo "$revision: first verdict $verdict s ($((100 * verdict / first_verdict)) %), both commands $both s ($((100 * both / first_both)) %)"
+  cd "$scratch"
+  rm -rf clone
+done

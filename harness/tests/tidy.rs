@@ -12,6 +12,8 @@ use temblor_workloads::faults::FAULTS;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::WORKLOADS;
 
+use crate::command::Temblor;
+
 /// A file without its tests is to be shorter than this; these have a reason.
 const LINES_MAX: usize = 500;
 
@@ -186,6 +188,27 @@ fn the_program_has_its_dependencies_with_the_features_that_tests_need() {
     };
     let (program, tests) = (tree("--package=temblor --edges=no-dev"), tree("--workspace"));
     assert_eq!(Vec::from_iter(program.difference(&tests)), [""; 0]);
+}
+
+/// The workflow builds with the version in Cargo.toml.
+#[apply(trial!)]
+fn readme_names_the_oldest_rust_that_ci_builds_with() {
+    assert!(read("README.md").contains(concat!("Rust ", env!("CARGO_PKG_RUST_VERSION"), " or later")));
+}
+
+#[apply(trial!)]
+fn the_compiler_wrapper_falls_back_to_a_plain_build_if_its_passes_are_refused() {
+    let temblor = Temblor::new();
+    temblor.write("accepts", "#!/bin/sh\necho \"$@\"\n");
+    temblor.write("refuses", "#!/bin/sh\ncase \"$*\" in *passes=*) exit 1 ;; esac\necho \"$@\"\n");
+    temblor.shell("chmod +x accepts refuses").expect(0);
+    let arguments_of = |compiler: &str| {
+        let wrapper = root().join(".cargo/rustc");
+        let command = format!("CARGO_PKG_NAME=temblor-node '{}' ./{compiler} -C codegen-units=1", wrapper.display());
+        temblor.shell(&command).expect(0).out
+    };
+    assert!(arguments_of("accepts").contains(" -C passes="));
+    assert_eq!(arguments_of("refuses"), "-C codegen-units=1\n");
 }
 
 #[apply(trial!)]
