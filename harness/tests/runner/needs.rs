@@ -85,7 +85,8 @@ impl Need {
                  | cc -m32 -nostdlib -static -x assembler -o $out - && $out"
             }
             Self::Browser => {
-                "{ command -v chromium-headless-shell || command -v chromium; } && command -v node \
+                "{ command -v chromium-headless-shell || command -v chromium; } \
+                 && node -e 'process.exit(+(parseInt(process.versions.node) < 20))' \
                  && cd tests/browser/node_modules && ls -d playwright-core axe-core mermaid"
             }
             Self::MongoDb => {
@@ -117,7 +118,7 @@ impl Need {
             Self::Strace => apt("strace"),
             Self::Programs32 => apt("gcc"),
             Self::Browser => {
-                apt("chromium-headless-shell npm && npm install --no-package-lock --prefix harness/tests/browser")
+                apt("chromium-headless-shell && npm install --no-package-lock --prefix harness/tests/browser")
             }
             Self::MongoDb => "micromamba create -y -p ~/.temblor/mongodb -c conda-forge mongodb=8.3 pymongo".to_owned(),
         }
@@ -139,7 +140,7 @@ impl Display for Need {
             Self::Ipv6 => "IPv6",
             Self::Strace => "strace",
             Self::Programs32 => "32-bit x86 programs",
-            Self::Browser => "Chromium and its test packages",
+            Self::Browser => "Chromium, Node.js 20 or later, and the test packages",
             Self::MongoDb => "MongoDB",
         })
     }
