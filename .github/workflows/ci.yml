@@ -22,7 +22,8 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian 12's packages as root. The tests create namespaces and mount FUSE file systems.
     container:
-      image: docker.io/library/rust:1-bookworm
+      # Pinned, so that a new lint does not fail an unchanged commit.
+      image: docker.io/library/rust:1.95-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -57,6 +58,17 @@ jobs:
       - run: cargo run --locked -- run fifo --nemesis partition,kill,pause --seed 7
       - run: cargo check --locked --workspace --all-targets --all-features
 
+  public-api:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The last release is an earlier commit.
+          fetch-depth: 0
+      - run: cargo install --locked cargo-semver-checks
+      - run: .ci/semver
+
   # .ci/lint checks licences and sources. Advisories are checked here, because their database needs the network.
   advisories:
     runs-on: ubuntu-24.04
@@ -68,4 +80,8 @@ jobs:
           environment-name: advisories
           create-args: cargo-deny
           init-shell: none
-      - run: micromamba run --name advisories cargo-deny --workspace --locked check advisories
+      - run: |
+          for manifest in Cargo.toml harness/example/openraft/Cargo.toml; do
+            micromamba run --name advisories \
+              cargo-deny --manifest-path "$manifest" --workspace --locked check --config .cargo/deny.toml advisories
+          done
