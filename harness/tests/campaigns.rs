@@ -74,7 +74,7 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     assert!(row.ends_with("6 of 6 failed"), "{row}");
     // One mistake, however many promises it breaks.
     let headline = "VIOLATION: 1 new failure; 6 of 24 runs had a violation. Seed 6.";
-    assert!(ended.out.contains(headline), "{}", ended.out);
+    assert!(ended.out_has(headline), "{}", ended.out);
     assert!(temblor.read("results/latest/index.html").contains(&headline["VIOLATION: ".len()..]));
     assert!(temblor.read("results/latest/FAILURES.md").contains(headline));
     assert!(temblor.read("results/latest/junit.xml").contains("1 new failure"));
@@ -87,7 +87,7 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
         let small = failure["size"][0].as_u64().is_some_and(|operations| operations <= 6);
         assert!(small, "shrunk: {failure}");
         let shown = temblor.run(&format!("explain results/latest/{}", failure["folder"].as_str().unwrap())).expect(0);
-        assert!(shown.out.contains(failure["property"].as_str().unwrap()), "{}", shown.out);
+        assert!(shown.out_has(failure["property"].as_str().unwrap()), "{}", shown.out);
         let name = failure["regression"].as_str().expect("it is kept");
         assert!(temblor.file(&format!("regressions/{name}.json")).exists());
     }
@@ -101,8 +101,8 @@ fn a_campaign_finds_what_is_there_and_leaves_it_to_the_next_one() {
     // The next campaign begins with what this one found; it is still there, and no news.
     let again = temblor.run("campaign mixed.toml --runs 1").expect(1);
     assert!(again.said().contains("still there: "), "{}", again.err);
-    assert!(again.out.contains("VIOLATION: ") && again.out.contains(" known failure"), "{}", again.out);
-    assert!(!again.out.contains("new failure"), "{}", again.out);
+    assert!(again.out.contains("VIOLATION: ") && again.out_has(" known failure"), "{}", again.out);
+    assert!(!again.out_has("new failure"), "{}", again.out);
     temblor.run("regressions verify").expect(1);
     let listed = temblor.run("regressions list --json").expect(0);
     assert!(parsed(&listed.out).as_array().is_some_and(|kept| kept.len() >= failures.len()));
@@ -119,7 +119,7 @@ fn the_bound_on_disk_and_the_counts_hold_after_a_resume_and_a_merge() {
     }
     temblor.run("campaign --resume s1/latest").expect(1);
     let merged = temblor.run("merge s1/latest s2/latest").expect(1);
-    assert!(merged.out.contains("deleted to meet the `disk` limit of 1 kB"), "{}", merged.out);
+    assert!(merged.out_has("deleted to meet the `disk` limit of 1 kB"), "{}", merged.out);
     assert!(merged.out.contains("\n  raft under kill: "), "{}", merged.out);
     let summary = parsed(&temblor.read("results/latest/campaign.json"));
     assert!(temblor.run_folders("results/latest/runs").len() < 6);
@@ -153,8 +153,8 @@ fn two_bugs_in_one_build_are_two_failures_and_the_scenario_is_named() {
     let temblor = Temblor::new();
     temblor.write("two.toml", TWO_BUGS);
     let ended = temblor.run("campaign two.toml").expect(1);
-    assert!(ended.out.contains("VIOLATION: 2 new failures; "), "{}", ended.out);
-    assert!(ended.out.contains("checkout: retransmit with "), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION: 2 new failures; "), "{}", ended.out);
+    assert!(ended.out_has("checkout: retransmit with "), "{}", ended.out);
     for file in ["FAILURES.md", "index.html", "junit.xml"] {
         assert!(temblor.read(&format!("results/latest/{file}")).contains("checkout"), "{file}");
     }
@@ -194,7 +194,7 @@ fn any_number_of_shards_comes_to_the_same() {
             temblor.run_folders(&format!("of{of}")).iter().map(|path| path.display().to_string()).collect();
         assert_eq!(shards.len(), of);
         let merged = temblor.run(&format!("merge {} --out merged{of}", shards.join(" "))).expect(1);
-        assert!(merged.err.contains(&format!("shard {of}/{of}: ")), "{}", merged.err);
+        assert!(merged.err_has(&format!("shard {of}/{of}: ")), "{}", merged.err);
         let mut summary = parsed(&temblor.read(&format!("merged{of}/latest/campaign.json")));
         let here = summary["here"].take();
         assert_eq!(here["shards"].as_object().map(serde_json::Map::len), Some(of));
@@ -238,7 +238,7 @@ fn a_killed_campaign_goes_on_without_losing_or_repeating_a_run() {
     let folder = temblor.run_folders("results").remove(0);
     let folder = folder.strip_prefix(temblor.folder()).unwrap().display().to_string();
     let ended = temblor.run(&format!("campaign --resume {folder}")).expect(0);
-    assert!(ended.out.contains(": 6 of 6 runs: "), "{}", ended.out);
+    assert!(ended.out_has(": 6 of 6 runs: "), "{}", ended.out);
     are_complete(&runs(&temblor, &folder), 6);
     assert!(!temblor.file(&format!("{folder}/.scratch")).exists());
     // Once more changes nothing.
@@ -294,7 +294,7 @@ fn a_shard_that_gets_nothing_is_not_green() {
     let temblor = Temblor::new();
     temblor.write("mixed.toml", MIXED);
     let ended = temblor.run("campaign mixed.toml --runs 2 --shard 3/3").expect(4);
-    assert!(ended.out.contains("NOTHING RAN: 0 of 0 runs; no run finished"), "{}", ended.out);
+    assert!(ended.out_has("NOTHING RAN: 0 of 0 runs; no run finished"), "{}", ended.out);
 }
 
 #[apply(trial!)]
@@ -302,7 +302,7 @@ fn a_mistake_in_the_file_is_shown_where_it_is() {
     let temblor = Temblor::new();
     temblor.write("wrong.toml", "runs = 3\n\n[[scenario]]\nalgorithms = [\"fifo\"]\nfaults = [\"kil\"]\n");
     let ended = temblor.run("campaign wrong.toml").expect(2);
-    assert!(ended.err.contains("line 5"), "{}", ended.err);
+    assert!(ended.err_has("line 5"), "{}", ended.err);
     assert!(ended.said().contains("unknown fault \"kil\""), "{}", ended.err);
     let absent = temblor.run("campaign nothing-here").expect(2);
     assert!(absent.said().contains("presets are demo, smoke, nightly, soak"), "{}", absent.err);
@@ -425,7 +425,7 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     temblor.write("one/night.toml", text);
     let ended = temblor.run("campaign one/night.toml --seed 1").expect(1);
     assert!(ended.err.contains("saved: temblor regressions list --regressions one/regressions\n"), "{}", ended.err);
-    assert!(temblor.run("regressions list").expect(0).err.contains("--regressions DIR/regressions"));
+    assert!(temblor.run("regressions list").expect(0).err_has("--regressions DIR/regressions"));
     fs::rename(temblor.file("one"), temblor.file("two")).unwrap();
     let again = temblor.run("campaign two/night.toml --seed 1").expect(1);
     assert!(again.said().contains("earlier failure eager-") && again.said().contains("still there"), "{}", again.err);
@@ -433,7 +433,7 @@ fn a_failure_of_ones_own_node_is_tried_in_every_copy_of_the_folder() {
     // The campaign names what it can't run.
     temblor.write("two/other.toml", text.replace("eager", "fifo"));
     let other = temblor.run("campaign two/other.toml --seed 1").expect(1);
-    assert!(other.out.contains("not run: 1 earlier failure (not part of this campaign)"), "{}", other.err);
+    assert!(other.out_has("not run: 1 earlier failure (not part of this campaign)"), "{}", other.err);
     // Resuming somebody else's campaign folder does not start its program.
     fs::rename(temblor.file("state"), temblor.file("forgotten")).unwrap();
     let resumed = temblor.run("campaign --resume results/latest").expect(2);

@@ -14,7 +14,7 @@ fn runs_of_one_plan_in_virtual_time_are_the_same_and_those_of_two_plans_are_not(
     for part in
         ["they ran different plans\n", "the first difference is at line ", "\n  first   ", "n5: first differs at op "]
     {
-        assert!(other.out.contains(part), "{part} is missing in\n{}", other.out);
+        assert!(other.out_has(part), "{part} is missing in\n{}", other.out);
     }
 }
 
@@ -22,7 +22,7 @@ fn runs_of_one_plan_in_virtual_time_are_the_same_and_those_of_two_plans_are_not(
 fn what_is_no_run_is_named() {
     let temblor = Temblor::new();
     let said = temblor.run("diff nowhere nowhere").expect(2);
-    assert!(said.err.contains("failed to read nowhere"), "{}", said.err);
+    assert!(said.err_has("failed to read nowhere"), "{}", said.err);
 }
 
 #[apply(trial!)]

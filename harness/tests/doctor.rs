@@ -58,5 +58,5 @@ fn results_that_cannot_be_written_prevent_runs() {
     let temblor = Temblor::new();
     temblor.write("file", "");
     let ended = temblor.run("doctor --out file/results").expect(5);
-    assert!(ended.out.contains("MISSING  results "), "{}", ended.out);
+    assert!(ended.out_has("MISSING  results "), "{}", ended.out);
 }

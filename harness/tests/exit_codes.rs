@@ -92,7 +92,7 @@ fn a_run_that_is_clean_is_0() {
         files: results/RUN
     "#]],
     );
-    assert!(ended.out.contains("OK: every promised property held."), "{}", ended.out);
+    assert!(ended.out_has("OK: every promised property held."), "{}", ended.out);
     check(&temblor, "explain", 0, expect![[""]]);
 }
 
@@ -139,7 +139,7 @@ fn a_run_with_a_violation_is_1() {
         why:   temblor explain results/RUN
     "#]],
     );
-    assert!(ended.out.contains("VIOLATION of no-creation."), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION of no-creation."), "{}", ended.out);
     let explained = check(&temblor, "explain", 0, expect![[""]]);
     assert!(explained.out.starts_with("no-creation: "), "{}", explained.out);
 }
@@ -273,7 +273,7 @@ fn a_run_in_which_nothing_is_asked_is_4() {
         files: results/RUN
     "#]],
     );
-    assert!(ended.out.contains("NOTHING TO JUDGE"), "{}", ended.out);
+    assert!(ended.out_has("NOTHING TO JUDGE"), "{}", ended.out);
 }
 
 #[apply(trial!)]

@@ -33,7 +33,7 @@ fn a_zip_is_checked_explained_and_replayed_like_its_folder() {
             (temblor.run(&format!("{verb} run.zip")), temblor.run(&format!("{verb} results/latest")));
         assert_eq!((of_zip.code, of_zip.out), (of_folder.code, of_folder.out));
     }
-    assert!(temblor.run("replay run.zip").expect(1).out.contains("identical 5 times"));
+    assert!(temblor.run("replay run.zip").expect(1).out_has("identical 5 times"));
     let archive = zip::ZipArchive::new(std::fs::File::open(temblor.file("run.zip")).unwrap()).unwrap();
     let names: BTreeSet<&str> = archive.file_names().collect();
     for name in ["plan.json", "run.json", "verdict.json", "report.html", "history.jsonl", "messages.jsonl"] {

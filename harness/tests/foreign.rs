@@ -200,8 +200,6 @@ fn another_verdict_in_the_results_comes_with_the_flags_that_give_it() {
         let said = unwrapped(&temblor.run("check .").expect(code).out);
         let word = if is_valid { "valid" } else { "invalid" };
         assert!(said.contains(&format!("this history is {word}; {flags} gives that verdict")), "{said}");
-        assert!(
-            !temblor.run(&format!("check . {flags}")).expect(i32::from(!is_valid)).out.contains("results.edn says")
-        );
+        assert!(!temblor.run(&format!("check . {flags}")).expect(i32::from(!is_valid)).out_has("results.edn says"));
     }
 }

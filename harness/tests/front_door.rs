@@ -41,7 +41,7 @@ fn a_clean_run_shows_what_was_promised_and_check_shows_the_rest() {
     let temblor = Temblor::new();
     let run = temblor.run("run kafka -x sim --seed 1").expect(0).out;
     assert!(run.contains("ok  log-complete") && !run.contains("not promised, held"), "{run}");
-    assert!(temblor.run("check results/latest").expect(0).out.contains("not promised, held"));
+    assert!(temblor.run("check results/latest").expect(0).out_has("not promised, held"));
 }
 
 #[apply(trial!)]

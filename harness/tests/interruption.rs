@@ -75,8 +75,8 @@ fn is_cut_short(temblor: &Temblor) {
         let judged = temblor.run(&format!("check {path}"));
         // Nothing was acknowledged or delivered: that outranks it.
         // Deliveries are counted behind the requests, if nodes reported anything.
-        let delivered = judged.out.contains(" unknown), ") && !judged.out.contains(" 0 deliveries");
-        let code = if judged.out.contains(" (0 acknowledged") && !delivered { 4 } else { 3 };
+        let delivered = judged.out.contains(" unknown), ") && !judged.out_has(" 0 deliveries");
+        let code = if judged.out_has(" (0 acknowledged") && !delivered { 4 } else { 3 };
         let judged = judged.expect(code);
         let said = judged.out.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(said.contains("cut short"), "{}", judged.out);
@@ -156,7 +156,7 @@ fn a_harness_that_is_stopped_goes_on_and_proves_nothing() {
     let running = started(&temblor, words, (DELIVER, 20));
     kill(controller(&temblor), Signal::SIGSTOP).expect("the controller is there");
     let ended = running.end().expect(3);
-    assert!(ended.out.contains("something suspended the harness"), "{}", ended.out);
+    assert!(ended.out_has("something suspended the harness"), "{}", ended.out);
 }
 
 /// The process that conducts the run.
@@ -174,7 +174,7 @@ fn a_violation_before_the_interrupt_is_a_violation() {
     let temblor = Temblor::new();
     let words = "run best-effort --bug wrong-number --nodes 3 --nemesis none --seed 4 --time-limit 60s";
     let ended = interrupted(&temblor, words, (DELIVER, 60), SIGINT).expect(1);
-    assert!(ended.out.contains("VIOLATION of no-creation"), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION of no-creation"), "{}", ended.out);
     temblor.run("check results/latest").expect(1);
 }
 
@@ -182,7 +182,7 @@ fn a_violation_before_the_interrupt_is_a_violation() {
 fn an_interrupt_ends_the_runs_that_were_to_follow() {
     let temblor = Temblor::new();
     let ended = interrupted(&temblor, &format!("{LONG} --runs 1000"), (DELIVER, 20), SIGINT).expect(3);
-    assert!(ended.out.contains("1 of 1000 runs"), "{}", ended.out);
+    assert!(ended.out_has("1 of 1000 runs"), "{}", ended.out);
     assert_eq!(temblor.run_folders("results").len(), 1);
 }
 
@@ -196,7 +196,7 @@ fn an_interrupt_keeps_the_smallest_plan() {
     running.signal(SIGINT);
     let ended = running.end().expect(3);
     assert!(ended.out.contains("shrunk: ") && ended.out.contains("SIGINT"), "{}", ended.out);
-    assert!(ended.err.contains("plan:  results/") && ended.err.contains("shrunk.json"), "{}", ended.err);
+    assert!(ended.err_has("plan:  results/") && ended.err.contains("shrunk.json"), "{}", ended.err);
     let next = ended.err.split_once("next:  temblor ").expect("the command that runs the plan").1;
     temblor.violate_in_time(next.trim_end());
     temblor.nothing_is_left();

@@ -244,9 +244,9 @@ fn scenes_are_found_by_topic() {
     let temblor = Temblor::new();
     let found = temblor.run("lectures total order").expect(0).out;
     assert!(found.contains("  temblor lectures sequencer-killed\n") && found.contains("  temblor run fifo-total\n"));
-    assert!(temblor.run("lectures FLP").expect(0).out.contains("Not covered"));
+    assert!(temblor.run("lectures FLP").expect(0).out_has("Not covered"));
     for scene in SCENES {
-        assert!(temblor.run(&format!("lectures {}", scene.part)).expect(0).out.contains(scene.name), "{}", scene.part);
+        assert!(temblor.run(&format!("lectures {}", scene.part)).expect(0).out_has(scene.name), "{}", scene.part);
     }
     let missed = temblor.run("lectures overtakin").expect(2).said();
     assert!(missed.contains("did you mean overtaken?"), "{missed}");

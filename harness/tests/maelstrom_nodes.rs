@@ -75,7 +75,7 @@ fn refuses() {
     let temblor = Temblor::new();
     temblor.run_in_time(&format!("test -w broadcast {options} --availability 0.1 {node}"), 0);
     let ended = temblor.run_in_time(&format!("test -w broadcast {options} --availability total {node}"), 1);
-    assert!(ended.out.contains("VIOLATION of availability.") && !ended.out.contains("OK:"), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION of availability.") && !ended.out.contains("OK:"), "{}", ended.out);
     temblor.run_in_time("check results/latest", 1);
 }
 
@@ -105,12 +105,12 @@ fn has_all() {
     let begun = Instant::now();
     let ended = test_of("kafka", "good", "--settle 40s", 0);
     assert!(begun.elapsed() < Duration::from_secs(40), "{}", ended.out);
-    assert!(ended.out.contains("never returned by a poll: 0 of"), "{}", ended.out);
+    assert!(ended.out_has("never returned by a poll: 0 of"), "{}", ended.out);
 }
 
 fn lags() {
     let ended = test_of("kafka", "lags", "--settle 1s", 0);
-    assert!(ended.out.contains("log-complete         not promised, did not hold"), "{}", ended.out);
+    assert!(ended.out_has("log-complete         not promised, did not hold"), "{}", ended.out);
 }
 
 fn broken_logs() {
@@ -135,7 +135,7 @@ fn catches(workload: &str, mistakes: &[&str]) {
     temblor.run_in_time(&store(&options, "good"), 0);
     for how in mistakes {
         let ended = temblor.run_in_time(&store(&options, how), 1);
-        assert!(!ended.out.contains("VIOLATION of survives"), "{}", ended.out);
+        assert!(!ended.out_has("VIOLATION of survives"), "{}", ended.out);
     }
 }
 
@@ -207,5 +207,5 @@ fn like_run() {
     assert!(ended.out.lines().last().is_some_and(|line| line.contains("no fault was injected")), "{}", ended.out);
     assert_eq!(temblor.run("test -w echo -x sim --test-count 2 --json").expect(0).verdicts().len(), 2);
     let ended = temblor.run("test fifo -x sim --bug ignores-numbers --plan ignores-numbers").expect(1);
-    assert!(!ended.out.contains("no fault was injected"), "{}", ended.out);
+    assert!(!ended.out_has("no fault was injected"), "{}", ended.out);
 }

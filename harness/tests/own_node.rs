@@ -61,7 +61,7 @@ fn is_linearizable(language: &str, program: &str) {
         "test -w lin-kv --bin own/{program} --node-count 3 --time-limit 4 --rate 60 --nemesis partition --settle 1s --seed 5"
     );
     let ended = temblor.run_in_time(&words, 0);
-    assert!(ended.out.contains("linearizable         held (") && !ended.out.contains("held, but"), "{}", ended.out);
+    assert!(ended.out_has("linearizable         held (") && !ended.out_has("held, but"), "{}", ended.out);
 }
 
 /// Runs the command that `new` prints, and then restarts all nodes.
@@ -222,7 +222,7 @@ fn held_by_the_kernel() {
     let temblor = changed("import json\n", &format!("import json\n{held}"));
     let words = "run eager --bin own/node.py --nodes 3 --nemesis pause --time-limit 3s --seed 3";
     let ended = temblor.run_in_time(words, 0);
-    assert!(ended.out.contains("faults that took effect: pause"), "{}", ended.out);
+    assert!(ended.out_has("faults that took effect: pause"), "{}", ended.out);
 }
 
 fn kept_twice() {
@@ -236,15 +236,11 @@ fn mended() {
     let report = "    report(\"deliver\", message)\n";
     let temblor = changed(report, &report.repeat(2));
     temblor.run_in_time("run eager --bin own/node.py --nodes 2 --nemesis none --time-limit 300ms", 1);
-    assert!(temblor.run_in_time("replay --times 1", 1).out.contains("returned in 1 of 1 run"));
+    assert!(temblor.run_in_time("replay --times 1", 1).out_has("returned in 1 of 1 run"));
     let text = temblor.read("own/node.py");
     temblor.write("own/node.py", text.replace(&report.repeat(2), report));
     let ended = temblor.run_in_time("replay --times 1", 0);
-    assert!(
-        ended.out.contains("returned in 0 of 1 run") && ended.said().contains("has no virtual clock"),
-        "{}",
-        ended.err
-    );
+    assert!(ended.out_has("returned in 0 of 1 run") && ended.said().contains("has no virtual clock"), "{}", ended.err);
 }
 
 fn invented() {
@@ -283,7 +279,7 @@ fn passes(node: &str, words: &str) {
     let temblor = written("python");
     temblor.write("own/node.py", node);
     let ended = temblor.run_in_time(&format!("test --bin own/node.py --time-limit 2 --seed 1 -w {words}"), 0);
-    assert!(!ended.out.contains("not promised"), "{}", ended.out);
+    assert!(!ended.out_has("not promised"), "{}", ended.out);
 }
 
 /// It sends its peers lists of messages under the name that clients use for one.

@@ -66,7 +66,7 @@ fn run(temblor: &Temblor, more: &str, code: i32) -> Ended {
 
 fn clean_on_processes() {
     let ended = run(&Temblor::new(), "--seed 7 --time-limit 3s", 0);
-    assert!(ended.out.contains("OK: every promised property held"), "{}", ended.out);
+    assert!(ended.out_has("OK: every promised property held"), "{}", ended.out);
 }
 
 fn clean_in_lockstep() {
@@ -77,7 +77,7 @@ fn clean_in_lockstep() {
     run(&temblor, "--executor lockstep --seed 3 --time-limit 1s", 0);
     assert!(history == temblor.read("results/latest/history.jsonl"), "another history");
     let replayed = temblor.run("replay results/latest --times 2").expect(0);
-    assert!(replayed.out.contains("identical 2 times in lockstep"), "{}", replayed.out);
+    assert!(replayed.out_has("identical 2 times in lockstep"), "{}", replayed.out);
 }
 
 fn bug_on_processes() {
@@ -85,16 +85,16 @@ fn bug_on_processes() {
     run(&temblor, &format!("--plan {}", plan.display()), 0);
     let ended =
         temblor.violate_in_time(&format!("run fifo --plan {} --bin {} -- --bug", plan.display(), node().display()));
-    assert!(ended.out.contains("VIOLATION of fifo-order"), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION of fifo-order"), "{}", ended.out);
 }
 
 fn bug_in_lockstep() {
     let temblor = Temblor::new();
     let more = format!("--executor lockstep --seed 1 --runs {BUG_RUNS} --nodes 3 --time-limit 1s -- --bug");
     let ended = run(&temblor, &more, 1);
-    assert!(ended.out.contains("VIOLATION of fifo-order"), "{}", ended.out);
+    assert!(ended.out_has("VIOLATION of fifo-order"), "{}", ended.out);
     let replayed = temblor.run("replay results/latest --times 2").expect(1);
-    assert!(replayed.out.contains("identical 2 times in lockstep"), "{}", replayed.out);
+    assert!(replayed.out_has("identical 2 times in lockstep"), "{}", replayed.out);
     let shrunk = temblor.run("shrink results/latest --budget 3s").expect(1);
     assert!(shrunk.out.contains("fifo-order"), "{}", shrunk.out);
 }

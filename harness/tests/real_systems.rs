@@ -182,9 +182,9 @@ fn written() {
     temblor.run("new system store -- sleep 1000").expect(2);
     temblor.write("program", "");
     let ended = temblor.run("new system store --folder program -- ./program").expect(2);
-    assert!(ended.err.contains("program is a file, not a directory"), "{}", ended.err);
+    assert!(ended.err_has("program is a file, not a directory"), "{}", ended.err);
     let ended = temblor.run("run store-test/nothing.toml");
-    assert!(ended.err.contains("failed to read store-test/nothing.toml"), "{}", ended.err);
+    assert!(ended.err_has("failed to read store-test/nothing.toml"), "{}", ended.err);
     temblor.run("new system other -- ./not-built").expect(0);
     let ended = temblor.run("run other-test/other.toml").expect(2);
     assert!(ended.said().contains("not-built, which does not exist; build it first"), "{}", ended.err);
@@ -223,7 +223,7 @@ fn works_at_once(language: &str, build: &[&str]) {
     }
     let words = "run store-test/store.toml --node-count 1 --nemesis none --time-limit 2s --seed 1";
     let ended = temblor.run_in_time(words, 0);
-    assert!(ended.out.contains("linearizable         held (") && !ended.out.contains("held, but"), "{}", ended.out);
+    assert!(ended.out_has("linearizable         held (") && !ended.out_has("held, but"), "{}", ended.out);
 }
 
 fn identified() {
@@ -249,13 +249,13 @@ fn made_smaller() {
     assert_eq!(shrunk.contains("\nit failed "), !shrunk.contains("not shrunk: "), "{shrunk}");
     // No run fits into this budget, so none begins.
     let hurried = temblor.run("shrink results/latest --budget 100ms").expect(1);
-    assert!(hurried.out.contains("after 0 runs") && !hurried.err.contains("begins"), "{}", hurried.said());
+    assert!(hurried.out_has("after 0 runs") && !hurried.err.contains("begins"), "{}", hurried.said());
     temblor.nothing_is_left();
 }
 
 fn refused_in_virtual_time() {
     let ended = Temblor::new().run("run toy --executor sim").expect(2);
-    assert!(ended.err.contains("toy is a real system"), "{}", ended.err);
+    assert!(ended.err_has("toy is a real system"), "{}", ended.err);
 }
 
 fn in_a_test() {

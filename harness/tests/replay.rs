@@ -49,7 +49,7 @@ fn a_run_in_virtual_time_comes_out_the_same_in_both_of_its_executors() {
     for executor in ["", " --executor lockstep", " --executor sim"] {
         let replayed = temblor.run(&format!("replay --times 2{executor}"));
         assert!(replayed.out.starts_with("identical 2 times"), "{}", replayed.out);
-        assert!(replayed.out.contains("VIOLATION of"), "{}", replayed.out);
+        assert!(replayed.out_has("VIOLATION of"), "{}", replayed.out);
         assert_eq!(replayed.code, Some(1));
     }
 }
@@ -100,7 +100,7 @@ fn a_history_that_comes_out_otherwise_is_named_with_its_line_and_so_is_another_p
     record["node"]["hash"] = "0123456789abcdef".into();
     temblor.write("results/latest/run.json", record.to_string());
     let replayed = temblor.run("replay --times 1");
-    assert!(replayed.err.contains("has changed since the run"), "{}", replayed.err);
+    assert!(replayed.err_has("has changed since the run"), "{}", replayed.err);
     assert!(!replayed.said().contains("a node breaks the rules of virtual time"), "{}", replayed.err);
 }
 
@@ -115,7 +115,7 @@ fn violations_found_on_real_processes_are_reproduced_in_lockstep_frame_by_frame(
         let temblor = Temblor::new();
         temblor.violate_in_time(&format!("run {system} --bug {bug} --plan {}", demonstration(bug)));
         let replayed = temblor.run("replay --executor lockstep");
-        assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{bug}: {}", replayed.out);
+        assert!(replayed.out_has("message by message in lockstep: reproduced"), "{bug}: {}", replayed.out);
         assert_eq!(replayed.code, Some(1));
         let plan = Plan::parse(&temblor.read("results/latest/concrete.json")).unwrap();
         assert!(plan.faults.iter().any(|fault| temblor_workloads::faults::name_of(&fault.fault) == "bites"));
@@ -130,7 +130,7 @@ fn on_real_processes_it_is_counted_how_often_a_violation_comes_back() {
     let counted = "the violation of no-duplication returned in 2 of 2 runs on real processes\n";
     let replayed = temblor.unless_delayed(|| temblor.run("replay --times 2"), |ended| ended.out.starts_with(counted));
     assert!(replayed.out.starts_with(counted), "{}", replayed.out);
-    assert!(replayed.out.contains("message by message in lockstep: reproduced"), "{}", replayed.out);
+    assert!(replayed.out_has("message by message in lockstep: reproduced"), "{}", replayed.out);
     assert_eq!(replayed.code, Some(1));
 }
 
@@ -154,7 +154,7 @@ fn shrink_goes_on_from_its_last_result_if_that_still_fails() {
     let temblor = Temblor::new();
     temblor.run("run fifo --bug skips-gap --plan skips-gap --executor sim").expect(1);
     temblor.shell("cp -rL results/latest failed").expect(0);
-    let goes_on = || temblor.run("shrink failed").expect(1).err.contains("resuming from shrunk.json");
+    let goes_on = || temblor.run("shrink failed").expect(1).err_has("resuming from shrunk.json");
     assert_eq!([goes_on(), goes_on()], [false, true]);
     let mut plan = Plan::parse(&temblor.read("failed/shrunk.json")).unwrap();
     plan.operations.truncate(1);
@@ -177,12 +177,12 @@ fn what_can_not_be_replayed_or_shrunk_says_why() {
     for verb in ["replay", "shrink"] {
         let ended = temblor.run(&format!("{verb} nowhere"));
         assert_eq!(ended.code, Some(2));
-        assert!(ended.err.contains("nowhere is not a run directory"), "{}", ended.err);
+        assert!(ended.err_has("nowhere is not a run directory"), "{}", ended.err);
     }
     temblor.run("run fifo --seed 3 --nodes 3 --nemesis none --time-limit 1s --executor sim");
     let ended = temblor.run("shrink");
     assert_eq!(ended.code, Some(4));
-    assert!(ended.err.contains("the run has no violation to shrink"), "{}", ended.err);
+    assert!(ended.err_has("the run has no violation to shrink"), "{}", ended.err);
 }
 
 #[apply(trial!)]
@@ -197,7 +197,7 @@ fn a_plan_whose_frames_have_times_of_arrival_is_refused_where_time_is_real() {
     temblor.write("plan.json", plan);
     let ended = temblor.run("run eager --plan plan.json");
     assert_eq!(ended.code, Some(2), "{}", ended.err);
-    assert!(ended.err.contains("at_us") && ended.err.contains("--executor lockstep"), "{}", ended.err);
+    assert!(ended.err.contains("at_us") && ended.err_has("--executor lockstep"), "{}", ended.err);
     assert_eq!(temblor.run("run eager --plan plan.json -x sim").code, Some(0));
 }
 
@@ -246,7 +246,7 @@ fn a_program_that_was_never_started_here_needs_trust_wherever_its_name_stands() 
     assert!(refused.err.contains("{here}/evil.sh") && refused.err.contains("--trust"), "{}", refused.err);
     assert!(!temblor.file("harm").exists());
     let trusted = temblor.run("replay evil.zip --trust --times 1");
-    assert!(trusted.err.contains("trusted: A='\\u{1b}[2J' ") && temblor.file("harm").exists(), "{}", trusted.err);
+    assert!(trusted.err_has("trusted: A='\\u{1b}[2J' ") && temblor.file("harm").exists(), "{}", trusted.err);
 }
 
 #[apply(trial!)]
@@ -285,5 +285,5 @@ fn a_run_is_verified_by_a_second_one_and_only_in_virtual_time() {
     assert_eq!(temblor.run(&format!("run fifo {plan} --executor lockstep")).code, Some(0));
     let ended = temblor.run(&format!("run fifo {plan}"));
     assert_eq!(ended.code, Some(2));
-    assert!(ended.err.contains("--verify needs virtual time"), "{}", ended.err);
+    assert!(ended.err_has("--verify needs virtual time"), "{}", ended.err);
 }

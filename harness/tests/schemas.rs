@@ -168,5 +168,5 @@ fn a_second_validator_accepts_a_run_and_refuses_a_wrong_verdict() {
     validate("verdict").expect(0);
     let file = "results/latest/verdict.json";
     temblor.write(file, temblor.read(file).replace("\"index\"", "\"line\""));
-    assert!(validate("verdict").expect(1).out.contains("'index' is a required property"));
+    assert!(validate("verdict").expect(1).out_has("'index' is a required property"));
 }

@@ -41,7 +41,7 @@ fn a_premature_commit_is_red_in_virtual_time_without_any_fault() {
     let run = "run raft --bug commits-alone --nodes 3 --nemesis none --time-limit 1 --seed 1";
     for executor in ["sim", "lockstep"] {
         let ended = temblor.run(&format!("{run} -x {executor}")).expect(1);
-        assert!(ended.out.contains("VIOLATION of commit-on-quorum."), "{}", ended.said());
+        assert!(ended.out_has("VIOLATION of commit-on-quorum."), "{}", ended.said());
     }
     assert!(temblor.run("replay results/latest -x processes").expect(2).err.contains("lockstep"));
     let own = format!(

@@ -67,7 +67,7 @@ fn words_stay_text() {
     let temblor = Temblor::new();
     let ended = temblor.run("new system store --lang go --folder=-it's$x -- %COMMAND% %PORT%").expect(0);
     for command in [r"(cd './-it'\''s$x' && ", r"temblor run './-it'\''s$x/store.toml' --nemesis none"] {
-        assert!(ended.out.contains(command), "{}", ended.out);
+        assert!(ended.out_has(command), "{}", ended.out);
     }
     let description = temblor.read("-it's$x/store.toml");
     for line in [r#"programs = ["%COMMAND%"]"#, r#"command = ["%COMMAND%", "%PORT%"]"#] {

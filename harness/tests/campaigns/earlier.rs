@@ -66,7 +66,7 @@ fn a_bug_that_only_new_plans_show_is_not_closed() {
     fs::create_dir(temblor.file("regressions")).unwrap();
     temblor.write("regressions/half.json", kept.to_string());
     // Its partition now meets no message, so the saved plan alone is no evidence.
-    assert!(temblor.run("regressions verify --close --new-plans 0").expect(3).out.contains("had no effect"));
+    assert!(temblor.run("regressions verify --close --new-plans 0").expect(3).out_has("had no effect"));
     let verified = temblor.run("regressions verify --close").expect(1);
     assert!(temblor.file("regressions/half.json").exists());
     let command = verified.out.lines().find_map(|line| line.strip_prefix("  temblor ")).expect("a command");

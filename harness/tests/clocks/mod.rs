@@ -189,6 +189,6 @@ fn leases() {
             &json!({ "faults": Vec::from_iter((1..=6).map(jump_at)) }),
         );
     }
-    assert!(wall.violate_in_time("run store.toml --plan plan.json").out.contains("VIOLATION of mutual-exclusion"));
+    assert!(wall.violate_in_time("run store.toml --plan plan.json").out_has("VIOLATION of mutual-exclusion"));
     monotonic.run_in_time("run store.toml --plan plan.json", 0);
 }

@@ -275,7 +275,17 @@ impl Ended {
 
     /// Its stderr in one line, with one blank between words: line breaks depend on the length of paths.
     pub fn said(&self) -> String {
-        self.err.split_whitespace().collect::<Vec<_>>().join(" ")
+        unwrapped(&self.err)
+    }
+
+    /// Whether its stdout has this phrase, wherever the lines break.
+    pub fn out_has(&self, phrase: &str) -> bool {
+        self.out.contains(phrase) || unwrapped(&self.out).contains(phrase)
+    }
+
+    /// Whether its stderr has this phrase, wherever the lines break.
+    pub fn err_has(&self, phrase: &str) -> bool {
+        self.err.contains(phrase) || self.said().contains(phrase)
     }
 
     /// The verdicts that `--json` printed, one a line.
@@ -283,6 +293,11 @@ impl Ended {
         let parse = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
         self.out.lines().map(parse).collect()
     }
+}
+
+/// The text in one line, with one blank between words.
+fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// A shell starts background jobs with SIGINT and SIGQUIT ignored, nohup(1) with SIGHUP, and temblor would inherit that.

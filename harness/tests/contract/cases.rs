@@ -79,7 +79,7 @@ fn try_out(case: &Case) -> Result<(), Failed> {
     }
     assert_eq!(broken(&ended), ["survives"], "{}", ended.out);
     let explained = temblor.run("explain results/latest").expect(0);
-    assert!(explained.out.contains("survives: n1 "), "{}", explained.out);
+    assert!(explained.out_has("survives: n1 "), "{}", explained.out);
     Ok(())
 }
 

@@ -114,7 +114,7 @@ fn load() {
     let keys = format!("{offered},");
     let ended = run(&keys).expect(1);
     assert_says(&ended, "a of the test t failed (code 0) on client1 under faults");
-    assert!(!ended.out.contains("b of the test"));
+    assert!(!ended.out_has("b of the test"));
 }
 
 fn crashes() {

@@ -99,7 +99,7 @@ fn is_caught(way: &str, fault: &str, why: &str) {
     let (temblor, fault) = (store(way, ""), serde_json::from_str::<Value>(fault).unwrap());
     let name = fault.as_object().unwrap().keys().next().unwrap();
     let drawn = temblor.run(&format!("plan store.toml --nemesis {name} --time-limit 2s --seed 1")).expect(0);
-    assert!(drawn.out.contains(&format!("{{{name:?}:")), "the generator draws this fault too");
+    assert!(drawn.out_has(&format!("{{{name:?}:")), "the generator draws this fault too");
     // A fault that waits for a call comes amid the requests. The others, and the crash that shows an error, come after the last one.
     let entry = |id: u64, at_us: u64, fault: &Value| json!({ "id": id, "when": { "at_us": at_us }, "fault": fault });
     let faults = match name.as_str() {

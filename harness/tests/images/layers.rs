@@ -279,7 +279,7 @@ fn interrupted() {
     temblor.nothing_is_left();
     let all = [0; 3].map(|_| temblor.start(QUIET)).map(|running| running.end().expect(2));
     all.iter().for_each(|ended| assert_says(ended, UNPACKED));
-    assert!(all.iter().filter(|ended| ended.err.contains("unpacking /")).count() <= 1);
+    assert!(all.iter().filter(|ended| ended.err_has("unpacking /")).count() <= 1);
     assert_eq!(temblor.shell("find cache -path '*/root/*' -type f | wc -l").out.trim(), "10000");
     assert_says(&temblor.run("prune --images --older-than 1h").expect(0), "0 images deleted, 1 left");
     assert_says(&temblor.run("prune --images").expect(0), "1 image deleted, 0 left");

@@ -52,7 +52,7 @@ pub fn parallel() {
     assert!(command(Some("2")).status().unwrap().success());
     let merged = temblor.run(&format!("merge {} --out whole", shards(&temblor, "shards").join(" ")));
     let merged = merged.expect(0);
-    assert!(merged.out.contains(": 12 of 12 runs: "), "{}", merged.out);
+    assert!(merged.out_has(": 12 of 12 runs: "), "{}", merged.out);
     temblor.nothing_is_left();
 }
 

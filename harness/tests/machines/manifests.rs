@@ -62,6 +62,6 @@ pub fn kubernetes_environment() {
         assert!(temblor.file(&format!("volume/5/{index}/earlier.learned.json")).exists());
     }
     let merged = temblor.shell("NIGHT=5 sh -eu kubernetes-merge.yml").expect(1);
-    assert!(merged.err.contains("shard 1/2: ") && merged.err.contains("shard 2/2: "), "{}", merged.err);
+    assert!(merged.err_has("shard 1/2: ") && merged.err_has("shard 2/2: "), "{}", merged.err);
     temblor.shell("ls volume/whole/regressions/*.json").expect(0);
 }

@@ -18,7 +18,7 @@ pub fn without_empty_folders() {
     for (options, out) in [("--seed 1 --shard 1/2", "a"), ("--seed 1 --shard 2/2", "b")] {
         fs::remove_dir(shard(&temblor, options, out).join("runs")).unwrap();
     }
-    assert!(temblor.run("merge a/latest b/latest").expect(0).out.contains("8 of 8 runs"));
+    assert!(temblor.run("merge a/latest b/latest").expect(0).out_has("8 of 8 runs"));
 }
 
 pub fn repeated() {
@@ -32,7 +32,7 @@ pub fn repeated() {
     temblor.run("merge a/latest lost/latest").expect(3);
     for order in ["lost/latest a/latest b/latest", "b/latest a/latest lost/latest"] {
         let merged = temblor.run(&format!("merge {order}")).expect(0);
-        assert!(merged.out.contains("8 of 8 runs") && merged.said().contains("2/2 was repeated"), "{}", merged.err);
+        assert!(merged.out_has("8 of 8 runs") && merged.said().contains("2/2 was repeated"), "{}", merged.err);
     }
     shard(&temblor, "--seed 2 --shard 2/2", "other");
     assert!(temblor.run("merge a/latest other/latest").expect(2).said().contains("their seeds are 1 and 2"));
@@ -48,7 +48,7 @@ pub fn keep_violations() {
     temblor.write("campaign.toml", MIXED.replace("bug = \"skips-gap\"", ""));
     shard(&temblor, "--seed 5", "second");
     temblor.write("second/latest/invocation.json", temblor.read("first/latest/invocation.json"));
-    assert!(temblor.run("merge first/latest second/latest").expect(1).out.contains("of 12 runs had"));
+    assert!(temblor.run("merge first/latest second/latest").expect(1).out_has("of 12 runs had"));
     let failures = |out: &str| {
         let summary = temblor.read(&format!("{out}/latest/campaign.json"));
         serde_json::from_str::<serde_json::Value>(&summary).unwrap()["failures"].take()

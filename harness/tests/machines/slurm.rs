@@ -78,6 +78,6 @@ pub fn array() {
     let shards = shards(&temblor, "shards");
     assert_eq!(shards.len(), 3, "{}", logs());
     let merged = temblor.run(&format!("merge {} --out whole", shards.join(" "))).expect(1);
-    assert!(merged.err.contains("shard 3/3: "), "{}", merged.err);
+    assert!(merged.err_has("shard 3/3: "), "{}", merged.err);
     temblor.nothing_is_left();
 }

@@ -116,7 +116,7 @@ fn check_words(temblor: &Temblor, case: &Case, ended: &Ended, node: &Path, culpr
     }
     if case.broken == SURVIVES {
         for part in ["survives: n", &command, &last_words] {
-            assert!(explained.out.contains(part), "{part:?} is not in: {}", explained.out);
+            assert!(explained.out_has(part), "{part:?} is not in: {}", explained.out);
         }
     }
     assert!(ended.err.len() < 10_000, "too long: {}", ended.err);

@@ -147,7 +147,7 @@ fn shrink_keeps_the_message_of_a_failed_test() {
     assert_says(&temblor.violate_in_time("run two.toml --plan plan.json"), "lost order");
     let shrunk = temblor.run("shrink --budget 20s").expect(1);
     assert_says(&shrunk, "shrunk: 0 operations, 2 faults");
-    assert!(!shrunk.out.contains("cold cache"), "{}", shrunk.out);
+    assert!(!shrunk.out_has("cold cache"), "{}", shrunk.out);
 }
 
 #[apply(trial!)]

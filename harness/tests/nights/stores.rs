@@ -107,7 +107,7 @@ fn a_campaign_quotes_the_error_of_a_build_that_does_not_start() {
     temblor.write("night.toml", "runs = 1\ncanary = false\n[[scenario]]\nsystems = ['store.toml']\nfaults = ['none']");
     for (command, code) in [("campaign night.toml", 4), ("explain results/latest/runs/000000", 0)] {
         let ended = temblor.run(command).expect(code);
-        assert!(ended.out.contains("No module named 'no_such_module'"), "{}", ended.said());
+        assert!(ended.out_has("No module named 'no_such_module'"), "{}", ended.said());
     }
 }
 

@@ -89,7 +89,7 @@ fn refusal(command: &mut clap::Command, verb: &str, word: &str) -> Option<ErrorK
 #[needs(Need::PYTHON, Need::Machines)]
 fn an_archive_with_sources_replays_and_a_search_goes_on_from_a_learned_file() {
     let temblor = copy_of("c1b90ba7");
-    assert!(temblor.run_in_time("replay sources.zip --trust --times 1", 1).out.contains("returned in 1 of 1"));
+    assert!(temblor.run_in_time("replay sources.zip --trust --times 1", 1).out_has("returned in 1 of 1"));
     temblor.shell("python3 -m zipfile -e sources.zip .").expect(0);
     let runs = || {
         temblor.json_lines("learned/search-single.learned.json")[0]["systems"]

@@ -114,7 +114,7 @@ fn after_an_upgrade_another_history_is_reported_and_masks_no_violation() {
         // Only the recorded history has the violation, and then only the new one.
         let (record, clean) = (temblor.read("runs/bug-sim/run.json"), temblor.read("runs/clean-sim/history.jsonl"));
         temblor.write("runs/bug-sim/run.json", temblor.read("runs/clean-sim/run.json"));
-        assert!(temblor.run("replay runs/bug-sim").expect(1).out.contains("did not return"));
+        assert!(temblor.run("replay runs/bug-sim").expect(1).out_has("did not return"));
         temblor.write("runs/bug-sim/run.json", record);
         temblor.write("runs/bug-sim/history.jsonl", clean);
         temblor.run("replay runs/bug-sim").expect(1);
