@@ -128,12 +128,12 @@ impl<B: Clone> VirtualNetwork<B> {
                 let frames = [Some((frame, Transit { what, fault: decision.delayed_by, ..fate })), copy];
                 let arrives_ns = decision.arrives_ns.or(decision.takes_ns.map(|takes_ns| now_ns + takes_ns));
                 let mut leave = |(frame, fate)| {
-                    let departure = match decision.set_aside_by {
-                        _ if let Some(arrives_ns) = arrives_ns => {
+                    let departure = match (arrives_ns, decision.set_aside_by) {
+                        (Some(arrives_ns), _) => {
                             ScheduledArrival { at_ns: arrives_ns.max(now_ns + AT_ONCE_NS), tie: 0, frame, fate }
                         }
-                        Some(fault) => link.set_aside(fault, seed, leaves_ns, frame, fate),
-                        None => link.depart(seed, leaves_ns, frame, fate),
+                        (None, Some(fault)) => link.set_aside(fault, seed, leaves_ns, frame, fate),
+                        (None, None) => link.depart(seed, leaves_ns, frame, fate),
                     };
                     link.note_stay(&departure);
                     departure

@@ -53,7 +53,9 @@ pub(crate) fn mount_and_send(data: &Path, socket: RawFd, flags: MsFlags) -> io::
     let options = format!("fd={descriptor},rootmode=40000,user_id={user},group_id={group},default_permissions");
     let flags = flags | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     nix::mount::mount(Some("temblor"), data, Some("fuse"), flags, Some(options.as_str()))?;
-    let (bytes, rights) = ([IoSlice::new(b"!")], [ControlMessage::ScmRights(&[descriptor])]);
+    let descriptors = [descriptor];
+    let bytes = [IoSlice::new(b"!")];
+    let rights = [ControlMessage::ScmRights(&descriptors)];
     sendmsg::<()>(socket, &bytes, &rights, MsgFlags::empty(), None)?;
     // Only the harness may keep the device open: when it dies, every call on the disk has to end.
     drop(device);
