@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::campaign::failures::causes::failures;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::journal::Journal;
 pub use crate::campaign::records::record::DroppedLine;
@@ -18,6 +17,7 @@ use crate::campaign::records::record::{Line, RunLine, TriageLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::file;
 use crate::campaign::settings::file::DISK;
+use crate::campaign::triage::causes::failures;
 use crate::host::files::read_within;
 use crate::host::size::shown;
 use crate::host::sort::SortCold;

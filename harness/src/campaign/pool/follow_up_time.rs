@@ -5,15 +5,15 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::WorkerPool;
-use crate::campaign::failures::progress::Progress;
-use crate::campaign::failures::rerun::TRIES_MAX;
-use crate::campaign::failures::situations;
-use crate::campaign::failures::triage::{Triaged, of_cause};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::reached::occasion;
 use crate::campaign::records::record::{FailureLine, Line, RunLine, TriageLine};
+use crate::campaign::regression::rerun::TRIES_MAX;
+use crate::campaign::regression::situations;
+use crate::campaign::regression::state::RegressionState;
 use crate::campaign::settings::cells::Cell;
+use crate::campaign::triage::{Triaged, of_cause};
 use crate::host::terminal::{is_followed, progress};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
@@ -59,7 +59,7 @@ impl WorkerPool<'_> {
         let (name, run) = (regression.name(), self.context.folder.below(&CampaignFolder::run(k)));
         let is_first = situation.map_or(Ok(false), |situation| situations::keep(folder, &name, situation, &run))?;
         if regression.is_real() && (line.is_new || is_first) {
-            let mut progress = Progress::read(folder, &name).reopened();
+            let mut progress = RegressionState::read(folder, &name).reopened();
             progress.learn_idle_faults(&PastRun::open(&run)?.plan, &run);
             progress.save(folder, &name)?;
         }

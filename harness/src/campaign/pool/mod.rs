@@ -18,7 +18,6 @@ use anyhow::{Result, anyhow};
 
 use self::disk_quota::Quota;
 use self::follow_up_time::{kept, kept_to_shrink};
-use crate::campaign::failures::triage::Earlier;
 pub use crate::campaign::records::context::CampaignContext;
 pub use crate::campaign::records::folder::SCRATCH;
 use crate::campaign::records::journal::Journal;
@@ -28,6 +27,7 @@ use crate::campaign::search::Searcher;
 use crate::campaign::search::status::Status;
 use crate::campaign::settings::definition::Budget;
 use crate::campaign::settings::schedule;
+use crate::campaign::triage::Earlier;
 use crate::config::options::Executor;
 use crate::executor::processes::{Interrupts, provide_descriptors};
 use crate::host::info::available_memory;

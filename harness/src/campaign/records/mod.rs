@@ -1,6 +1,7 @@
 //! What a campaign stores: its folder, and a line in `runs.jsonl` for each finished run.
 
 pub(crate) mod context;
+pub(crate) mod failure_summary;
 pub mod folder;
 pub mod identity;
 pub mod journal;

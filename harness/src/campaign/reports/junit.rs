@@ -8,9 +8,9 @@ use std::path::Path;
 
 use super::report::{closing_in, details, headline};
 use super::summary::{CellSummary, Summary};
-use crate::campaign::failures::earlier::in_words;
 use crate::campaign::records::record::{Today, in_scenario};
 use crate::campaign::records::status::RunMark;
+use crate::campaign::regression::earlier::in_words;
 use crate::campaign::search::report::Exploration;
 use crate::host::text::harmless;
 

@@ -93,7 +93,7 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
 }
 
 fn earlier_failures(summary: &Summary) -> Markup {
-    let lines = crate::campaign::failures::earlier::lines(&summary.regressions, &summary.failures);
+    let lines = crate::campaign::regression::earlier::lines(&summary.regressions, &summary.failures);
     html! {
         @if !lines.is_empty() {
             section { h2 { "Earlier failures" } ul { @for line in &lines { li { (safe_text(line)) } } } }

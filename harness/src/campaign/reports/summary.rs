@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use temblor_workloads::chance::{mix, of_bytes};
 
 use super::coverage::unreached;
-use crate::campaign::failures::causes::with_items;
-pub use crate::campaign::failures::failure_summary::FailureSummary;
 use crate::campaign::pool::disk_quota::DroppedLine;
+pub use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::notes::OTHER_SHARD;
 use crate::campaign::records::outline::Outline;
@@ -22,6 +21,7 @@ use crate::campaign::records::status::{RunMark, combine};
 pub use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::schedule;
 use crate::campaign::settings::shard::Shard;
+use crate::campaign::triage::causes::with_items;
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 

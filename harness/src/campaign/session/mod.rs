@@ -13,14 +13,14 @@ use self::saved_failures::{deadlines, tidy, try_regressions};
 use crate::campaign::canary;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
-use crate::campaign::follow_up::follow_up;
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool, done};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
-use crate::campaign::retries::Retries;
+use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::search::Searcher;
 use crate::campaign::summary::cell_of;
+use crate::campaign::triage::follow_up::follow_up;
 use crate::config::options::Executor;
 use crate::executor::processes::provide_descriptors;
 use crate::host::info;
@@ -86,10 +86,10 @@ fn run_steps(
     let share = time.map(|time| time * u32::from(context.definition.regressions_share) / 100);
     let fails_fast = context.definition.cells.iter().any(|cell| cell.system.fails_fast());
     let scratch = context.scratch()?;
-    let retries = Retries::unlimited(&Runner::run, scratch.path(), &context.interrupts);
+    let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &context.interrupts);
     // Only a search has an end by which it could stop them, so other campaigns overrun by at most one try.
     let at_once = if searcher.is_some() { usual } else { 1 };
-    let retries = Retries { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
+    let retries = RetryRunner { width: at_once, deadlines: deadlines(context.definition, time), fails_fast, ..retries };
     let has_returned = try_regressions(context, &mut journal, lines, &retries)?;
     let lines = journal::read(&context.folder.journal())?;
     // Whatever earlier failures took, the rest belongs to the runs.

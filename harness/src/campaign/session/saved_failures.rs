@@ -10,18 +10,19 @@ use crate::campaign::cells::Cell;
 use crate::campaign::definition::Definition;
 use crate::campaign::folder::{self, CampaignFolder};
 use crate::campaign::identity::is_same_system;
-use crate::campaign::inquiry::{Effort, Inquiry};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
-use crate::campaign::progress::Progress;
 use crate::campaign::record::{Line, RegressionLine, Today};
+use crate::campaign::records::notes;
+use crate::campaign::regression::remembered::{self, Scope};
+use crate::campaign::regression::retry_policy::{Effort, RetryPolicy};
+use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
+use crate::campaign::regression::saved_settings::results_near;
+use crate::campaign::regression::state::RegressionState;
+use crate::campaign::regression::{earlier, situations};
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::remembered::{self, Scope};
-use crate::campaign::retries::{Deadlines, Retries};
-use crate::campaign::saved_settings::results_near;
 use crate::campaign::summary::{FailureSummary, Summary};
-use crate::campaign::{earlier, notes, situations};
 use crate::config::options::Executor;
 use crate::host::sort::SortCold;
 use crate::host::terminal::note;
@@ -60,26 +61,26 @@ pub(super) fn try_regressions(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
     lines: &[Line],
-    retries: &Retries<'_>,
+    retries: &RetryRunner<'_>,
 ) -> Result<bool> {
-    let (cells, mut inquiries): (Vec<&Cell>, Vec<Inquiry>) = due(context, journal, lines)?
+    let (cells, mut policies): (Vec<&Cell>, Vec<RetryPolicy>) = due(context, journal, lines)?
         .into_iter()
-        .map(|(regression, cell)| (cell, inquiry(context, regression, cell, retries)))
+        .map(|(regression, cell)| (cell, policy(context, regression, cell, retries)))
         .unzip();
-    let made = retries.make(&mut inquiries);
-    let has_returned = |inquiry: &&Inquiry| inquiry.today() == Today::Fails && !inquiry.is_expected();
+    let made = retries.make(&mut policies);
+    let has_returned = |policy: &&RetryPolicy| policy.today() == Today::Fails && !policy.is_expected();
     let reported =
-        Vec::from_iter(inquiries.iter().filter(has_returned).map(|inquiry| inquiry.regression.property.clone()));
-    for inquiry in &mut inquiries {
-        if inquiry.beside.iter().any(|other| !reported.contains(&other.property)) {
-            inquiry.report_other_violation();
+        Vec::from_iter(policies.iter().filter(has_returned).map(|policy| policy.regression.property.clone()));
+    for policy in &mut policies {
+        if policy.beside.iter().any(|other| !reported.contains(&other.property)) {
+            policy.report_other_violation();
         }
     }
-    for (inquiry, cell) in inquiries.iter().zip(cells) {
-        let regression = &inquiry.regression;
-        let mut line = inquiry.line();
+    for (policy, cell) in policies.iter().zip(cells) {
+        let regression = &policy.regression;
+        let mut line = policy.line();
         match line.today {
-            _ if inquiry.is_expected() => line = without(regression, Today::NotRun, why_not(Scope::Expected)),
+            _ if policy.is_expected() => line = without(regression, Today::NotRun, why_not(Scope::Expected)),
             Today::Unclear | Today::Untried if context.is_interrupted() => {
                 line = without(regression, Today::Untried, INTERRUPTED)
             }
@@ -89,14 +90,14 @@ pub(super) fn try_regressions(
             Today::Untried => line.why.extend(made.as_ref().ok().map(|needed| advice(context.definition, *needed))),
             _ => (retries.progress)(&format!("earlier failure {}: {}", line.name, earlier::in_words(&line))),
         }
-        if !inquiry.is_expected() {
+        if !policy.is_expected() {
             line.identity.system = cell.what();
         }
         let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
         journal.append(&Line::Regression(line))?;
         // The regressions may be read-only, and the verdict stands without these files.
-        let saved = inquiry.save(&context.definition.regressions);
-        let kept = if is_violation { keep_run(context, inquiry) } else { Ok(()) };
+        let saved = policy.save(&context.definition.regressions);
+        let kept = if is_violation { keep_run(context, policy) } else { Ok(()) };
         saved.and(kept).unwrap_or_else(|error| note(&format!("warning: {error:#}")));
     }
     made.map(|_| !reported.is_empty())
@@ -171,7 +172,12 @@ fn why_not(scope: Scope) -> &'static str {
     }
 }
 
-fn inquiry(context: &CampaignContext<'_>, mut regression: Regression, cell: &Cell, retries: &Retries<'_>) -> Inquiry {
+fn policy(
+    context: &CampaignContext<'_>,
+    mut regression: Regression,
+    cell: &Cell,
+    retries: &RetryRunner<'_>,
+) -> RetryPolicy {
     let Definition { regressions: folder, base, .. } = context.definition;
     let results = [results_near(folder), results_near(context.folder.path())].concat();
     regression.recover_settings(&results, Some(&cell.settings()));
@@ -180,8 +186,8 @@ fn inquiry(context: &CampaignContext<'_>, mut regression: Regression, cell: &Cel
         // Nothing else would bound the tries of a rare failure. They add up over campaigns.
         effort.passes = regression.attempts();
     }
-    let earlier = Progress::read(folder, &regression.name());
-    Inquiry::new(regression, Some(folder), &|saved| saved.settings_in(cell, base), earlier, effort)
+    let earlier = RegressionState::read(folder, &regression.name());
+    RetryPolicy::new(regression, Some(folder), &|saved| saved.settings_in(cell, base), earlier, effort)
 }
 
 /// How to give a campaign enough time for tries that take so long.
@@ -193,9 +199,9 @@ fn advice(definition: &Definition, needed: Duration) -> String {
 }
 
 /// Keeps the run in which a saved plan failed, for `temblor explain`.
-fn keep_run(context: &CampaignContext<'_>, inquiry: &Inquiry) -> Result<()> {
-    let Some(run) = &inquiry.run else { return Ok(()) };
-    let name = CampaignFolder::run_of_saved(&inquiry.regression.name());
+fn keep_run(context: &CampaignContext<'_>, policy: &RetryPolicy) -> Result<()> {
+    let Some(run) = &policy.run else { return Ok(()) };
+    let name = CampaignFolder::run_of_saved(&policy.regression.name());
     context.folder.remove(&name)?;
     let path = context.folder.below(&name);
     std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
@@ -204,7 +210,7 @@ fn keep_run(context: &CampaignContext<'_>, inquiry: &Inquiry) -> Result<()> {
     }
     // The commands on its page name its folder.
     let history = History::open(&path)?;
-    page::write(&history, &history.judge(&inquiry.regression.judged_by)?, &path, &path.join(REPORT))
+    page::write(&history, &history.judge(&policy.regression.judged_by)?, &path, &path.join(REPORT))
 }
 
 /// The line of one whose plan has not run.
@@ -288,7 +294,7 @@ fn save_from_retry(
     if !regression.keep(folder)? {
         situations::keep_latest(folder, &name, &regression.plan)?;
     }
-    let mut progress = Progress::read(folder, &name).reopened();
+    let mut progress = RegressionState::read(folder, &name).reopened();
     progress.learn_idle_faults(&regression.plan, &run);
     progress.save(folder, &name)?;
     Ok(Some(name))
@@ -301,7 +307,7 @@ fn reopen(context: &CampaignContext<'_>, failure: &FailureSummary, earlier: &[Re
         return Ok(());
     };
     let folder = &context.definition.regressions;
-    let mut progress = Progress::read(folder, name).reopened();
+    let mut progress = RegressionState::read(folder, name).reopened();
     let saved = regressions::load(folder)?.into_iter().find(|saved| saved.name() == *name);
     let run = failure.folder.as_ref().and_then(|run| PastRun::open(&context.folder.below(run)).ok());
     // A plan from virtual time may not run on real processes.

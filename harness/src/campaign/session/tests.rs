@@ -23,11 +23,11 @@ use crate::campaign::identity::Tries;
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
-use crate::campaign::progress::Progress;
 use crate::campaign::record::{Ended, Line, RunLine};
+use crate::campaign::regression::remembered;
+use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
+use crate::campaign::regression::state::RegressionState;
 use crate::campaign::regressions::{self, Regression};
-use crate::campaign::remembered;
-use crate::campaign::retries::{Deadlines, Retries};
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;
 use crate::campaign::summary::Summary;
@@ -122,7 +122,7 @@ impl Project {
     }
 
     fn is_marked_fixed(&self) -> bool {
-        Progress::read(&self.saved(), &self.name).fixed
+        RegressionState::read(&self.saved(), &self.name).fixed
     }
 
     fn rebuild(&mut self) {
@@ -147,7 +147,7 @@ impl Project {
             self.run(night, &stopper, runner, plan, scratch)
         };
         let scratch = tempfile::tempdir_in(self.folder.path()).unwrap();
-        let retries = Retries { progress: |_| {}, ..Retries::unlimited(&run, scratch.path(), &interrupts) };
+        let retries = RetryRunner { progress: |_| {}, ..RetryRunner::unlimited(&run, scratch.path(), &interrupts) };
         match night.command {
             Command::Verify { closes } => {
                 let regression = regressions::load(&self.saved()).unwrap().remove(0);
@@ -162,13 +162,13 @@ impl Project {
                     Time::OneTry => Deadlines { optional: Some(Instant::now()), ..ample },
                     Time::TooShort => deadlines(&definition, Some(Duration::from_millis(500))),
                 };
-                self.search(definition, shards, &Retries { deadlines, fails_fast, ..retries })
+                self.search(definition, shards, &RetryRunner { deadlines, fails_fast, ..retries })
             }
         }
     }
 
     /// Runs the shards, each with its own copy of the regressions, and merges them.
-    fn search(&self, mut definition: Definition, of: u64, retries: &Retries<'_>) -> Exit {
+    fn search(&self, mut definition: Definition, of: u64, retries: &RetryRunner<'_>) -> Exit {
         let shards = Vec::from_iter((1..=of).map(|number| Shard { number, of }));
         let mut folders = Vec::new();
         for shard in &shards {
@@ -187,7 +187,7 @@ impl Project {
         Exit::of_code(Summary::new(&Outline::of(&definition), 1, &lines, &shards).exit)
     }
 
-    fn session(&self, definition: &Definition, shard: Shard, retries: &Retries<'_>) -> CampaignFolder {
+    fn session(&self, definition: &Definition, shard: Shard, retries: &RetryRunner<'_>) -> CampaignFolder {
         let invocation = Invocation {
             format: FORMAT,
             temblor: String::new(),
@@ -345,7 +345,7 @@ fn regressions_that_need_many_tries_take_turns() {
     project.search(
         project.definition(""),
         1,
-        &Retries { progress: |_| {}, ..Retries::unlimited(&run, scratch.path(), &interrupts) },
+        &RetryRunner { progress: |_| {}, ..RetryRunner::unlimited(&run, scratch.path(), &interrupts) },
     );
     let mut seeds = seeds.into_inner().unwrap();
     seeds[..2].sort_unstable();

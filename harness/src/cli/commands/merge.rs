@@ -16,7 +16,7 @@ use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, Today};
-use crate::campaign::remembered;
+use crate::campaign::regression::remembered;
 use crate::campaign::search;
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;

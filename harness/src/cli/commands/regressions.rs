@@ -12,13 +12,13 @@ use crate::campaign::cells::Cell;
 use crate::campaign::earlier;
 use crate::campaign::folder::regressions_of;
 use crate::campaign::identity::{split_error, with_error};
-use crate::campaign::inquiry::{Effort, Inquiry};
-use crate::campaign::progress::Progress;
 use crate::campaign::record::{Today, has_causes};
+use crate::campaign::regression::retry_policy::{Effort, RetryPolicy};
+use crate::campaign::regression::retry_runner::RetryRunner;
+use crate::campaign::regression::saved_settings::results_near;
+use crate::campaign::regression::state::RegressionState;
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::rerun::TimeLeft;
-use crate::campaign::retries::Retries;
-use crate::campaign::saved_settings::results_near;
 use crate::campaign::shape::shape;
 use crate::campaign::triage::{self, Small};
 use crate::cli::{Flags, RegressionsArgs, RegressionsVerb};
@@ -84,7 +84,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     progress("rerunning the plan to see how often it fails and whether it needs faults");
     regression.examine(&cell.launch, scratch.path(), &TimeLeft::default())?;
     let (name, fresh) = (regression.name(), regression.keep(folder)?);
-    let mut progress = Progress::read(folder, &name).reopened();
+    let mut progress = RegressionState::read(folder, &name).reopened();
     if regression.is_real() {
         progress.learn_idle_faults(&regression.plan, &past.folder);
     }
@@ -102,7 +102,7 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
             .map(|regression| {
                 json!({ "name": regression.name(), "system": regression.what(), "property": regression.property,
                         "shape": regression.shape, "executor": regression.executor, "sentence": regression.sentence,
-                        "fixed": Progress::read(folder, &regression.name()).fixed })
+                        "fixed": RegressionState::read(folder, &regression.name()).fixed })
             })
             .collect();
         answer_json(&serde_json::to_string_pretty(&data)?)?;
@@ -112,7 +112,7 @@ fn list(folder: &Path, as_json: bool) -> Result<Exit> {
         let Regression { property, shape, sentence, .. } = regression;
         let shape = split_error(shape).0.trim_end_matches(regressions::NEEDS_FAULTS);
         let text = format!("{}: {property} ({shape}): {sentence}", regression.what());
-        let state = match Progress::read(folder, &regression.name()) {
+        let state = match RegressionState::read(folder, &regression.name()) {
             progress if progress.fixed => " (fixed)",
             progress if progress.clean.is_empty() => "",
             _ => " (not seen again)",
@@ -182,7 +182,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
     admit(&Vec::from_iter(foreign), folder, consent)?;
     let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
-    let retries = Retries::unlimited(&Runner::run, scratch.path(), &interrupts);
+    let retries = RetryRunner::unlimited(&Runner::run, scratch.path(), &interrupts);
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut exit = Exit::Clean;
     for regression in wanted {
@@ -208,7 +208,7 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
 /// Verifies the regressions in a folder.
 pub(crate) struct Verifier<'a> {
     pub folder: &'a Path,
-    pub retries: &'a Retries<'a>,
+    pub retries: &'a RetryRunner<'a>,
     pub new_plans: Option<u64>,
     pub closes: bool,
 }
@@ -234,17 +234,17 @@ impl Verifier<'_> {
         }
         let base = regression.base(self.folder);
         // The clean tries of earlier searches were made with other builds.
-        let earlier = Progress::read(self.folder, &name).reopened();
-        let mut inquiries =
-            [Inquiry::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
-        let mut done = self.retries.make(&mut inquiries).map(drop);
-        let [inquiry] = inquiries;
-        let line = inquiry.line();
+        let earlier = RegressionState::read(self.folder, &name).reopened();
+        let mut policies =
+            [RetryPolicy::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
+        let mut done = self.retries.make(&mut policies).map(drop);
+        let [policy] = policies;
+        let line = policy.line();
         let (word, why) = earlier::words(&line);
         let mut verified =
-            Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: inquiry.command() };
+            Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: policy.command() };
         match line.today {
-            Today::Fails => done = done.and(inquiry.save(self.folder)),
+            Today::Fails => done = done.and(policy.save(self.folder)),
             Today::FailsOtherwise => verified.why += &format!(": {}", line.why),
             Today::Fixed if done.is_ok() => {
                 verified.exit = Exit::Clean;

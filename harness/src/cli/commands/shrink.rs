@@ -22,7 +22,7 @@ use crate::host::text::{counted, wrap};
 use crate::report::html::run::REPORT;
 use crate::report::{html, summary};
 use crate::runner::engine::cause::{Cause, main_cause};
-use crate::runner::engine::costly::Budget;
+use crate::runner::engine::real_shrink::Budget;
 use crate::runner::engine::shrink::{Limit, in_virtual_time, reproduce};
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Trials;

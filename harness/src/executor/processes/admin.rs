@@ -4,7 +4,7 @@ use std::io;
 
 use temblor_workloads::plan::CloseBy;
 
-use super::Machine;
+use super::ProcessExecutor;
 use super::child::NodeProcess;
 use crate::host::relay::flush_logs;
 use crate::run::inputs::Input;
@@ -18,7 +18,7 @@ use crate::testbed::machines::control::{DaemonOrder, JobId, Request, Response};
 /// How many lines of a script's output the history gets.
 const LINES: usize = 20;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Sends a node's machine the request of a job.
     pub(super) fn administer(&mut self, job: JobId, node: usize, admin: Admin) {
         if let Admin::Daemon(daemon, DaemonOrder::Start) = &admin {

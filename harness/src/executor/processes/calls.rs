@@ -5,11 +5,11 @@ use temblor_workloads::faults::Call;
 use temblor_workloads::plan::Aim;
 
 use super::descriptors::provide_most;
-use super::{Machine, Network};
+use super::{Network, ProcessExecutor};
 use crate::run::inputs::Input;
 use crate::testbed::machines::calls::{CallNotice, CallOrder};
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Diverts the links that may get such a fault. Clients keep their connections, so that has to come before the first start.
     pub(super) fn divert_links(&self) -> Result<()> {
         let (Network::Packets(network), Some(real)) = (&self.network, &self.setup.launch.real) else { return Ok(()) };

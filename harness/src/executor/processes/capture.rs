@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::systems::daemons::MemberView;
 use crate::testbed::disk::served::{CrashPoints, DiskState, Period, Progress};
 use crate::testbed::machines::preparing;
@@ -48,7 +48,7 @@ impl Capture {
     }
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Begins or ends the capture if its time has come. `starting` is the node that is about to start.
     pub(super) fn advance_capture(&mut self, starting: Option<usize>) {
         let Some(Capture { wanted, begun, captured: captured @ None }) = self.capture.as_deref_mut() else { return };

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
-use super::Machine;
+use super::ProcessExecutor;
 use super::network::Network;
 use crate::run::inputs::Input;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Reports the packets since the last time.
     pub(super) fn read_traffic(&mut self) {
         if let (Network::Packets(network), true) =

@@ -1,6 +1,6 @@
 //! A run that records its crash points, or that goes on from a crash at a point of another.
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::host::clock::RunClock;
 use crate::run::commands::Command;
 use crate::run::conductor::Conductor;
@@ -83,7 +83,7 @@ impl Continuation<'_> {
     }
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Gives the disk its past.
     pub(super) fn continue_from(&mut self, continuation: &Continuation<'_>) {
         let (node, past) = (continuation.node, continuation.past.as_ref());

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use temblor_workloads::plan::{Kind, Plan};
 use tokio::sync::{Notify, mpsc};
 
-use super::Machine;
+use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use crate::host::containment::Family;
 use crate::run::inputs::Input;
@@ -97,7 +97,7 @@ impl Disks {
     }
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Tells the conductor what has happened on the disks.
     pub(super) fn heed_disks(&mut self) {
         for node in 0..self.disks.all.len() {

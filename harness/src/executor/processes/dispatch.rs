@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Machine;
+use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use super::shim::Shim;
 use super::wakes::HALTED;
@@ -28,7 +28,7 @@ const REPORTS_MIN: u64 = 2 << 20;
 /// ... and in addition for each request and each second of the plan. A correct node needs a few hundred.
 const REPORTS_PER_STEP: u64 = 16 << 10;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Handles an event.
     pub(super) fn handle(&mut self, event: ControllerEvent) {
         match event {

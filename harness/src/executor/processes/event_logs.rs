@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::json;
 use temblor_checkers::applied::INSTALLED;
 
-use super::Machine;
+use super::ProcessExecutor;
 use super::events::ControllerEvent;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
@@ -61,7 +61,7 @@ impl Collected {
     }
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     fn arrival(&self) -> Arrival {
         let ops = u32::try_from(self.conductor.ops()).ok().filter(|_| !self.collected.is_stopping);
         Arrival { ops: ops.unwrap_or(Arrival::AFTER_STOP), quote: 0, ns: self.clock.now_ns() }

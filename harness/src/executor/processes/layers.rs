@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 use temblor_workloads::plan::Kind;
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::host::size::shown;
 use crate::testbed::disk::directory::Directory;
 use crate::testbed::disk::faults::Disk as _;
 use crate::testbed::images::WritableLayers;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Erases those of a node that is down. Returns the evidence.
     pub(super) fn wipe_layers(&self, node: usize) -> Vec<Value> {
         let layers = self.layers_of(node);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::run::inputs::Input;
 use crate::run::node_output::{Indication, NodeOutput};
 use crate::run::order::Event;
@@ -15,7 +15,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(10);
 /// A log, with the position of its daemon in the description; the adapter has none.
 pub(super) type Log = (Option<usize>, Claims);
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// The logs of a node, from their present ends on.
     pub(super) fn open_logs(&self, node: usize) -> Vec<Log> {
         let (folder, name) = (self.setup.folder, &self.setup.plan.nodes[node]);

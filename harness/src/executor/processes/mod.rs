@@ -134,8 +134,8 @@ pub struct RunEnd {
     pub failure: Option<anyhow::Error>,
 }
 
-/// A run on this machine.
-struct Machine<'a> {
+/// Executes one run on real processes.
+struct ProcessExecutor<'a> {
     setup: &'a Setup<'a>,
     clock: RunClock,
     /// The conductor.
@@ -216,7 +216,7 @@ pub(crate) async fn run_in(
         let opened = Socket::open(&setup.folder.file("nodes"), sender.clone());
         socket = Some(opened.context("failed to open the control socket (use --out DIR to choose another location)")?);
     }
-    let mut machine = Machine {
+    let mut machine = ProcessExecutor {
         setup,
         clock,
         conductor,
@@ -272,7 +272,7 @@ fn conductor<'a>(setup: &Setup<'a>, tests: &[Test], file: Option<Box<dyn Write>>
         .with_layout(layout.unwrap_or_else(|| Layout::uniform(plan.nodes.len()))))
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Continues until the conductor ends the run.
     async fn go_through(&mut self) {
         let interrupts = self.setup.interrupts;

@@ -16,7 +16,7 @@ use super::processor::crowded_ns;
 use super::sandbox::Sandbox;
 use super::signals::{self, ExpectedState};
 use super::writes::Watch;
-use super::{Launch, Machine, Network, Setup, Waits};
+use super::{Launch, Network, ProcessExecutor, Setup, Waits};
 use crate::executor::inflict;
 use crate::host::terminal::news;
 use crate::run::commands::Command;
@@ -33,7 +33,7 @@ use crate::testbed::proxy::Awaited;
 /// The shortest delay that a history records, in ns.
 const DELAY_MIN_NS: u64 = 10_000_000;
 
-impl<'a> Machine<'a> {
+impl<'a> ProcessExecutor<'a> {
     /// Carries out a command, which has already been recorded.
     pub(super) fn obey(&mut self, command: Command) {
         match command {

@@ -3,14 +3,14 @@
 use anyhow::{Result, bail};
 use serde_json::Value;
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::store::diff::Difference;
 
 pub(super) fn is_wanted() -> bool {
     std::env::var_os("TEMBLOR_CHECK_INPUTS").is_some_and(|value| value == "1")
 }
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Makes the check if it is wanted, and notes that in the facts of the run.
     pub(super) fn check_replay(&mut self, facts: &mut Value) -> Result<()> {
         let Some(mut twin) = self.twin.take().filter(|_| self.conductor.flush()) else { return Ok(()) };

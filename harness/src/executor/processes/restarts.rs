@@ -1,13 +1,13 @@
 //! Closes the logs of a daemon that has exited under its restart policy. Its machine waits for that, so no line counts for the wrong life.
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::run::inputs::Input;
 use crate::run::nodes::restarts::DaemonExit;
 use crate::store::logs::last_words;
 use crate::systems::daemons::Extent;
 use crate::testbed::machines::control::Request;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     pub(super) fn daemon_exited(&mut self, node: usize, daemon: String, status: String) {
         // It may have seen another process die of the same kill.
         let Some(real) = self.launch_of(node).real.as_ref().filter(|_| !self.node_handles[node].is_dying) else {

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::host::files::open_regular;
 use crate::run::inputs::Input;
 use crate::run::own_tests::assertions::parse;
@@ -21,7 +21,7 @@ const MARK: usize = 256;
 /// How far each file has been read, and the bytes before that position.
 pub(super) type SdkFiles = BTreeMap<PathBuf, (u64, Vec<u8>)>;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// Tells the conductor what the processes of a node have written since the last time.
     pub(super) fn read_sdk(&mut self, node: usize, extent: Extent) {
         for (process, folder) in self.sdk_folders(node) {

@@ -1,6 +1,6 @@
 //! The notes of a run on nodes that misbehaved.
 
-use super::Machine;
+use super::ProcessExecutor;
 use crate::host::text::listed;
 use crate::store::logs::{first_error, last_lines};
 use crate::testbed::machines::ended_daemon;
@@ -8,7 +8,7 @@ use crate::testbed::machines::ended_daemon;
 /// The number of lines to show from the log of a misbehaving node.
 const LOG_LINES: usize = 5;
 
-impl Machine<'_> {
+impl ProcessExecutor<'_> {
     /// The misbehaviour of nodes, with the details for debugging.
     pub(super) fn describe_troubles(&self) -> Vec<String> {
         let mut notes = Vec::new();

@@ -7,13 +7,13 @@
 //! | `outcome`, `effects` | what one run proved |
 //! | `tally` | what many runs proved |
 //! | `cause` | whether two failures are the same |
-//! | `shrink`, `costly` | the smallest plan with the same failure |
+//! | `shrink`, `real_shrink` | the smallest plan with the same failure |
 
 pub(crate) mod cause;
-pub(crate) mod costly;
 pub(crate) mod effects;
 pub(crate) mod outcome;
 pub(crate) mod pool;
+pub(crate) mod real_shrink;
 pub(crate) mod settings;
 pub(crate) mod shrink;
 pub(crate) mod tally;

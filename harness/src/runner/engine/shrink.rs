@@ -9,7 +9,7 @@ use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Oracle as _, shrink, shrink_costly};
 
 use super::cause::Cause;
-use super::costly::{Confirmed, RealSearch};
+use super::real_shrink::{Confirmed, RealSearch};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
 use crate::runner::replay::PastRun;

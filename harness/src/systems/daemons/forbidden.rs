@@ -3,7 +3,7 @@
 use toml::Spanned;
 
 use super::dead_threads::{HEADING, Trace};
-use super::words::Words;
+use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
 
 /// The word that stands for [`CRASHES`].

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::Real;
+use super::placeholders::longest_plain_part;
 use super::programs::file_name;
-use super::words::longest_plain_part;
 use crate::host::info;
 
 /// A program that has not said its version by then does something else.

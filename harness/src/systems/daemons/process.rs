@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::description::{File, top};
 use super::mistakes::near;
-use super::words::Words;
+use super::placeholders::Words;
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
 use crate::store::event_logs::EventLogs;

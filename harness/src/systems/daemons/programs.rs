@@ -11,8 +11,8 @@ use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 
 use super::commands::is_relative;
+use super::placeholders::Words;
 use super::roles::Role;
-use super::words::Words;
 use super::{Real, catalogue};
 use crate::host::exit::usage;
 use crate::host::programs::file_in;

@@ -12,7 +12,7 @@ use temblor_workloads::chance::of_bytes;
 use super::Real;
 use super::containers::Placement;
 use super::description::File;
-use super::words::Words;
+use super::placeholders::Words;
 use crate::testbed::images::{
     Beside, Container, Image, Invocation, Mount, MountKind, OWN_PROGRAMS, WritableLayers, copy, resolve,
 };

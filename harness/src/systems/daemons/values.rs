@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use super::placeholders::{OTHERS, Words};
 use super::roles::{Role, TOP};
-use super::words::{OTHERS, Words};
 use super::{MemberView, Membership, Real};
 use crate::host::sort::SortCold;
 use crate::testbed::machines::{address, address6};

@@ -15,7 +15,7 @@ use super::commands::is_relative;
 use super::description::duration;
 use super::features::check_name;
 use super::layout::RequestLayout;
-use super::words::{in_braces, is_known};
+use super::placeholders::{in_braces, is_known};
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
 use crate::host::programs;

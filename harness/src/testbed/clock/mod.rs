@@ -12,8 +12,8 @@
 //! **Why is no program traced for long?** A tracer sees every signal first, so a paused machine would not stop. seccomp reports
 //! the few calls that matter, and the outer process attaches for just that call.
 
+mod host_check;
 mod layout;
-mod trial;
 #[cfg(not(target_arch = "x86_64"))]
 mod unsupported;
 mod wall;
@@ -24,7 +24,7 @@ use std::process::Command;
 
 use nix::sys::resource::Resource;
 
-pub(crate) use trial::{TRIAL_COMMAND, examine};
+pub(crate) use host_check::{TRIAL_COMMAND, examine};
 #[cfg(not(target_arch = "x86_64"))]
 pub(crate) use unsupported::{Tracer, code};
 pub(crate) use wall::{Skew, WallClock};

@@ -11,6 +11,7 @@ mod calls;
 mod config;
 mod container;
 mod health;
+mod host_check;
 mod init;
 mod layers;
 mod one_user_hints;
@@ -19,7 +20,6 @@ mod sources;
 mod tools;
 mod top;
 mod tree;
-mod trial;
 mod unpack;
 mod voidstar;
 
@@ -35,12 +35,12 @@ pub(crate) use cache::{prune, usage as cache_usage};
 pub(crate) use calls::start_helper;
 pub(crate) use config::{Config, stop_signal};
 pub(crate) use container::{Beside, Container, Invocation, Mount, MountKind, beside};
+pub(crate) use host_check::{Support, examine};
 pub(crate) use layers::WritableLayers;
 pub(crate) use root::OWN_PROGRAMS;
 pub(crate) use sources::{is_image_file, without_tag};
 pub(crate) use tools::{TOOLS, is_reference};
 pub(crate) use tree::{copy, is_plain, resolve};
-pub(crate) use trial::{Support, examine};
 
 use cache::Entry;
 

@@ -20,6 +20,7 @@ mod daemons;
 mod dns;
 mod envelope;
 mod gateway;
+mod host_check;
 mod init;
 pub(crate) mod interception;
 mod journal;
@@ -43,16 +44,15 @@ mod switch;
 mod syncs;
 mod tap;
 pub(crate) mod traffic;
-mod trial;
 mod veth;
 
+pub use host_check::{examine, examine_contained};
 pub use init::{PROVISIONING_FAILED, run};
 pub use machine_spec::{MachineSpec, Program};
 pub use network::MachineNetwork;
 pub use packet::{Endpoint, IpVersion};
 pub use refusal::Refusal;
 pub use switch::{Losses, SwitchSettings};
-pub use trial::{examine, examine_contained};
 pub use veth::{Namespace, address, address6};
 
 pub(crate) use dns::{RESOLV_CONF, Zone};

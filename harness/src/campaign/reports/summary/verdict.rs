@@ -3,10 +3,10 @@
 use temblor_checkers::verdict::NEVER_STARTED;
 
 use super::{Summary, any_workload};
-use crate::campaign::failures::earlier::others;
 use crate::campaign::records::notes::{RECORDING, TOO_LATE};
 use crate::campaign::records::record::{RunLine, Today};
 use crate::campaign::records::status::RunMark;
+use crate::campaign::regression::earlier::others;
 use crate::campaign::reports::coverage::unevaluated;
 use crate::campaign::reports::explored;
 use crate::host::exit::Exit;

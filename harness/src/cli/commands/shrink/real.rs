@@ -15,7 +15,7 @@ use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
 use crate::host::text::{counted, wrap};
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::costly::{Budget, Confirmed, RealSearch};
+use crate::runner::engine::real_shrink::{Budget, Confirmed, RealSearch};
 use crate::runner::engine::settings::Runner;
 use crate::runner::engine::shrink::{Smallest, on_processes};
 use crate::runner::execution::die_of_panics;

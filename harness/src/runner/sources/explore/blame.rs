@@ -9,11 +9,11 @@ use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind, Plan};
 
 use super::Worker;
+use super::crash_kinds::power;
 use super::failures::Suspect;
 use super::plans::Lineage;
+use super::runs::{FailureGroup, Finding, has_held, is_loss};
 use super::states::{Recording, State};
-use super::trials::{Cause, Finding, has_held, is_loss};
-use super::ways::power;
 use crate::host::pattern::template;
 
 /// The most kinds of file that are tried, and how many of its last points may stand for the end of a recording.
@@ -22,7 +22,7 @@ const LAST_POINTS: usize = 6;
 
 impl Worker<'_, '_> {
     /// The cause of a run with this plan, with its blame in its name and its sentence.
-    pub(super) fn blamed(&mut self, suspect: &Suspect, plan: &Plan, mut cause: Cause) -> Result<Cause> {
+    pub(super) fn blamed(&mut self, suspect: &Suspect, plan: &Plan, mut cause: FailureGroup) -> Result<FailureGroup> {
         if let Some(violation) = cause.violation.as_mut().filter(|violation| is_loss(violation)) {
             let blame = match suspect {
                 Suspect::State(state) => self.blame(state)?,

@@ -8,8 +8,8 @@ use temblor_workloads::plan::Plan;
 
 use super::Worker;
 use super::failures::Suspect;
+use super::runs::{Finding, Run};
 use super::states::State;
-use super::trials::{Finding, Trial};
 use crate::executor::processes::Continuation;
 use crate::host::pattern::template;
 use crate::testbed::disk::served::{RecordedCall, is_meant};
@@ -19,14 +19,14 @@ pub(super) const REFUTATIONS: u32 = 3;
 
 /// What real kills have shown.
 pub(super) enum RealKills<'w> {
-    Failed(Box<Trial<'w>>),
+    Failed(Box<Run<'w>>),
     /// So many came at the right kind of call, and held.
     Held(u32),
 }
 
 impl<'w> Worker<'w, '_> {
     /// Makes a run again with the times of an ordinary one.
-    pub(super) fn patiently(&self, suspect: &Suspect, plan: Plan) -> Result<Trial<'w>> {
+    pub(super) fn patiently(&self, suspect: &Suspect, plan: Plan) -> Result<Run<'w>> {
         self.run(suspect, suspect.state(), plan, None)
     }
 
@@ -55,7 +55,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// The same failure with a plan that meets its calls again, if a random name keeps this one from doing so.
-    pub(super) fn replayable(&self, suspect: &Suspect, trial: Trial<'w>) -> Result<Trial<'w>> {
+    pub(super) fn replayable(&self, suspect: &Suspect, trial: Run<'w>) -> Result<Run<'w>> {
         let Some(state) = suspect.state().filter(|_| !suspect.is_approximate()) else { return Ok(trial) };
         let ready_us = Some(self.explorer.ready_us());
         // A name that came back in another first start is not random.
@@ -72,13 +72,7 @@ impl<'w> Worker<'w, '_> {
         Ok(if matches!(again.finding, Finding::Failed(_)) { again } else { trial })
     }
 
-    fn run(
-        &self,
-        suspect: &Suspect,
-        from: Option<&State>,
-        plan: Plan,
-        hasty_ready_us: Option<u64>,
-    ) -> Result<Trial<'w>> {
+    fn run(&self, suspect: &Suspect, from: Option<&State>, plan: Plan, hasty_ready_us: Option<u64>) -> Result<Run<'w>> {
         let continuation = Continuation {
             node: suspect.lineage().node,
             past: from.map(State::past),
@@ -91,7 +85,7 @@ impl<'w> Worker<'w, '_> {
 }
 
 /// Whether each fault of a suspect has struck in this run, and its last crash at the same kind of file, in the same period.
-fn has_met_its_calls(suspect: &Suspect, trial: &Trial<'_>) -> Result<bool> {
+fn has_met_its_calls(suspect: &Suspect, trial: &Run<'_>) -> Result<bool> {
     let ops = trial.ops()?;
     let struck = Vec::from_iter(
         ops.iter().filter(|op| op["process"] == "nemesis" && op["type"] == "ok" && op["value"]["at"].is_object()),

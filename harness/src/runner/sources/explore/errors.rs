@@ -7,9 +7,9 @@ use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{Call, Kind};
 
 use super::counts::Explored;
+use super::crash_kinds::CrashKinds;
 use super::plans::Lineage;
 use super::states::{Recording, State};
-use super::ways::Ways;
 use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Results, Urgency};
 use crate::testbed::disk::served::{Period, Progress};
 
@@ -61,7 +61,7 @@ impl Item {
 
 impl Errors {
     /// Lists the calls of a recording that began with this state.
-    pub fn add(&mut self, recording: &Recording, base: Option<&State>, ways: Ways, counts: &mut Explored) {
+    pub fn add(&mut self, recording: &Recording, base: Option<&State>, ways: CrashKinds, counts: &mut Explored) {
         let Recording { lineage, recorded, number, .. } = recording;
         let allows_errors = ways.no_room || ways.io_error;
         let is_base_too_large = base.is_some_and(|base| base.recording.recorded.memory > BASE_MAX);

@@ -9,11 +9,11 @@ use temblor_workloads::plan::Crash;
 
 use super::confirmation::{REFUTATIONS, RealKills};
 use super::counts::{Explored, add_all};
+use super::crash_kinds::power;
 use super::plans::Lineage;
+use super::runs::{FailureGroup, Finding, Run, has_held};
 use super::states::{Recording, State};
-use super::trials::{Cause, Finding, Trial, has_held};
-use super::ways::power;
-use super::{Kept, Worker, account};
+use super::{Kept, Worker, crash_report};
 use crate::run::inputs::Input;
 use crate::runner::sources::worklist::Outcome;
 use crate::store::ranking::violations;
@@ -28,7 +28,7 @@ const UNDECIDED_MAX: u32 = 3;
 
 /// The causes that were met, by their names.
 #[derive(Debug, Default)]
-pub(super) struct Causes {
+pub(super) struct FailureGroups {
     known: BTreeMap<String, Known>,
     undecided: u32,
     /// How many real kills have held, by failure and kind of call.
@@ -53,7 +53,7 @@ pub(super) enum Suspect {
 }
 
 /// Whether no violation of a recording is complete before its last point.
-pub(super) fn comes_after_points(trial: &Trial<'_>, Recording { recorded, .. }: &Recording) -> bool {
+pub(super) fn comes_after_points(trial: &Run<'_>, Recording { recorded, .. }: &Recording) -> bool {
     let points = &recorded.points;
     let inputs = &recorded.inputs[..points.points.last().map_or(0, |point| points.calls[point.call].progress.inputs)];
     let last_ns =
@@ -64,7 +64,7 @@ pub(super) fn comes_after_points(trial: &Trial<'_>, Recording { recorded, .. }: 
 }
 
 /// A failure with the kind of call at which real kills have to refute it.
-fn doubt(suspect: &Suspect, trial: &Trial<'_>) -> String {
+fn doubt(suspect: &Suspect, trial: &Run<'_>) -> String {
     let name = if let Finding::Failed(cause) = &trial.finding { &*cause.name } else { "" };
     let call =
         suspect.state().map(|state| format!("{} while the store {}", state.call().label(), state.period().in_words()));
@@ -106,7 +106,7 @@ impl Suspect {
 
 impl<'w> Worker<'w, '_> {
     /// Draws the conclusions from a hasty run.
-    pub(super) fn follow_up(&mut self, suspect: Suspect, trial: Trial<'w>) -> Result<Outcome> {
+    pub(super) fn follow_up(&mut self, suspect: Suspect, trial: Run<'w>) -> Result<Outcome> {
         let is_open = matches!(trial.finding, Finding::Undecided(_))
             && !trial.execution.verdict.never_started()
             && self.causes().undecided < UNDECIDED_MAX;
@@ -118,7 +118,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// Counts a run without a failure, and keeps it if it has no verdict.
-    fn conclude(&mut self, suspect: &Suspect, trial: Trial<'w>, finding: Finding) -> Result<Outcome> {
+    fn conclude(&mut self, suspect: &Suspect, trial: Run<'w>, finding: Finding) -> Result<Outcome> {
         match finding {
             Finding::Held => {
                 self.count_chances(&trial.execution.verdict);
@@ -139,7 +139,7 @@ impl<'w> Worker<'w, '_> {
         Ok(Outcome::NotMet)
     }
 
-    fn examine(&mut self, suspect: Suspect, trial: Trial<'w>, cause: Cause) -> Result<Outcome> {
+    fn examine(&mut self, suspect: Suspect, trial: Run<'w>, cause: FailureGroup) -> Result<Outcome> {
         if suspect.is_approximate() && self.missing_refutations(&suspect, &trial) == 0 {
             return Ok(self.dismiss());
         }
@@ -178,7 +178,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// Confirms a failure, and keeps its smallest example.
-    fn establish(&mut self, suspect: Suspect, trial: Trial<'w>, cause: &Cause) -> Result<Outcome> {
+    fn establish(&mut self, suspect: Suspect, trial: Run<'w>, cause: &FailureGroup) -> Result<Outcome> {
         let is_doubtful = suspect.is_approximate() && !self.causes().refutations.is_empty();
         if let Some((smaller, trial)) = if is_doubtful { None } else { self.smaller(&suspect, cause)? }
             && let Some((trial, Finding::Failed(found))) = self.confirm(&smaller, trial)?
@@ -193,7 +193,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// The run that decides about a failure, and what it shows; `None` if real kills have refuted it.
-    fn confirm(&self, suspect: &Suspect, mut trial: Trial<'w>) -> Result<Option<(Trial<'w>, Finding)>> {
+    fn confirm(&self, suspect: &Suspect, mut trial: Run<'w>) -> Result<Option<(Run<'w>, Finding)>> {
         if suspect.is_approximate() {
             match self.with_real_kills(suspect, &trial.plan, self.missing_refutations(suspect, &trial).max(1))? {
                 RealKills::Failed(real) => trial = *real,
@@ -216,7 +216,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// How many real kills have yet to hold until such a failure is dismissed.
-    fn missing_refutations(&self, suspect: &Suspect, trial: &Trial<'_>) -> u32 {
+    fn missing_refutations(&self, suspect: &Suspect, trial: &Run<'_>) -> u32 {
         let wanted = if self.is_late { 1 } else { REFUTATIONS };
         wanted.saturating_sub(self.causes().refutations.get(&doubt(suspect, trial)).copied().unwrap_or(0))
     }
@@ -227,7 +227,13 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// Counts a confirmed failure. It may differ from the suspected one, and is then kept unless it is known.
-    fn report(&mut self, suspect: &Suspect, trial: Trial<'w>, found: Cause, suspected: &Cause) -> Result<Outcome> {
+    fn report(
+        &mut self,
+        suspect: &Suspect,
+        trial: Run<'w>,
+        found: FailureGroup,
+        suspected: &FailureGroup,
+    ) -> Result<Outcome> {
         let found = self.blamed(suspect, &trial.plan, found)?;
         let mut causes = self.causes();
         let known = causes.known.entry(found.name.clone()).or_default();
@@ -243,7 +249,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// An earlier or a simpler state of the same recording with the same failure.
-    fn smaller(&mut self, suspect: &Suspect, cause: &Cause) -> Result<Option<(Suspect, Trial<'w>)>> {
+    fn smaller(&mut self, suspect: &Suspect, cause: &FailureGroup) -> Result<Option<(Suspect, Run<'w>)>> {
         let (recording, state) = match suspect {
             Suspect::State(state) => (&state.recording, Some(&**state)),
             Suspect::Recording(recording, _) => (recording, None),
@@ -281,25 +287,25 @@ impl<'w> Worker<'w, '_> {
         Ok(None)
     }
 
-    fn count_failure(&mut self, cause: &Cause) {
+    fn count_failure(&mut self, cause: &FailureGroup) {
         add_all(&mut self.part.expected, &cause.expected);
         let failures = cause.violation.iter().map(|_| (cause.name.clone(), 1)).collect();
         self.count(&Explored { failures, ..Explored::default() });
     }
 
-    fn keep(&mut self, suspect: &Suspect, mut trial: Trial<'w>, finding: Result<Cause, String>) -> Result<()> {
+    fn keep(&mut self, suspect: &Suspect, mut trial: Run<'w>, finding: Result<FailureGroup, String>) -> Result<()> {
         self.explorer.trials.keep(&mut trial, self.folder)?;
-        account::write(suspect, &trial, &finding)?;
+        crash_report::write(suspect, &trial, &finding)?;
         self.part.kept = Some(Kept { plan: trial.plan.clone(), verdict: trial.execution.verdict.clone(), finding });
         Ok(())
     }
 
-    pub(super) fn causes(&self) -> MutexGuard<'w, Causes> {
+    pub(super) fn causes(&self) -> MutexGuard<'w, FailureGroups> {
         self.explorer.causes.lock().expect("a panic ends the process")
     }
 }
 
-impl Causes {
+impl FailureGroups {
     /// Whether a known cause has this blame.
     pub fn has_blame(&self, blame: &str) -> bool {
         self.known.keys().any(|name| name.ends_with(blame))

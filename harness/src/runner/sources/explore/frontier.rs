@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use temblor_workloads::plan::Call;
 
+use super::crash_kinds::{CrashKinds, power};
 use super::queue::START_MS;
 use super::states::{Recording, State};
-use super::ways::{Ways, power};
 use crate::testbed::disk::served::{Digest, Period};
 
 /// A point has no states left if so many draws in a row have given no new one.
@@ -213,7 +213,7 @@ impl Frontier {
     }
 
     /// Takes the state of a draw with its cost, and puts its point back if that may have more.
-    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, ways: Ways) -> Drawn {
+    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, ways: CrashKinds) -> Drawn {
         let Recording { number, recorded, .. } = &*state.recording;
         let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
         let is_new = open.note(state, digest);

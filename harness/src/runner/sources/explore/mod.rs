@@ -3,20 +3,20 @@
 //! Each state is judged in a run of its own, whose conductor gets the inputs of the recording up to that point, and then the crash. So
 //! it has an ordinary plan and an ordinary history. Such runs are hasty; a failure that more time could mend is tried again with patience.
 
-mod account;
 mod blame;
 mod confirmation;
 mod counts;
+mod crash_kinds;
+mod crash_report;
 mod errors;
 mod failures;
 mod frontier;
 mod plans;
 mod queue;
 mod recordings;
+mod runs;
 mod shortcuts;
 mod states;
-mod trials;
-mod ways;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,18 +38,18 @@ use crate::runner::sources::worklist::Outcome;
 use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
-pub(crate) use account::{ACCOUNT, DATA};
 pub(crate) use counts::{Explored, Items, add_all};
-use failures::{Causes, Suspect};
+use crash_kinds::CrashKinds;
+pub(crate) use crash_report::{ACCOUNT, DATA};
+use failures::{FailureGroups, Suspect};
 use frontier::Draw;
 use plans::Lineage;
 use queue::{SHORTCUT_MS, START_MS, Task, WorkQueue};
 use recordings::FIRSTS;
+pub(crate) use runs::FailureGroup;
+use runs::{Finding, Run, Runs, has_held};
 use shortcuts::Shortcuts;
 use states::State;
-pub(crate) use trials::Cause;
-use trials::{Finding, Trial, Trials, has_held};
-use ways::Ways;
 
 /// How long a store may take to open in a hasty run, in us, unless a recording has taken a tenth of that.
 const READY_US: u64 = 5_000_000;
@@ -76,11 +76,11 @@ pub(crate) struct Store<'a> {
 /// One exploration, which threads share.
 #[derive(Debug)]
 pub(crate) struct Explorer<'a> {
-    trials: Trials<'a>,
-    ways: Ways,
+    trials: Runs<'a>,
+    ways: CrashKinds,
     seed: u64,
     queue: Mutex<WorkQueue>,
-    causes: Mutex<Causes>,
+    causes: Mutex<FailureGroups>,
     shortcuts: Shortcuts,
     /// The longest first start, and the time of an operation, in us.
     start_us: AtomicU64,
@@ -104,7 +104,7 @@ pub(crate) struct Kept {
     pub plan: Plan,
     pub verdict: Verdict,
     /// Its failure, or why it could not be judged.
-    pub finding: Result<Cause, String>,
+    pub finding: Result<FailureGroup, String>,
 }
 
 /// The work of one thread on a part.
@@ -147,7 +147,8 @@ impl Store<'_> {
                 "{name} can't be explored, because its model does not let a single node crash and restart"
             )));
         }
-        let (ways, lineage) = (Ways::named(self.faults, &setting)?, Lineage::draw(system, self.profile, FIRSTS[0], 0)?);
+        let (ways, lineage) =
+            (CrashKinds::named(self.faults, &setting)?, Lineage::draw(system, self.profile, FIRSTS[0], 0)?);
         let plan = lineage.first_plan(FIRSTS[0].0, ways.last(0, lineage.name()));
         check_against(&plan, &setting).map_err(|flaw| usage(format!("{name} can't be explored: {}", flaw.what)))
     }
@@ -156,12 +157,12 @@ impl Store<'_> {
 impl<'a> Explorer<'a> {
     /// A new one, for a store that was [checked](Store::check).
     pub fn new(store: Store<'a>, seed: u64, scratch: tempfile::TempDir) -> Result<Self> {
-        let ways = Ways::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
+        let ways = CrashKinds::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
         let lineage = Lineage::draw(store.system, store.profile, FIRSTS[0], seed)?;
         store.system.check_needs(&lineage.first_plan(1, ways.last(0, lineage.name())), Executor::Processes)?;
         let (queue, causes, start_us, operation_us) = Default::default();
         Ok(Self {
-            trials: Trials::new(store, scratch)?,
+            trials: Runs::new(store, scratch)?,
             ways,
             seed,
             shortcuts: Shortcuts::of(&store),
@@ -279,7 +280,7 @@ impl<'w> Worker<'w, '_> {
     }
 
     /// A hasty run with an ordinary start.
-    fn try_state(&self, state: &State) -> Result<Trial<'w>> {
+    fn try_state(&self, state: &State) -> Result<Run<'w>> {
         self.explorer.trials.run(state.plan(), self.hastily(state), self.interrupts)
     }
 

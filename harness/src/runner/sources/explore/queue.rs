@@ -5,11 +5,11 @@ use std::collections::{HashMap, HashSet};
 use temblor_workloads::plan::Crash;
 
 use super::counts::Explored;
+use super::crash_kinds::CrashKinds;
 use super::errors::{Errors, Item};
 use super::frontier::{Draw, Frontier};
 use super::plans::DEPTH_MAX;
 use super::states::State;
-use super::ways::Ways;
 use crate::testbed::disk::served::{Digest, Period};
 
 /// About how long an ordinary start of a store takes, and one by a shortcut, in ms.
@@ -88,7 +88,7 @@ enum RecordingKind {
 
 impl WorkQueue {
     /// The next task; `None` if the thread has to wait for a recording.
-    pub fn next(&mut self, ways: Ways) -> Option<Task> {
+    pub fn next(&mut self, ways: CrashKinds) -> Option<Task> {
         if let Some(state) = self.again.pop() {
             return Some(Task::Reopen(Box::new(state)));
         }
@@ -101,7 +101,7 @@ impl WorkQueue {
     }
 
     /// The kind of recording that has waited for the most intervals. If no state is left, part of an interval is enough.
-    fn most_overdue(&self, ways: Ways) -> Option<RecordingKind> {
+    fn most_overdue(&self, ways: CrashKinds) -> Option<RecordingKind> {
         let mut chosen = None;
         let mut most_intervals = if self.frontier.is_empty() { 0.0 } else { 1.0 };
         for kind in [RecordingKind::FirstStart, RecordingKind::Recovery, RecordingKind::Error] {
@@ -117,7 +117,7 @@ impl WorkQueue {
     }
 
     /// The time between two recordings of a kind; `None` if there is nothing to record.
-    fn interval_ms(&self, kind: RecordingKind, ways: Ways) -> Option<u64> {
+    fn interval_ms(&self, kind: RecordingKind, ways: CrashKinds) -> Option<u64> {
         let is_early = self.total.deeper < EARLY_DEEPER && self.total.reopened < EARLY_STATES;
         match kind {
             RecordingKind::FirstStart if self.firsts == 1 => Some(LONG_RECORDING_INTERVAL_MS),

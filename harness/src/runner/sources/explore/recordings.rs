@@ -10,12 +10,12 @@ use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{CloseBy, Kind, Plan};
 
 use super::counts::Explored;
+use super::crash_kinds::CrashKinds;
 use super::failures::{Suspect, comes_after_points};
 use super::plans::Lineage;
 use super::queue::Source;
+use super::runs::{Finding, Run};
 use super::states::{Recording, State};
-use super::trials::{Finding, Trial};
-use super::ways::Ways;
 use super::{Explorer, Worker};
 use crate::executor::processes::Continuation;
 use crate::runner::sources::worklist::Outcome;
@@ -39,7 +39,7 @@ impl Explorer<'_> {
     /// The plan of the recording with this number, its lineage, and the state from which it goes on.
     fn plan_recording(&self, number: u64, source: &Source) -> Result<(Plan, Lineage, Option<State>)> {
         let store = self.trials.store;
-        let last = |lineage: &mut Lineage, turn: u64, ways: Ways| {
+        let last = |lineage: &mut Lineage, turn: u64, ways: CrashKinds| {
             let close_by = ENDINGS[turn as usize % ENDINGS.len()].filter(|_| lineage.has_operations());
             lineage.close_by = close_by.filter(|_| store.is_library());
             close_by.map_or(ways.last(number, lineage.name()), |_| Kind::Shutdown { node: lineage.name().to_owned() })
@@ -64,7 +64,7 @@ impl Explorer<'_> {
                 let mut lineage = item.lineage.clone();
                 // A loss of power would hide what the store itself has lost, and a close could repair it. So a close is for later tries.
                 let turn = if item.is_urgent() { ENDINGS.len() as u64 - 1 } else { number };
-                let last = last(&mut lineage, turn, Ways { power: false, ..self.ways });
+                let last = last(&mut lineage, turn, CrashKinds { power: false, ..self.ways });
                 (lineage.plan_beyond(item.progress, last), lineage, item.base.as_deref().cloned())
             }
             Source::After(state) => {
@@ -112,7 +112,7 @@ impl Worker<'_, '_> {
     }
 
     /// Counts a recording, and adds its points and calls if they can be judged.
-    fn add(&mut self, recording: &Arc<Recording>, base: Option<&State>, trial: &Trial<'_>, is_sound: bool) {
+    fn add(&mut self, recording: &Arc<Recording>, base: Option<&State>, trial: &Run<'_>, is_sound: bool) {
         let (explorer, points) = (self.explorer, &recording.recorded.points);
         let mut counts = coverage(recording, &trial.plan, explorer.ways);
         let served = || {
@@ -143,7 +143,7 @@ impl Worker<'_, '_> {
 }
 
 /// What a recording with this plan has reached.
-fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, ways: Ways) -> Explored {
+fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, ways: CrashKinds) -> Explored {
     let points = &recorded.points;
     let disks = points.points.iter().map(|point| &point.disk).chain([&recorded.disk]);
     let mut counts = Explored {
@@ -162,7 +162,7 @@ fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, ways: 
         counts.files.entry(pattern.to_owned()).or_default().insert(call.name().to_owned());
     }
     for period in points.points.iter().filter_map(|point| points.calls[point.call].progress.period) {
-        Ways { no_room: false, io_error: false, ..ways }
+        CrashKinds { no_room: false, io_error: false, ..ways }
             .names(true)
             .for_each(|fault| counts.items_of(period, fault).listed += 1);
     }

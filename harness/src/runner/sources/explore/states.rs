@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use temblor_workloads::plan::{Crash, Plan};
 
+use super::crash_kinds::TEARING;
 use super::plans::Lineage;
-use super::ways::TEARING;
 use crate::executor::processes::{Past, Recorded};
 use crate::run::continuation::CrashReport;
 use crate::testbed::disk::served::{Digest, DiskState, Period, RecordedCall, evidence_of, seed_of};

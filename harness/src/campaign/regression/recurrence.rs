@@ -11,8 +11,8 @@ use temblor_workloads::plan::Ask;
 use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::workloads;
 
-use super::evidence::{Evidence, NeededFaults, Probe};
 use super::regressions::Regression;
+use super::try_result::{NeededFaults, Probe, TryResult};
 use crate::config::options::parse_concurrency;
 use crate::config::options::{Executor, WishArgs};
 use crate::executor::processes::Interrupts;
@@ -79,8 +79,8 @@ impl Regression {
             let run = runner.run(&plan, folder.path(), interrupts).execution?;
             let probe = Probe { saved: &self.cause(), settings, plan: &plan, needed: &NeededFaults::Any };
             let sentence = match probe.evidence(&run) {
-                Evidence::Returned(now) => now.cause.sentence,
-                Evidence::Hidden(other) if other.property == self.property => other.sentence,
+                TryResult::Returned(now) => now.cause.sentence,
+                TryResult::Hidden(other) if other.property == self.property => other.sentence,
                 _ => {
                     others.extend(violations(&run.verdict).into_iter().map(|(broken, _)| broken.property.clone()));
                     continue;

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::failure_summary::FailureSummary;
-use super::situations;
+use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
 use crate::campaign::records::migration::UNRECORDED;
 use crate::campaign::records::reached::{FailedItems, Wording};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
+use crate::campaign::regression::situations;
 use crate::host::sort::SortCold;
 use crate::runner::engine::cause::{Cause, Likeness, wording};
 use crate::store::crashes::FIRST_START;

@@ -14,11 +14,11 @@ use temblor_workloads::faults::Call;
 use temblor_workloads::plan::{Fault, Plan};
 use temblor_workloads::validity;
 
-use super::evidence::{Evidence, NeededFaults, Return};
-use super::progress::{Progress, key};
 use super::regressions::Regression;
 use super::rerun::calm;
 use super::situations;
+use super::state::{RegressionState, key};
+use super::try_result::{NeededFaults, Return, TryResult};
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
 use crate::runner::engine::settings::{RunSettings, Runner};
@@ -26,7 +26,7 @@ use crate::runner::engine::settings::{RunSettings, Runner};
 /// In real time, a run can be undecided or miss its step by chance. It takes this many to believe it.
 const BY_CHANCE: u32 = 2;
 
-/// How much an inquiry may try.
+/// How much a policy may try.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effort {
     /// The most passes of each saved plan.
@@ -50,7 +50,7 @@ pub(super) enum Priority {
     Optional,
 }
 
-/// One run of an inquiry.
+/// One run of a policy.
 #[derive(Clone)]
 pub(super) struct Try {
     pub purpose: Purpose,
@@ -71,7 +71,7 @@ pub(super) enum Purpose {
     Calm,
 }
 
-/// A saved plan and its tries in this inquiry.
+/// A saved plan and its tries in this policy.
 struct Saved {
     /// Its file, unless it is the regression's own plan.
     file: Option<String>,
@@ -98,7 +98,7 @@ struct Steps {
     open: usize,
 }
 
-/// The new plans of an inquiry.
+/// The new plans of a policy.
 #[derive(Default)]
 struct NewPlans {
     begun: u32,
@@ -110,12 +110,12 @@ struct NewPlans {
 }
 
 /// The tries of one saved failure.
-pub(crate) struct Inquiry {
+pub(crate) struct RetryPolicy {
     pub regression: Regression,
     pub(super) cause: Cause,
     effort: Effort,
     /// What was known before.
-    earlier: Progress,
+    earlier: RegressionState,
     saved: Vec<Saved>,
     /// Why some of its plans can't be run.
     unusable: Option<String>,
@@ -134,19 +134,19 @@ pub(crate) struct Inquiry {
     pub run: Option<PathBuf>,
 }
 
-impl Inquiry {
-    /// An inquiry into a regression, with its other plans in `folder`. `settings` gets it with each workload that they have.
+impl RetryPolicy {
+    /// The policy for a regression, with its other plans in `folder`. `settings` gets it with each workload that they have.
     pub fn new(
         regression: Regression,
         folder: Option<&Path>,
         settings: &dyn Fn(&Regression) -> Result<RunSettings>,
-        earlier: Progress,
+        earlier: RegressionState,
         effort: Effort,
     ) -> Self {
         let mut plans = vec![(None, Ok(regression.plan.clone()))];
         let others = folder.into_iter().flat_map(|folder| situations::others(folder, &regression));
         plans.extend(others.map(|(file, plan)| (Some(file), plan)));
-        let mut inquiry = Self {
+        let mut policy = Self {
             cause: regression.cause(),
             regression,
             effort,
@@ -167,18 +167,17 @@ impl Inquiry {
         for (file, plan) in plans {
             let added = plan.and_then(|plan| {
                 if !runners.contains_key(&plan.workload) {
-                    let runner =
-                        settings(&Regression { plan: plan.clone(), ..inquiry.regression.clone() })?.runner()?;
+                    let runner = settings(&Regression { plan: plan.clone(), ..policy.regression.clone() })?.runner()?;
                     runners.insert(plan.workload.clone(), Arc::new(runner));
                 }
-                inquiry.add(file, Arc::clone(&runners[&plan.workload]), plan);
+                policy.add(file, Arc::clone(&runners[&plan.workload]), plan);
                 Ok(())
             });
             if let Err(error) = added {
-                inquiry.unusable.get_or_insert(format!("{error:#}"));
+                policy.unusable.get_or_insert(format!("{error:#}"));
             }
         }
-        inquiry
+        policy
     }
 
     fn add(&mut self, file: Option<String>, runner: Arc<Runner>, plan: Plan) {
@@ -308,9 +307,9 @@ impl Inquiry {
     }
 
     /// Takes the result of a try. Returns whether its run is now the one that shows the violation.
-    pub(super) fn take(&mut self, tried: Try, evidence: Evidence) -> bool {
+    pub(super) fn take(&mut self, tried: Try, evidence: TryResult) -> bool {
         if let Some((_, first)) = &self.returned {
-            let Evidence::Returned(now) = evidence else { return false };
+            let TryResult::Returned(now) = evidence else { return false };
             if tried.purpose == Purpose::Calm && !now.is_expected {
                 self.without_faults = Some(now.cause);
             } else if first.is_expected && !now.is_expected {
@@ -327,15 +326,15 @@ impl Inquiry {
             Purpose::Calm => unreachable!("it only follows a return"),
         }
         match evidence {
-            Evidence::Returned(now) => self.returned = Some((tried, now)),
+            TryResult::Returned(now) => self.returned = Some((tried, now)),
             _ if self.hidden_by.is_some() => return false,
             // Random plans meet the system's other bugs, which must not keep this one open.
-            Evidence::Hidden(other)
+            TryResult::Hidden(other)
                 if !matches!(tried.purpose, Purpose::New(_)) || other.property == self.cause.property =>
             {
                 self.hidden_by = Some(other);
             }
-            Evidence::Hidden(other) | Evidence::Clean { beside: Some(other), .. } => {
+            TryResult::Hidden(other) | TryResult::Clean { beside: Some(other), .. } => {
                 self.beside.push(other);
                 return self.beside.len() == 1;
             }
@@ -344,63 +343,63 @@ impl Inquiry {
         true
     }
 
-    fn count_saved(&mut self, at: usize, evidence: &Evidence) {
+    fn count_saved(&mut self, at: usize, evidence: &TryResult) {
         let by_chance = self.by_chance();
         let has_neighbours = self.saved.iter().any(|saved| saved.neighbours.count > 0);
         let saved = &mut self.saved[at];
         saved.running -= 1;
         match evidence {
-            Evidence::Returned(_) => {}
-            Evidence::Clean { similar, .. } => {
+            TryResult::Returned(_) => {}
+            TryResult::Clean { similar, .. } => {
                 saved.clean += 1;
                 if !has_neighbours {
                     saved.neighbours = saved.steps_with(at, similar, true, &self.earlier.steps);
                 }
             }
-            Evidence::Untested(_) => saved.untested += 1,
-            Evidence::Hidden(_) | Evidence::Undecided(_) => saved.undecided += 1,
-            Evidence::StepGone { instead, .. } => {
+            TryResult::Untested(_) => saved.untested += 1,
+            TryResult::Hidden(_) | TryResult::Undecided(_) => saved.undecided += 1,
+            TryResult::StepGone { instead, .. } => {
                 saved.step_gone += 1;
                 if saved.steps.is_none() && saved.step_gone >= by_chance * (1 + saved.clean) {
                     saved.steps = Some(saved.steps_with(at, instead, false, &self.earlier.steps));
                 }
             }
         }
-        if let Evidence::Untested(why) | Evidence::Undecided(why) | Evidence::StepGone { why, .. } = evidence {
+        if let TryResult::Untested(why) | TryResult::Undecided(why) | TryResult::StepGone { why, .. } = evidence {
             saved.doubt.clone_from(why);
         }
     }
 
-    fn count_step(&mut self, mut tried: Try, evidence: &Evidence) {
+    fn count_step(&mut self, mut tried: Try, evidence: &TryResult) {
         let Purpose::Step { saved, fault, is_neighbour, undecided } = &mut tried.purpose else {
             unreachable!("it is a step")
         };
         let saved = &mut self.saved[*saved];
         let steps = if *is_neighbour { &mut saved.neighbours } else { saved.steps.as_mut().expect("it was listed") };
         match evidence {
-            Evidence::Returned(_) | Evidence::Hidden(_) => {}
-            Evidence::Undecided(_) if *undecided < BY_CHANCE => {
+            TryResult::Returned(_) | TryResult::Hidden(_) => {}
+            TryResult::Undecided(_) if *undecided < BY_CHANCE => {
                 *undecided += 1;
                 steps.waiting.push_back(tried);
             }
-            Evidence::Undecided(why) => saved.doubt = format!("with {fault}, {why}"),
+            TryResult::Undecided(why) => saved.doubt = format!("with {fault}, {why}"),
             // Not every recorded step comes while the fault waits.
-            Evidence::Clean { .. } | Evidence::Untested(_) | Evidence::StepGone { .. } => {
+            TryResult::Clean { .. } | TryResult::Untested(_) | TryResult::StepGone { .. } => {
                 steps.open -= 1;
                 self.passed_steps.insert(key(&tried.plan));
             }
         }
     }
 
-    fn count_new(&mut self, evidence: &Evidence) {
+    fn count_new(&mut self, evidence: &TryResult) {
         self.new.running -= 1;
         match evidence {
-            Evidence::Clean { .. } => self.new.clean += 1,
-            Evidence::Untested(why) | Evidence::Undecided(why) | Evidence::StepGone { why, .. } => {
+            TryResult::Clean { .. } => self.new.clean += 1,
+            TryResult::Untested(why) | TryResult::Undecided(why) | TryResult::StepGone { why, .. } => {
                 self.new.doubt.clone_from(why);
             }
-            Evidence::Hidden(other) => self.new.doubt.clone_from(&other.sentence),
-            Evidence::Returned(_) => {}
+            TryResult::Hidden(other) => self.new.doubt.clone_from(&other.sentence),
+            TryResult::Returned(_) => {}
         }
     }
 }

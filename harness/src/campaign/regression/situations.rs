@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow};
 use temblor_workloads::plan::Plan;
 
-use super::progress::key;
 use super::regressions::{Regression, files};
+use super::state::key;
 use crate::campaign::records::folder::name as name_of;
 use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::occasion;

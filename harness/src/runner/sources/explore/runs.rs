@@ -27,7 +27,7 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// Makes the runs.
 #[derive(Debug)]
-pub(super) struct Trials<'a> {
+pub(super) struct Runs<'a> {
     pub store: Store<'a>,
     program: Value,
     options: Options,
@@ -36,8 +36,8 @@ pub(super) struct Trials<'a> {
     free: Mutex<Vec<PathBuf>>,
 }
 
-/// A run that has ended. Its folder is used again, unless it is [kept](Trials::keep).
-pub(super) struct Trial<'t> {
+/// A run that has ended. Its folder is used again, unless it is [kept](Runs::keep).
+pub(super) struct Run<'t> {
     pub plan: Plan,
     pub execution: Execution,
     pub recorded: Option<Recorded>,
@@ -53,14 +53,14 @@ pub(super) enum Finding {
     Stopped,
     /// Why it could not be judged.
     Undecided(String),
-    Failed(Cause),
+    Failed(FailureGroup),
     /// The exploration is over.
     Aborted,
 }
 
 /// A failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Cause {
+pub(crate) struct FailureGroup {
     /// The same text for all failures with this cause.
     pub name: String,
     /// Its violation; `None` if all are expected.
@@ -71,14 +71,14 @@ pub(crate) struct Cause {
     pub is_proven: bool,
 }
 
-impl<'a> Trials<'a> {
+impl<'a> Runs<'a> {
     /// Its folders lie in this one.
     pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
         let (program, free) = (info::program(&store.launch.program)?, Mutex::default());
         Ok(Self { store, program, options: Options::default(), scratch, free })
     }
 
-    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Trial<'_>> {
+    pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
         let folder = self.run_folder()?;
         let mut execution = block_on(execute_continued(&self.order(&plan), folder, interrupts, &mut continuation))?;
         if let Some(failure) = execution.failures.pop().filter(|_| execution.verdict.outcome != Outcome::Violation) {
@@ -89,11 +89,11 @@ impl<'a> Trials<'a> {
             _ if interrupts.count() > 0 => Finding::Aborted,
             finding => finding,
         };
-        Ok(Trial { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
+        Ok(Run { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
     }
 
     /// Makes the folder of a trial that of an ordinary run, at this path.
-    pub fn keep(&self, trial: &mut Trial<'_>, path: &Path) -> Result<()> {
+    pub fn keep(&self, trial: &mut Run<'_>, path: &Path) -> Result<()> {
         let Execution { folder, ended, .. } = &mut trial.execution;
         let (from, to) = (folder.path().display().to_string(), path.display().to_string());
         fs::create_dir_all(path)
@@ -162,7 +162,7 @@ impl<'a> Trials<'a> {
         }
     }
 
-    fn cause(&self, plan: &Plan, error: Option<&str>, verdict: &Verdict, folder: &Path) -> Cause {
+    fn cause(&self, plan: &Plan, error: Option<&str>, verdict: &Verdict, folder: &Path) -> FailureGroup {
         let mut sorted = sort(&self.store.system.expected_failures(), verdict, folder);
         // A store that exits in place of opening breaks both, and `recovers` quotes its error.
         if violations(verdict).iter().any(|(property, _)| property.property == "recovers") {
@@ -196,7 +196,7 @@ impl<'a> Trials<'a> {
                     && !workloads::of_plan(plan).settles_unseen
             }
         };
-        Cause { name, violation, expected: sorted.met, is_proven: violations(verdict).iter().any(is_proof) }
+        FailureGroup { name, violation, expected: sorted.met, is_proven: violations(verdict).iter().any(is_proof) }
     }
 }
 
@@ -219,7 +219,7 @@ pub(super) fn is_loss(cause: &cause::Cause) -> bool {
     cause.error.is_none() && !["recovers", "survives"].contains(&&*cause.property)
 }
 
-impl Trial<'_> {
+impl Run<'_> {
     /// The ops of its history.
     pub fn ops(&self) -> Result<Vec<Value>> {
         let history = fs::read_to_string(self.execution.folder.file("history.jsonl"))
@@ -234,7 +234,7 @@ fn name(cause: &cause::Cause, error: Option<&str>) -> String {
     format!("{} ({}){after}{words}", cause.property, cause.shape)
 }
 
-impl Drop for Trial<'_> {
+impl Drop for Run<'_> {
     fn drop(&mut self) {
         let folder = self.execution.folder.path();
         if !folder.join("plan.json").exists() {

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use temblor_workloads::plan::Plan;
 
-use super::evidence::{Evidence, NeededFaults, Probe};
-use super::inquiry::{Effort, Inquiry};
-use super::progress::Progress;
 use super::regressions::Regression;
-use super::retries::{Deadlines, Retries};
+use super::retry_policy::{Effort, RetryPolicy};
+use super::retry_runner::{Deadlines, RetryRunner};
+use super::state::RegressionState;
+use super::try_result::{NeededFaults, Probe, TryResult};
 use crate::campaign::records::identity::{Symptom, Tries};
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::executor::processes::Interrupts;
@@ -80,12 +80,12 @@ impl Regression {
         let launch = launch.map_err(|error| format!("{error:#}"));
         let settings = |regression: &Self| regression.settings(launch.clone().map_err(anyhow::Error::msg)?, None);
         let effort = Effort { passes: times, ..self.effort() };
-        let mut inquiries = [Inquiry::new(self.clone(), None, &settings, Progress::default(), effort)];
+        let mut policies = [RetryPolicy::new(self.clone(), None, &settings, RegressionState::default(), effort)];
         let made = self.interrupts().and_then(|interrupts| {
             let deadlines = Deadlines { required: time.until, optional: time.until, end: None };
-            Retries { deadlines, ..Retries::unlimited(&Runner::run, scratch, &interrupts) }.make(&mut inquiries)
+            RetryRunner { deadlines, ..RetryRunner::unlimited(&Runner::run, scratch, &interrupts) }.make(&mut policies)
         });
-        match (inquiries[0].line(), made) {
+        match (policies[0].line(), made) {
             (line, Err(error)) if line.today != Today::Fails => {
                 RegressionLine { today: Today::Unclear, why: format!("{error:#}"), ..line }
             }
@@ -198,9 +198,9 @@ impl Regression {
 }
 
 impl RerunResult {
-    fn add(&mut self, evidence: Evidence) {
-        self.tries.of += u32::from(!matches!(evidence, Evidence::Undecided(_)));
-        let Evidence::Returned(now) = evidence else { return };
+    fn add(&mut self, evidence: TryResult) {
+        self.tries.of += u32::from(!matches!(evidence, TryResult::Undecided(_)));
+        let TryResult::Returned(now) = evidence else { return };
         if self.tries.failed == 0 {
             self.sentence = now.cause.sentence;
             self.symptoms = now.symptoms;
@@ -218,8 +218,8 @@ pub(super) fn calm(plan: &Plan) -> Plan {
 
 #[cfg(test)]
 mod tests {
-    use crate::campaign::failures::regressions::tests::regression;
     use crate::campaign::records::identity::Tries;
+    use crate::campaign::regression::regressions::tests::regression;
 
     #[test]
     fn the_rarer_a_failure_was_the_more_runs_must_hold() {

@@ -16,7 +16,7 @@ const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, power
 
 /// Which of them are explored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ways {
+pub(crate) struct CrashKinds {
     pub kill: bool,
     pub power: bool,
     pub no_room: bool,
@@ -30,7 +30,7 @@ pub(super) const fn power(keep_ppm: u32) -> Crash {
     Crash::PowerFailure { keep_ppm }
 }
 
-impl Ways {
+impl CrashKinds {
     /// Those that these faults and classes mean for a system.
     pub fn named(names: &[String], setting: &Setting) -> Result<Self> {
         let mut ways = Self::default();

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use super::dead_threads::{HEADING, Trace};
 use super::forbidden::{Forbidden, Hit};
+use super::placeholders::Words;
 use super::process::Process;
 use super::tail::Tail;
-use super::words::Words;
 use crate::store::event_logs::reader::{LineReader, decoded, without_colours};
 use crate::store::event_logs::texts::{Fact, Key};
 use crate::testbed::disk::served::ServedDisk;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use temblor_workloads::plan::{Call, Crash, Fault, Kind};
 
 use super::failures::Suspect;
-use super::trials::{Cause, Trial};
+use super::runs::{FailureGroup, Run};
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
 use crate::store::ranking::violations;
@@ -28,7 +28,7 @@ const WIDTH: usize = 150;
 const READS: [&str; 6] = ["read", "scan", "poll", "balances", "list", "watch"];
 
 /// Writes both.
-pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause, String>) -> Result<()> {
+pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, finding: &Result<FailureGroup, String>) -> Result<()> {
     let (folder, mut text) = (&trial.execution.folder, String::new());
     let mut faults = Vec::from_iter(trial.plan.faults.iter().map(fault));
     // The crash of a state comes last, also during a close.
@@ -81,7 +81,7 @@ pub(super) fn write(suspect: &Suspect, trial: &Trial<'_>, finding: &Result<Cause
 }
 
 /// The files before the recovery that failed, the calls until then, and whether there was a crash at all.
-fn crash<'a>(suspect: &'a Suspect, trial: &'a Trial<'_>) -> (&'a DiskState, &'a [RecordedCall], bool) {
+fn crash<'a>(suspect: &'a Suspect, trial: &'a Run<'_>) -> (&'a DiskState, &'a [RecordedCall], bool) {
     let recorded = match (suspect, &trial.recorded) {
         // A real kill has left the mapped pages too.
         (Suspect::State(state), Some(recorded)) if state.is_approximate() => recorded,
@@ -137,7 +137,7 @@ fn losses(ops: &[Value]) -> Vec<String> {
 }
 
 /// What the reads after the recovery have found wrong.
-fn lost_writes(trial: &Trial<'_>) -> Vec<String> {
+fn lost_writes(trial: &Run<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     for (of, witness) in violations(&trial.execution.verdict) {
         if !["recovers", "survives", TESTS_PASS].contains(&&*of.property) && !lines.contains(&witness.sentence) {

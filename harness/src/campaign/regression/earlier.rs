@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::failure_summary::FailureSummary;
+use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::Identity;
 use crate::campaign::records::record::{RegressionLine, Today};
 use crate::host::text::counted;

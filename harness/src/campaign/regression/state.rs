@@ -21,7 +21,7 @@ use crate::runner::engine::effects::Effects;
 /// The content of that file. Without one, a failure is open and has had no clean try.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Progress {
+pub(crate) struct RegressionState {
     pub fixed: bool,
     /// The clean tries of each saved plan since the failure was last seen, by [`key`].
     pub clean: BTreeMap<String, u32>,
@@ -39,7 +39,7 @@ pub(super) fn key(plan: &Plan) -> String {
     hash(&Plan { algorithm: String::new(), ..plan.clone() })
 }
 
-impl Progress {
+impl RegressionState {
     /// That of the regression with this name. A damaged file only costs the clean tries in it.
     pub fn read(regressions: &Path, name: &str) -> Self {
         let Some((_, path)) = files(regressions, name).pop() else { return Self::default() };

@@ -4,6 +4,11 @@
 //! temblor's own nodes run in `sim`, the fastest executor; those of other programs in `lockstep`. The budget is a number of
 //! plans, not a time, so the result is the same on every machine.
 
+#[doc(hidden)]
+pub mod causes;
+pub(crate) mod follow_up;
+mod longer_wait;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
@@ -12,9 +17,7 @@ use anyhow::Result;
 use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Plan;
 
-use super::follow_up::follow_up;
-use super::regressions::{self, Regression};
-use super::remembered::{Scope, scope};
+use self::follow_up::follow_up;
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
@@ -22,6 +25,8 @@ use crate::campaign::records::journal::{self, Journal};
 use crate::campaign::records::notes::{CLOCKLESS, ONLY_REAL, UNFINISHED, UNREPRODUCED, UNSHRUNK, UNTRIED};
 use crate::campaign::records::record::{FailureLine, Line, Today, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
+use crate::campaign::regression::regressions::{self, Regression};
+use crate::campaign::regression::remembered::{Scope, scope};
 use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::{Budget, Definition};
 use crate::config::options::Executor;

@@ -5,16 +5,16 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::{Inquiry, Priority, Purpose, Saved, Try};
-use crate::campaign::failures::evidence::Return;
-use crate::campaign::failures::progress::Progress;
-use crate::campaign::failures::situations;
+use super::{Priority, Purpose, RetryPolicy, Saved, Try};
 use crate::campaign::records::identity::Symptom;
 use crate::campaign::records::record::{RegressionLine, Today};
+use crate::campaign::regression::situations;
+use crate::campaign::regression::state::RegressionState;
+use crate::campaign::regression::try_result::Return;
 use crate::config::options::Executor;
 use crate::host::text::counted;
 
-impl Inquiry {
+impl RetryPolicy {
     /// The tries of a saved plan that count as clean.
     fn credit(&self, saved: &Saved) -> u32 {
         let has_open_steps = saved.steps.as_ref().is_some_and(|steps| steps.open > 0);
@@ -217,11 +217,11 @@ impl Inquiry {
         }
         let has_served = self.new.clean > 0 || self.saved.iter().any(|saved| saved.clean > 0);
         // Another shard may have seen it meanwhile.
-        let is_current = Progress::read(folder, &name) == self.earlier;
+        let is_current = RegressionState::read(folder, &name) == self.earlier;
         if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_served || !is_current {
             return Ok(());
         }
-        let progress = Progress {
+        let progress = RegressionState {
             fixed: self.today() == Today::Fixed,
             clean: self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))).collect(),
             steps: &self.earlier.steps | &self.passed_steps,

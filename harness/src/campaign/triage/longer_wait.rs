@@ -11,7 +11,7 @@ use temblor_checkers::outage::Outage;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
-use super::evidence::{Evidence, NeededFaults, Probe};
+use crate::campaign::regression::try_result::{NeededFaults, Probe, TryResult};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool;
@@ -92,8 +92,8 @@ impl LongerWait<'_> {
 fn course(probe: &Probe<'_>, run: &Execution, bound: Duration, longer: Duration) -> Option<Course> {
     let (heal, waited) = wait_in(run.folder.path(), probe.saved).ok()?;
     match probe.evidence(run) {
-        Evidence::Returned(_) => return Some(Course::Stuck(waited)),
-        Evidence::Hidden(_) | Evidence::Undecided(_) => return None,
+        TryResult::Returned(_) => return Some(Course::Stuck(waited)),
+        TryResult::Hidden(_) | TryResult::Undecided(_) => return None,
         _ => {}
     }
     let outages: Vec<Outage> = serde_json::from_value(run.ended.facts["outages"].clone()).unwrap_or_default();

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use temblor_workloads::plan::Plan;
 
-use super::evidence::{Evidence, Probe};
-use super::inquiry::{Inquiry, Priority, Purpose, Try};
+use super::retry_policy::{Priority, Purpose, RetryPolicy, Try};
+use super::try_result::{Probe, TryResult};
 use crate::campaign::records::record::Today;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
@@ -36,7 +36,7 @@ pub(crate) struct Deadlines {
 }
 
 /// How tries are run.
-pub(crate) struct Retries<'a> {
+pub(crate) struct RetryRunner<'a> {
     pub run: Run<'a>,
     /// Gets the lines for a user who waits.
     pub progress: fn(&str),
@@ -49,22 +49,22 @@ pub(crate) struct Retries<'a> {
     pub interrupts: &'a Interrupts,
 }
 
-impl<'a> Retries<'a> {
+impl<'a> RetryRunner<'a> {
     /// One at a time, without a time limit.
     pub fn unlimited(run: Run<'a>, scratch: &'a Path, interrupts: &'a Interrupts) -> Self {
         Self { run, progress, scratch, width: 1, deadlines: Deadlines::default(), fails_fast: false, interrupts }
     }
 
-    /// Makes the tries of these inquiries. Returns how long all required ones would take, with those that had no time.
+    /// Makes the tries of these policies. Returns how long all required ones would take, with those that had no time.
     ///
     /// # Errors
-    /// The host failed. What the inquiries have learned until then is valid.
-    pub fn make(&self, inquiries: &mut [Inquiry]) -> Result<Duration> {
+    /// The host failed. What the policies have learned until then is valid.
+    pub fn make(&self, policies: &mut [RetryPolicy]) -> Result<Duration> {
         let begun = Instant::now();
         let mut tries = Tries {
             retries: self,
-            longest: vec![Duration::ZERO; inquiries.len()],
-            inquiries,
+            longest: vec![Duration::ZERO; policies.len()],
+            policies,
             pace: Pace::new(self.width),
             running: BTreeMap::new(),
             turn: 0,
@@ -74,24 +74,24 @@ impl<'a> Retries<'a> {
         };
         pool::run(&mut tries)?;
         let mut needed = begun.elapsed();
-        for (inquiry, longest) in tries.inquiries.iter().zip(tries.longest) {
-            let one = longest.max(length(inquiry) + Duration::from_secs(1));
-            needed += one * inquiry.required_runs().div_ceil(self.width) as u32;
+        for (policy, longest) in tries.policies.iter().zip(tries.longest) {
+            let one = longest.max(length(policy) + Duration::from_secs(1));
+            needed += one * policy.required_runs().div_ceil(self.width) as u32;
         }
         tries.error.map_or(Ok(needed), Err)
     }
 }
 
 /// How long the plan of a failure lasts in real time.
-fn length(Inquiry { regression, .. }: &Inquiry) -> Duration {
+fn length(RetryPolicy { regression, .. }: &RetryPolicy) -> Duration {
     // A closed loop ends with its last operation, whatever its length says.
     let is_timed = regression.is_real() && !regression.plan.surroundings.closed_loop;
     Duration::from_micros(if is_timed { regression.plan.length_us } else { 0 })
 }
 
 struct Tries<'a> {
-    retries: &'a Retries<'a>,
-    inquiries: &'a mut [Inquiry],
+    retries: &'a RetryRunner<'a>,
+    policies: &'a mut [RetryPolicy],
     /// The longest run of each.
     longest: Vec<Duration>,
     /// The position after the one that had the latest try.
@@ -104,7 +104,7 @@ struct Tries<'a> {
 }
 
 struct Running {
-    inquiry: usize,
+    policy: usize,
     tried: Try,
     /// When it has had its time.
     until: Instant,
@@ -122,12 +122,12 @@ impl Tries<'_> {
         for (priority, deadline) in queues {
             // Required tries take turns, so that a failure which needs many can't keep the others from getting theirs.
             let first = if priority == Priority::Required { self.turn } else { 0 };
-            for at in (first..self.inquiries.len()).chain(0..first) {
-                let inquiry = &mut self.inquiries[at];
+            for at in (first..self.policies.len()).chain(0..first) {
+                let policy = &mut self.policies[at];
                 let expected = if priority == Priority::Optional { self.longest[at] } else { Duration::ZERO };
                 let has_time = deadline.is_none_or(|deadline| now + expected < deadline)
-                    && end.is_none_or(|end| now + length(inquiry) < end);
-                if has_time && let Some(next) = inquiry.next(priority) {
+                    && end.is_none_or(|end| now + length(policy) < end);
+                if has_time && let Some(next) = policy.next(priority) {
                     self.turn = at + 1;
                     return Some((at, next));
                 }
@@ -138,21 +138,21 @@ impl Tries<'_> {
 }
 
 impl<'a> Source<'a> for Tries<'a> {
-    type Output = (Finished, Evidence);
+    type Output = (Finished, TryResult);
 
     fn next(&mut self, running: usize) -> Option<Job<'a, Self::Output>> {
         if running >= self.pace.now() || !self.goes_on() {
             return None;
         }
-        let (inquiry, tried) = self.choose()?;
+        let (policy, tried) = self.choose()?;
         let Try { plan, runner, needed, .. } = tried.clone();
-        let saved = self.inquiries[inquiry].cause.clone();
-        let Retries { run, scratch, .. } = *self.retries;
+        let saved = self.policies[policy].cause.clone();
+        let RetryRunner { run, scratch, .. } = *self.retries;
         self.begun += 1;
         self.running.insert(
             self.begun,
             Running {
-                inquiry,
+                policy,
                 tried,
                 until: Instant::now() + patience(&runner.settings.system, runner.settings.init_timeout_us, &plan),
             },
@@ -163,37 +163,37 @@ impl<'a> Source<'a> for Tries<'a> {
                 Ok(run) => {
                     Probe { saved: &saved, settings: &runner.settings, plan: &plan, needed: &needed }.evidence(run)
                 }
-                Err(error) => Evidence::Undecided(format!("{error:#}")),
+                Err(error) => TryResult::Undecided(format!("{error:#}")),
             };
             (finished, evidence)
         }))
     }
 
     fn wants(&self, id: u64) -> bool {
-        let Running { inquiry, tried, until } = &self.running[&id];
+        let Running { policy, tried, until } = &self.running[&id];
         let has_time = self.retries.deadlines.end.is_none_or(|end| Instant::now() < end.max(*until));
-        self.goes_on() && has_time && self.inquiries[*inquiry].wants(&tried.purpose)
+        self.goes_on() && has_time && self.policies[*policy].wants(&tried.purpose)
     }
 
     fn finished(&mut self, id: u64, (finished, evidence): Self::Output) {
-        let Running { inquiry: at, tried, .. } = self.running.remove(&id).expect("it was running");
-        let inquiry = &mut self.inquiries[at];
+        let Running { policy: at, tried, .. } = self.running.remove(&id).expect("it was running");
+        let policy = &mut self.policies[at];
         self.longest[at] = self.longest[at].max(finished.took);
-        inquiry.was_cut |= finished.is_stopped;
+        policy.was_cut |= finished.is_stopped;
         if !finished.is_stopped {
             self.pace.heed(finished.is_late);
-            if inquiry.regression.is_real() {
-                (self.retries.progress)(&in_words(inquiry, &tried.purpose, &evidence));
+            if policy.regression.is_real() {
+                (self.retries.progress)(&in_words(policy, &tried.purpose, &evidence));
             }
         }
-        let is_shown = inquiry.take(tried, evidence);
-        self.is_over |= self.retries.fails_fast && inquiry.today() == Today::Fails && !inquiry.is_expected();
+        let is_shown = policy.take(tried, evidence);
+        self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();
         let Ok(mut run) = finished.execution else { return };
         if run.exit() == Exit::Failed {
             self.error = run.failures.drain(..).next();
         }
         let folder = run.folder.path().to_owned();
-        if let Some(unneeded) = if is_shown { inquiry.run.replace(folder) } else { Some(folder) } {
+        if let Some(unneeded) = if is_shown { policy.run.replace(folder) } else { Some(folder) } {
             // Whatever stays goes with the scratch folder.
             let _ = fs::remove_dir_all(unneeded);
         }
@@ -201,7 +201,7 @@ impl<'a> Source<'a> for Tries<'a> {
 }
 
 /// A try and its result.
-fn in_words(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) -> String {
+fn in_words(policy: &RetryPolicy, purpose: &Purpose, evidence: &TryResult) -> String {
     let what = match purpose {
         Purpose::Saved(_) => "saved plan".to_owned(),
         Purpose::Step { fault, .. } => format!("with {fault}"),
@@ -209,12 +209,12 @@ fn in_words(inquiry: &Inquiry, purpose: &Purpose, evidence: &Evidence) -> String
         Purpose::Calm => "without faults".to_owned(),
     };
     let result = match evidence {
-        Evidence::Returned(_) => "failed",
-        Evidence::Hidden(_) => "failed in another way",
-        Evidence::Clean { .. } => "held",
-        Evidence::Untested(_) => "tested too little",
-        Evidence::StepGone { why, .. } => why,
-        Evidence::Undecided(_) => "could not be checked",
+        TryResult::Returned(_) => "failed",
+        TryResult::Hidden(_) => "failed in another way",
+        TryResult::Clean { .. } => "held",
+        TryResult::Untested(_) => "tested too little",
+        TryResult::StepGone { why, .. } => why,
+        TryResult::Undecided(_) => "could not be checked",
     };
-    harmless(&format!("{}: {what}: {result}", inquiry.regression.name()))
+    harmless(&format!("{}: {what}: {result}", policy.regression.name()))
 }

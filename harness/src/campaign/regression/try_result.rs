@@ -28,7 +28,7 @@ const SHAPE_MAX: usize = 200;
 
 /// What a run shows.
 #[derive(Clone, Debug)]
-pub(super) enum Evidence {
+pub(in crate::campaign) enum TryResult {
     Returned(Return),
     /// Another failure came in its place, and may hide it.
     Hidden(Cause),
@@ -50,7 +50,7 @@ pub(super) enum Evidence {
 
 /// The failure, as a run shows it now.
 #[derive(Clone, Debug)]
-pub(super) struct Return {
+pub(in crate::campaign) struct Return {
     pub cause: Cause,
     pub symptoms: BTreeSet<Symptom>,
     pub is_expected: bool,
@@ -58,7 +58,7 @@ pub(super) struct Return {
 
 /// Which faults of a plan have to happen.
 #[derive(Clone, Debug)]
-pub(super) enum NeededFaults {
+pub(in crate::campaign) enum NeededFaults {
     /// For a saved plan: all that happened when it failed.
     AllBut(BTreeSet<u32>),
     /// For a random plan, some of whose faults always miss.
@@ -66,7 +66,7 @@ pub(super) enum NeededFaults {
 }
 
 /// A run that looks for a saved failure.
-pub(super) struct Probe<'a> {
+pub(in crate::campaign) struct Probe<'a> {
     pub saved: &'a Cause,
     pub settings: &'a RunSettings,
     pub plan: &'a Plan,
@@ -74,7 +74,7 @@ pub(super) struct Probe<'a> {
 }
 
 impl Probe<'_> {
-    pub fn evidence(&self, run: &Execution) -> Evidence {
+    pub fn evidence(&self, run: &Execution) -> TryResult {
         let folder = run.folder.path();
         let mut expected = self.settings.system.expected_failures();
         let unexpected = sort(&expected, &run.verdict, folder).others;
@@ -85,37 +85,37 @@ impl Probe<'_> {
             if let Some((cause, _)) = self.saved.find_in(candidates, folder) {
                 let symptoms = violations(&run.verdict).into_iter().map(Symptom::of).collect();
                 if !is_expected || unexpected.is_empty() {
-                    return Evidence::Returned(Return { cause, symptoms, is_expected });
+                    return TryResult::Returned(Return { cause, symptoms, is_expected });
                 }
             }
         }
-        let absence = self.absence(run).unwrap_or_else(|error| Evidence::Undecided(format!("{error:#}")));
+        let absence = self.absence(run).unwrap_or_else(|error| TryResult::Undecided(format!("{error:#}")));
         let Some(other) = causes(&unexpected, folder).into_iter().next() else { return absence };
         // After a crash or an outage, the run may not have reached the failure.
         let hides =
             |property: &str| [&self.saved.property, "survives"].contains(&property) || OF_SERVICE.contains(&property);
         match absence {
-            Evidence::Clean { similar, .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
-                Evidence::Clean { beside: Some(other), similar }
+            TryResult::Clean { similar, .. } if !unexpected.iter().any(|(judged, _)| hides(&judged.property)) => {
+                TryResult::Clean { beside: Some(other), similar }
             }
-            _ => Evidence::Hidden(other),
+            _ => TryResult::Hidden(other),
         }
     }
 
     /// What it means that a run does not have the failure.
-    fn absence(&self, run: &Execution) -> Result<Evidence> {
+    fn absence(&self, run: &Execution) -> Result<TryResult> {
         let verdict = &run.verdict;
         let property = &self.saved.property;
         let judged = verdict.properties.iter().find(|judged| judged.property == *property);
         let Some(judged) = judged.filter(|judged| judged.standing != Standing::NotPromised) else {
-            return Ok(Evidence::Undecided(format!("the system does not promise {property}")));
+            return Ok(TryResult::Undecided(format!("the system does not promise {property}")));
         };
         let outcome = RunOutcome::with_exit(verdict, run.exit());
         // In virtual time a small plan leaves the same other properties undecided in every run.
         let is_of_others = self.settings.executor != Executor::Processes && judged.judgement == Judgement::Valid;
         let is_small = verdict.only_lacks_coverage() || is_of_others && !verdict.never_started();
         if run.ended.aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_small {
-            return Ok(Evidence::Undecided(reason(verdict)));
+            return Ok(TryResult::Undecided(reason(verdict)));
         }
         let effects = Effects::read(run.folder.path())?;
         let mut missed = effects.missed(self.plan);
@@ -125,12 +125,12 @@ impl Probe<'_> {
             NeededFaults::Any => {}
         }
         if let Some(why) = self.changed_test(run).filter(|_| outcome != RunOutcome::Failed) {
-            return Ok(Evidence::Undecided(why));
+            return Ok(TryResult::Undecided(why));
         }
         if let Some(first) = missed.iter().find(|fault| fault.step().is_some()) {
             let observed = observed_in(run, &self.plan.nodes);
             let instead = missed.iter().flat_map(|fault| fault.aimed_at(&steps(self.plan, fault, &observed))).collect();
-            return Ok(Evidence::StepGone { why: miss_in_words(first), instead });
+            return Ok(TryResult::StepGone { why: miss_in_words(first), instead });
         }
         let has_served = match outcome {
             RunOutcome::Held => true,
@@ -138,10 +138,10 @@ impl Probe<'_> {
             _ => verdict.only_lacks_effects(),
         };
         Ok(match missed.first() {
-            _ if !has_served && outcome == RunOutcome::Failed => Evidence::Untested("no request succeeded".to_owned()),
-            _ if !has_served => Evidence::Untested(reason(verdict)),
-            Some(fault) => Evidence::Untested(miss_in_words(fault)),
-            None => self.unexercised(judged, run).map_or_else(|| self.clean(run), Evidence::Untested),
+            _ if !has_served && outcome == RunOutcome::Failed => TryResult::Untested("no request succeeded".to_owned()),
+            _ if !has_served => TryResult::Untested(reason(verdict)),
+            Some(fault) => TryResult::Untested(miss_in_words(fault)),
+            None => self.unexercised(judged, run).map_or_else(|| self.clean(run), TryResult::Untested),
         })
     }
 
@@ -169,7 +169,7 @@ impl Probe<'_> {
         is_gone.then(|| format!("`{shape}` was skipped or did not run; if it was renamed, drop this failure"))
     }
 
-    fn clean(&self, run: &Execution) -> Evidence {
+    fn clean(&self, run: &Execution) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
             let observed = observed_in(run, &self.plan.nodes);
@@ -177,7 +177,7 @@ impl Probe<'_> {
                 similar.extend(fault.at_similar_calls(&steps(self.plan, fault, &observed)));
             }
         }
-        Evidence::Clean { beside: None, similar }
+        TryResult::Clean { beside: None, similar }
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
