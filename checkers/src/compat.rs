@@ -2,6 +2,8 @@
 //!
 //! Enums are re-exported, because `use` can't reach variants through a type alias.
 
+mod sentences;
+
 #[doc(hidden)]
 #[deprecated(note = "use `options::FifoGaps`")]
 pub use crate::options::FifoGaps;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::ledger::faults::{Moment, RecordedFault};
 use crate::ledger::members::Members;
 use crate::op::{Event, Kind, Message, Names, Node, Op, Process};
-use crate::steps::{Action, Actor, Subject, TypedStep, TypedSteps};
+use crate::steps::{Action, Actor, Details, Subject, TypedStep, TypedSteps};
 use crate::verdict::{Bar, Step, Witness};
 use crate::wording;
 
@@ -53,6 +53,8 @@ pub struct Point {
     pub bar: Option<Bar>,
     /// What the argument is about here.
     subjects: Vec<Subject>,
+    /// The failed test, assertion or program, if this op reports it.
+    details: Option<Box<Details>>,
     /// The op as a step, once found.
     found: Option<(Step, TypedStep)>,
     /// Whether a checker program named it. Then its `f` means nothing, and its node joins the argument.
@@ -90,6 +92,7 @@ impl Point {
             fact: fact.into(),
             bar: None,
             subjects: Vec::new(),
+            details: None,
             found: None,
             is_of_program: false,
             node: None,
@@ -124,6 +127,11 @@ impl Point {
     pub fn about(mut self, subjects: impl IntoIterator<Item = Subject>) -> Point {
         self.subjects.extend(subjects);
         self
+    }
+
+    /// Says which failure this op reports, so that programs can tell failures apart.
+    pub fn with_details(self, details: Details) -> Point {
+        Point { details: Some(Box::new(details)), ..self }
     }
 
     /// Adds the interval of the operation.
@@ -308,6 +316,7 @@ impl Proof {
         self.nodes.extend(self.points.iter().rev().filter_map(|point| point.node));
         let mut bars: Vec<Bar> = self.points.iter().filter_map(|point| point.bar.clone()).collect();
         bars.sort_by_key(|bar| bar.lines.first().copied());
+        let details = self.points.iter_mut().find_map(|point| point.details.take());
         let found = |Point { found, subjects, .. }| {
             let (step, mut typed) = found?;
             typed.subjects.extend(subjects);
@@ -332,6 +341,11 @@ impl Proof {
             consequence_of: self.consequence_of,
             bars,
         };
-        (witness, typed.into_iter().collect())
+        let mut typed: TypedSteps = typed.into_iter().collect();
+        typed.details = details.map(|details| *details).unwrap_or_default();
+        for number in &witness.messages {
+            typed.message_ids.extend(names.message(*number).map(|id| (*number, id.to_owned())));
+        }
+        (witness, typed)
     }
 }

@@ -20,12 +20,10 @@ use crate::proof::{Point, Proof};
 use crate::statistics::Availability;
 use crate::steps::{Action, Subject};
 use crate::tally::Tally;
+use crate::unknown::{Unknown, UnknownKind};
 use serde_json::Value;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-
-/// Why liveness can't be decided, after the name of a node.
-pub(crate) const UNREPORTED: &str = "installed a snapshot of deliveries that no node reported";
 
 /// How many names a list in a sentence has.
 const LISTED: usize = 3;
@@ -135,9 +133,9 @@ pub struct Finding {
     /// The violations, or unmet obligations if `doubt` is set.
     pub tally: Tally<Proof>,
     /// Why the violations prove nothing, if they don't.
-    pub doubt: Option<String>,
+    pub doubt: Option<Unknown>,
     /// Why the property is unknown even without a violation, if it is.
-    pub unknown: Option<String>,
+    pub unknown: Option<Unknown>,
     /// How often the property could have been violated.
     pub exercised: u64,
     /// What else the verdict has to say.
@@ -160,6 +158,16 @@ impl Finding {
         Finding { tally, doubt: None, unknown: None, exercised, remark: None }
     }
 
+    /// Makes the property unknown if there is a cause, unless it is unknown already.
+    pub fn or_unknown(self, cause: Option<impl Into<Unknown>>) -> Finding {
+        Finding { unknown: self.unknown.or(cause.map(Into::into)), ..self }
+    }
+
+    /// Doubts the violations if there is a cause, unless they are in doubt already.
+    pub fn or_doubt(self, cause: Option<impl Into<Unknown>>) -> Finding {
+        Finding { doubt: self.doubt.or(cause.map(Into::into)), ..self }
+    }
+
     /// Adds what was not judged, for a property that held.
     pub fn noting(self, notes: impl IntoIterator<Item = Option<String>>) -> Finding {
         let notes = Vec::from_iter(notes.into_iter().flatten());
@@ -167,11 +175,10 @@ impl Finding {
     }
 
     /// Adds the deliveries that logs lack without proving a violation.
-    pub fn with_unproven(mut self, Unproven { explained, undecided }: Unproven) -> Finding {
+    pub fn with_unproven(self, Unproven { explained, undecided }: Unproven) -> Finding {
         let why = "lines may be unflushed, or messages still on their way; if neither can be, set `settled = true`";
-        self.unknown =
-            self.unknown.or((undecided > 0).then(|| format!("the logs lack deliveries ({undecided}), but {why}")));
-        self.noting([(explained > 0)
+        let unknown = (undecided > 0).then(|| format!("the logs lack deliveries ({undecided}), but {why}"));
+        self.or_unknown(unknown).noting([(explained > 0)
             .then(|| format!("missing deliveries that a kill or the end of the run can explain: {explained}"))])
     }
 }
@@ -240,22 +247,21 @@ impl Ending<'_> {
 
     /// The finding of a liveness checker; `tally` has the unmet obligations.
     pub fn finding_of_liveness(&self, tally: Tally<Proof>, exercised: u64) -> Finding {
-        let (doubt, mut unknown) = match self.close {
-            Close::Drained => {
-                let name = |node| format!("{} {UNREPORTED}", self.name(node));
-                (self.ledger.unreported.map(name), None)
-            }
-            Close::Late { .. } => (self.excuse(), None),
-            Close::CutShort => {
-                let open = (self.open_requests > 0).then(|| "the history is cut short with requests open".to_owned());
-                (self.excuse(), open)
-            }
+        let doubt = match self.close {
+            Close::Drained => self.ledger.unreported.map(|node| {
+                let why = format!("{} installed a snapshot of deliveries that no node reported", self.name(node));
+                UnknownKind::UnreportedSnapshot.because(why)
+            }),
+            Close::Late { .. } | Close::CutShort => self.excuse().map(Unknown::from),
         };
-        if self.correct().is_empty() {
-            unknown =
-                Some(format!("no node is correct{}", self.excused().map_or(String::new(), |it| format!(": {it}"))));
-        }
-        Finding { tally, doubt, unknown, exercised, remark: None }
+        let unknown = if self.correct().is_empty() {
+            Some(format!("no node is correct{}", self.excused().map_or(String::new(), |it| format!(": {it}"))))
+        } else if *self.close == Close::CutShort && self.open_requests > 0 {
+            Some("the history is cut short with requests open".to_owned())
+        } else {
+            None
+        };
+        Finding::of_safety(tally, exercised).or_doubt(doubt).or_unknown(unknown)
     }
 
     /// The nodes that are faulty because of their disks, each with the fault and its own error.

@@ -1,12 +1,13 @@
 //! Typed steps: what the steps of a witness mean, for programs. The sentences of a [`Witness`] are for people, and may change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::op::{Event, Kind, Message, Op, Process};
 use crate::outage::Outage;
+use crate::reason::Reason;
 use crate::verdict::{Step, Verdict, Witness};
 
-/// A verdict, with the typed steps of its witnesses.
+/// A verdict, with its typed reasons and the typed steps of its witnesses.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct TypedVerdict {
@@ -14,6 +15,7 @@ pub struct TypedVerdict {
     pub verdict: Verdict,
     /// The steps of all its witnesses, in their order.
     pub(crate) steps: Vec<TypedSteps>,
+    pub(crate) reasons: Vec<Reason>,
     /// For a real system: the longest outage of each fault, and the longest without one; the longest first.
     pub outages: Option<Vec<Outage>>,
     /// Whether an op changes the members, or names a node's version. Otherwise the first line says all about the nodes.
@@ -22,7 +24,25 @@ pub struct TypedVerdict {
 
 /// The steps of one witness, in its order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TypedSteps(Vec<TypedStep>);
+pub struct TypedSteps {
+    steps: Vec<TypedStep>,
+    pub(crate) details: Details,
+    pub(crate) message_ids: BTreeMap<Message, String>,
+}
+
+/// What a witness says about a test, an assertion or a program that has failed. Empty for all other witnesses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Details {
+    /// The program's own words, as far as the witness quotes them.
+    pub message: Option<String>,
+    /// How the program ended: `code 1`, `signal 6` or `timeout`.
+    pub status: Option<String>,
+    /// Whether a test failed before any fault had begun.
+    pub is_before_faults: bool,
+    /// Whether an assertion marks a place that must never be reached. A correct run doesn't evaluate it.
+    pub is_unreachable: bool,
+}
 
 /// The meaning of a [`Step`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +102,11 @@ pub enum Subject {
 }
 
 impl TypedVerdict {
+    /// Why the run is inconclusive or has nothing to judge: one reason for each sentence of its outcome.
+    pub fn reasons(&self) -> &[Reason] {
+        &self.reasons
+    }
+
     /// Every witness of the verdict, with its typed steps.
     pub fn witnesses(&self) -> impl Iterator<Item = (&Witness, &TypedSteps)> {
         self.verdict.properties.iter().flat_map(|property| &property.witnesses).zip(&self.steps)
@@ -89,6 +114,10 @@ impl TypedVerdict {
 
     /// The typed steps of one of its witnesses.
     pub fn steps_of(&self, witness: &Witness) -> Option<&TypedSteps> {
+        // The witness itself is the quickest to find, and no other can be mistaken for it.
+        if let Some((_, steps)) = self.witnesses().find(|(known, _)| std::ptr::eq(*known, witness)) {
+            return Some(steps);
+        }
         let is_it = |(known, _): &(&Witness, _)| known.steps == witness.steps && known.sentence == witness.sentence;
         self.witnesses().find(is_it).map(|(_, steps)| steps)
     }
@@ -97,7 +126,17 @@ impl TypedVerdict {
 impl TypedSteps {
     /// Each step.
     pub fn iter(&self) -> impl Iterator<Item = &TypedStep> {
-        self.0.iter()
+        self.steps.iter()
+    }
+
+    /// The failed test, assertion or program that the witness is about.
+    pub fn details(&self) -> &Details {
+        &self.details
+    }
+
+    /// The program's own id of each message in the witness, by its number. Empty if the program numbers its messages.
+    pub fn message_ids(&self) -> &BTreeMap<Message, String> {
+        &self.message_ids
     }
 
     /// What happened in the step with this op.
@@ -122,7 +161,7 @@ impl TypedSteps {
 
 impl FromIterator<TypedStep> for TypedSteps {
     fn from_iter<I: IntoIterator<Item = TypedStep>>(steps: I) -> Self {
-        Self(steps.into_iter().collect())
+        Self { steps: steps.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -20,10 +20,15 @@ pub fn shortened(text: &str) -> String {
 
 /// An error or a line of a log, in quotes and on one line.
 pub fn quoted(text: &str) -> String {
+    format!("\"{}\"", on_one_line(text))
+}
+
+/// The part of an error or of a log line that [`quoted`] shows.
+pub fn on_one_line(text: &str) -> String {
     let words: String = text.split_whitespace().collect::<Vec<_>>().join(" ");
     match words.char_indices().nth(200) {
-        Some((end, _)) => format!("\"{}...\"", &words[..end]),
-        None => format!("\"{words}\""),
+        Some((end, _)) => format!("{}...", &words[..end]),
+        None => words,
     }
 }
 

@@ -116,7 +116,7 @@ pub enum Outcome {
     /// A promised property was violated. This wins over everything else.
     Violation,
     /// A promised property is unknown, the history is cut short, or a requested fault had no effect. Each reason is a
-    /// sentence.
+    /// sentence; [`crate::steps::TypedVerdict::reasons`] has them as values.
     Inconclusive(Vec<String>),
     /// Nothing to judge: no operation was acknowledged and nothing was delivered.
     Nothing(String),
@@ -142,18 +142,6 @@ pub struct Verdict {
     pub statistics: Option<Statistics>,
 }
 
-/// The text for a requested fault that had nothing to disturb.
-pub(crate) const NO_EFFECT: &str = "was requested but had no effect";
-/// Why a run with faults is hardly tested, whatever was answered.
-pub(crate) const NO_FAULT: &str = "no fault of the plan had an effect";
-/// Starts the reason of a property that lacks the events which it is about.
-pub(crate) const NO_EVENTS: &str = "the history has no";
-/// The beginning of the reason for a run with too few answers.
-pub(crate) const HARDLY_TESTED: &str = "the run tested almost nothing";
-/// Ends the reason why a queue that returned few of its elements has no verdict.
-pub(crate) const MAYBE_DEQUEUED: &str = "dequeues without a reply may have taken the rest";
-/// The same for the adds to a counter.
-pub(crate) const MAYBE_ADDED: &str = "those without a reply could hide the rest";
 /// The beginning of the reason for a run whose nodes were never ready.
 pub const NEVER_STARTED: &str = "the system never started";
 
@@ -165,70 +153,10 @@ pub(crate) fn with_disk(system: String, profile: Option<String>) -> String {
     profile.map_or(system.clone(), |profile| format!("{system} ({profile} disks)"))
 }
 
-/// The requested fault that a reason is about, if it says that one had no effect.
-fn missed_fault(reason: &str) -> Option<&str> {
-    let (name, rest) = reason.strip_prefix('`')?.split_once("` ")?;
-    rest.starts_with(NO_EFFECT).then_some(name)
-}
-
 impl Verdict {
     /// The profile of the disks that temblor served, if it did.
     pub fn disk_profile(&self) -> Option<&str> {
         Some(self.system.strip_suffix(" disks)")?.rsplit_once(" (")?.1)
-    }
-
-    /// Whether the run is inconclusive only because too few requests were answered, or because none of its faults had an effect.
-    pub fn is_hardly_tested(&self) -> bool {
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(|reason| reason.starts_with(HARDLY_TESTED)))
-    }
-
-    /// Whether a node ended, or ran out of time, before the system was ever ready.
-    pub fn never_started(&self) -> bool {
-        matches!(&self.outcome, Outcome::Nothing(reason) if reason.starts_with(NEVER_STARTED))
-    }
-
-    /// Whether a requested fault had no effect, and nothing else was found.
-    pub fn misses_a_fault(&self) -> bool {
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().any(|reason| missed_fault(reason).is_some()))
-    }
-
-    /// The requested faults that had no effect, if nothing but these and too few answers make the run inconclusive.
-    pub fn only_misses(&self) -> Option<Vec<&str>> {
-        let Outcome::Inconclusive(reasons) = &self.outcome else { return None };
-        reasons.iter().filter(|reason| !reason.starts_with(HARDLY_TESTED)).map(|reason| missed_fault(reason)).collect()
-    }
-
-    /// Whether the run is inconclusive only because faults had no effect.
-    pub fn only_lacks_effects(&self) -> bool {
-        let none = format!("{HARDLY_TESTED}: {NO_FAULT}");
-        let is_of_faults = |reason: &String| reason.starts_with(&none) || missed_fault(reason).is_some();
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(is_of_faults))
-    }
-
-    /// Whether the run is inconclusive only because it tested too little: it lacks answers, effects of faults, or a kind of
-    /// request that a property needs.
-    pub fn only_lacks_coverage(&self) -> bool {
-        let lacks_requests =
-            |reason: &String| reason.contains(&format!(" is unknown: {NO_EVENTS} `")) && reason.ends_with(" requests");
-        // With few requests, faults can take all deliveries, or the replies to all dequeues.
-        let is_due_to_faults = |reason: &String| {
-            !self.counts.bites.is_empty()
-                && (reason.ends_with("no node reported `deliver`") || reason.ends_with(MAYBE_DEQUEUED))
-        };
-        let is_gap = |reason: &String| {
-            reason.starts_with(HARDLY_TESTED)
-                || is_due_to_faults(reason)
-                || missed_fault(reason).is_some()
-                || lacks_requests(reason)
-        };
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().all(is_gap))
-    }
-
-    /// Whether too few requests were answered, or no fault of the plan had an effect, whatever else is wrong.
-    pub fn tested_little(&self) -> bool {
-        let is_hardly_tested = |reason: &String| reason.starts_with(HARDLY_TESTED);
-        matches!(&self.outcome, Outcome::Inconclusive(reasons) if reasons.iter().any(is_hardly_tested))
-            || self.misses_a_fault() && self.counts.bites.is_empty()
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::header::Header;
 use crate::ledger::Ledger;
 use crate::ledger::service::{ByKind, Period, Replies};
-use crate::verdict::HARDLY_TESTED;
+use crate::reason::Reason;
 
 /// One request in so many must be answered.
 const ONE_IN: u64 = 20;
@@ -19,7 +19,7 @@ const FEW: usize = 5;
 const OPTIONAL: [&str; 3] = ["cas", "commit_offsets", "list_committed_offsets"];
 
 /// Why a run tested almost nothing, and what to change; `None` if it tested enough.
-pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<String> {
+pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Reason> {
     let service = &ledger.service;
     // The requests after the heal are not the plan's, and meet no fault.
     let disturbed = service.of(Period::Faulty);
@@ -47,7 +47,7 @@ pub(super) fn shortfall(ledger: &Ledger, header: Option<&Header>) -> Option<Stri
                 .or_else(|| unanswered(&whole, 1, ""))
                 .or_else(|| unanswered(&disturbed, OFTEN, " after the first fault")),
         })?;
-    Some(format!("{HARDLY_TESTED}: {why}"))
+    Some(Reason::TooFewAnswers { why })
 }
 
 fn never_succeeded(requests: &ByKind, ledger: &Ledger) -> Option<String> {

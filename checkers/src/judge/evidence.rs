@@ -12,7 +12,7 @@ use crate::property::{Ending, Finding, Remark, listed};
 use crate::table::{Checker, Feed, PropertyKind, find};
 use crate::tally::Tally;
 use crate::text::seconds;
-use crate::verdict::NO_EVENTS;
+use crate::unknown::{Unknown, UnknownKind};
 use crate::verdict::OTHER_WORKLOAD;
 
 /// What a history offers to all properties.
@@ -50,7 +50,7 @@ impl Evidence<'_> {
         let feed = if is_by_index && checker.feed == Feed::Commits { Feed::DeliveryOrder } else { checker.feed };
         let checker = &Checker { feed, ..*checker };
         let not_judged = |why: String| Finding {
-            unknown: Some(why.clone()),
+            unknown: Some(why.clone().into()),
             remark: Some(Remark::NotInForce(why)),
             ..Finding::of_safety(Tally::new(), 0)
         };
@@ -62,7 +62,7 @@ impl Evidence<'_> {
         let is_classified = checker.feed.is_of_messages() && self.end.deliveries > 0;
         if let Some(missing) = (is_promised || is_classified).then(|| self.missing(checker.feed)).flatten() {
             if is_promised && finding.tally.count(|_| true) == 0 && self.is_optional(checker.feed) {
-                return not_judged(missing);
+                return not_judged(missing.why);
             }
             // A late harness or a cut history explains more than the missing events do.
             let is_excused = finding.doubt.is_some() && finding.tally.count(|_| true) > 0;
@@ -71,16 +71,16 @@ impl Evidence<'_> {
                 .filter(|_| is_excused || checker.feed.report().is_none())
                 .or((!is_excused).then_some(missing));
         }
-        let doubt = self.doubt(checker);
-        finding.unknown = doubt
-            .clone()
-            .or(finding.unknown)
-            .or_else(|| self.dropped(checker))
-            .or_else(|| self.uncompared(checker))
-            .or_else(|| self.overdue(checker).filter(|_| is_promised));
+        let doubt = self.doubt(checker).map(Unknown::from);
+        finding.unknown = doubt.clone().or(finding.unknown).or_else(|| {
+            self.dropped(checker)
+                .or_else(|| self.uncompared(checker))
+                .or_else(|| self.overdue(checker).filter(|_| is_promised))
+                .map(Unknown::from)
+        });
         finding.doubt = doubt.or(finding.doubt);
         if feed.is_of_messages() && (!is_by_index || checker.name == "no-duplication") {
-            finding.doubt = finding.doubt.or_else(|| self.end.ledger.logs.reused());
+            finding = finding.or_doubt(self.end.ledger.logs.reused());
         }
         finding
     }
@@ -139,13 +139,28 @@ impl Evidence<'_> {
     }
 
     /// What is missing of these events, with the key or the report that would bring them.
-    pub fn missing(&self, feed: Feed) -> Option<String> {
-        let (end, logs) = (self.end, &self.end.ledger.logs);
-        if !self.has(feed) {
-            return Some(
-                feed.report().map_or_else(|| format!("{NO_EVENTS} {}", feed.events()), |f| self.unreported(f)),
-            );
+    fn missing(&self, feed: Feed) -> Option<Unknown> {
+        if self.has(feed) {
+            return self.partly_missing(feed).map(Unknown::from);
         }
+        let ledger = self.end.ledger;
+        let kind = match (feed, feed.report()) {
+            (Feed::Requests(_), _) => UnknownKind::NoRequests,
+            // With a description or log patterns, a mistake in those is the more likely cause.
+            (_, Some(DELIVER)) if ledger.guarantees.is_none() && !ledger.logs.declares(DELIVER) => {
+                UnknownKind::NoDeliveries
+            }
+            _ => UnknownKind::Other,
+        };
+        Some(kind.because(match feed.report() {
+            Some(report) => self.unreported(report),
+            None => format!("the history has no {}", feed.events()),
+        }))
+    }
+
+    /// What is missing although the history has some of these events.
+    fn partly_missing(&self, feed: Feed) -> Option<String> {
+        let (end, logs) = (self.end, &self.end.ledger.logs);
         let needs_senders = matches!(feed, Feed::Broadcasts | Feed::SenderOrder);
         let has_senders = end.ledger.messages.len() > logs.anonymous;
         // Numbers give the order of a sender's messages, but don't show that it sent them.

@@ -3,7 +3,7 @@
 use super::classification::classification;
 use super::coverage::shortfall;
 use super::evidence::Evidence;
-use super::outcome::{Judged, judged, outcome};
+use super::outcome::{Conclusion, Judged, conclude, judged};
 use super::own::Own;
 use super::{Close, Judge};
 use crate::budgets::Census;
@@ -19,17 +19,16 @@ use crate::outage::Outage;
 use crate::proof::{PointSearch, Proof};
 use crate::properties::recovers;
 use crate::property::{Ending, Property};
+use crate::reason::Reason;
 use crate::steps::TypedVerdict;
 use crate::table::{CHECKERS, Checker, PropertyKind};
-use crate::verdict::{
-    Counts, FORMAT, HARDLY_TESTED, NEVER_STARTED, NO_EFFECT, NO_FAULT, OTHER_WORKLOAD, Outcome, Standing, Verdict,
-    with_disk,
-};
+use crate::verdict::{Counts, FORMAT, OTHER_WORKLOAD, Standing, Verdict, with_disk};
 
 /// The result of one reading of a history.
 pub struct Findings {
     /// The verdict, without witnesses.
     verdict: Verdict,
+    reasons: Vec<Reason>,
     /// The proofs of all properties, in the order of the table.
     proofs: Vec<Proof>,
     /// The property of the verdict that each proof belongs to.
@@ -75,18 +74,19 @@ impl Findings {
             verdict.properties[owner].witnesses.push(witness);
             steps.push(typed);
         }
-        TypedVerdict { verdict, steps, outages: self.outages, has_changing_nodes: true }
+        TypedVerdict { verdict, steps, reasons: self.reasons, outages: self.outages, has_changing_nodes: true }
     }
 }
 
 /// The outcome with a mistake in the set-up, if the history shows one.
-fn with_set_up(outcome: Outcome, ledger: &Ledger) -> Outcome {
-    match (outcome, &ledger.executions.mistake, &ledger.service.unstarted) {
-        (Outcome::Violation, ..) => Outcome::Violation,
-        (Outcome::Nothing(_), _, Some(why)) => Outcome::Nothing(format!("{NEVER_STARTED}: {why}")),
-        (_, _, Some(why)) if !ledger.executions.spans.is_empty() => Outcome::Nothing(format!("{NEVER_STARTED}: {why}")),
-        (_, Some(mistake), _) => Outcome::Nothing(mistake.clone()),
-        (outcome, ..) => outcome,
+fn with_set_up(conclusion: Conclusion, ledger: &Ledger) -> Conclusion {
+    let never_started = |why: &String| Conclusion::Nothing(Reason::NeverStarted { why: why.clone() });
+    match (conclusion, &ledger.executions.mistake, &ledger.service.unstarted) {
+        (Conclusion::Violation, ..) => Conclusion::Violation,
+        (Conclusion::Nothing(_), _, Some(why)) => never_started(why),
+        (_, _, Some(why)) if !ledger.executions.spans.is_empty() => never_started(why),
+        (_, Some(mistake), _) => Conclusion::Nothing(Reason::WrongSetUp { why: mistake.clone() }),
+        (conclusion, ..) => conclusion,
     }
 }
 
@@ -144,14 +144,15 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
     let proofs: Vec<Vec<Proof>> = judged.iter_mut().map(|j| std::mem::take(&mut j.proofs)).collect();
     let owners = proofs.iter().enumerate().flat_map(|(at, of)| of.iter().map(move |_| at)).collect();
     let proofs: Vec<Proof> = proofs.into_iter().flatten().collect();
+    let (outcome, reasons) = match conclude(&judged, &counts, reasons.clone(), conducted, &evidence) {
+        Conclusion::Nothing(_) if starved => Conclusion::Inconclusive(reasons),
+        conclusion => with_set_up(conclusion, &ledger),
+    }
+    .into_parts();
     let properties: Vec<_> = judged.into_iter().map(|j| j.verdict).collect();
     // The deliveries below a transactional store matter less than its transactions.
     let levels = isolation::classification(&properties);
     let classification = if levels.is_empty() { classification } else { levels };
-    let outcome = match outcome(&properties, &counts, reasons.clone(), conducted, &evidence) {
-        Outcome::Nothing(_) if starved => Outcome::Inconclusive(reasons),
-        outcome => with_set_up(outcome, &ledger),
-    };
     let members_so_far = header.as_ref().map(Members::new).unwrap_or_default();
     let system = header.map(|header| with_disk(header.system, header.disk)).unwrap_or_default();
     let statistics = statistics(&ledger, names);
@@ -159,7 +160,7 @@ pub(super) fn weigh(judge: Judge, processes: &[Node], names: &Names) -> Findings
     let verdict = Verdict { format: FORMAT, system, outcome, classification, properties, counts, statistics };
     let (search, faults, members) = (PointSearch::of(&proofs, held.longest), ledger.faults.into_all(), ledger.members);
     let outages = ledger.guarantees.map(|_| ledger.outages.attributed(&faults, names));
-    Findings { verdict, proofs, owners, faults, search, members, members_so_far, own_shape, outages }
+    Findings { verdict, reasons, proofs, owners, faults, search, members, members_so_far, own_shape, outages }
 }
 
 fn weighed(checker: &Checker, state: Box<dyn Property>, evidence: &Evidence<'_>) -> Judged {
@@ -182,11 +183,12 @@ fn replicas(members: &Members, processes: &[Node]) -> Vec<Node> {
 }
 
 /// A system that did not come back has not shown what the faults did to it. So its run is never clean, whatever was promised.
-fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<String> {
+fn unrecovered(Judged { verdict, proofs, .. }: &Judged) -> Option<Reason> {
     if verdict.property != recovers::NAME || verdict.standing == Standing::Promised {
         return None;
     }
-    proofs.first().map(|proof| proof.sentence.clone()).or_else(|| verdict.reason.clone())
+    let why = proofs.first().map(|proof| proof.sentence.clone()).or_else(|| verdict.reason.clone())?;
+    Some(Reason::Unresolved { why })
 }
 
 /// The last line that a history lacks, if somebody else recorded it and may not know.
@@ -200,30 +202,31 @@ fn missing_line(judge: &Judge) -> Option<String> {
 }
 
 /// The reasons why the run is inconclusive, whatever the checkers found.
-fn reasons(judge: &Judge, processes: &[Node]) -> Vec<String> {
+fn reasons(judge: &Judge, processes: &[Node]) -> Vec<Reason> {
     let mut reasons = Vec::new();
     if judge.counts.cut_short {
-        reasons.push(format!("the history is cut short{}", missing_line(judge).unwrap_or_default()));
+        let why = format!("the history is cut short{}", missing_line(judge).unwrap_or_default());
+        reasons.push(Reason::CutShort { why });
     }
-    if let Some(reason) = &judge.interrupted {
-        reasons.push(format!("the run was interrupted: {reason}"));
+    if let Some(cause) = &judge.interrupted {
+        reasons.push(Reason::CutShort { why: format!("the run was interrupted: {cause}") });
     }
-    reasons.extend(judge.guess.clone());
-    reasons.extend(judge.ledger.members.unfinished());
+    for why in judge.guess.clone().into_iter().chain(judge.ledger.members.unfinished()) {
+        reasons.push(Reason::Unresolved { why });
+    }
     if !processes.is_empty() && replicas(&judge.ledger.members, processes).is_empty() {
-        reasons.push("no member that serves is left".to_owned());
+        reasons.push(Reason::Unresolved { why: "no member that serves is left".to_owned() });
     }
     let requested = judge.header.iter().flat_map(|header| &header.requested);
     let faults = &judge.ledger.faults;
-    let because = |name| match faults.reasons(name).join("; ") {
-        reasons if reasons.is_empty() => reasons,
-        reasons => format!(" ({reasons})"),
-    };
     let missed = Vec::from_iter(requested.filter(|name| !faults.bit(name)));
-    reasons.extend(missed.iter().map(|name| format!("`{name}` {NO_EFFECT}{}", because(Some(name)))));
+    for name in &missed {
+        reasons.push(Reason::NoEffect { fault: (*name).clone(), why: faults.reasons(Some(name)).join("; ") });
+    }
     if judge.ledger.service.planned_faults > 0 && missed.is_empty() && !faults.has_bitten() {
-        let why = Some(because(None)).filter(|why| !why.is_empty()).unwrap_or(" (none began in time)".to_owned());
-        reasons.push(format!("{HARDLY_TESTED}: {NO_FAULT}{why}"));
+        let why = faults.reasons(None).join("; ");
+        let why = if why.is_empty() { "none began in time".to_owned() } else { why };
+        reasons.push(Reason::NoFaultHadEffect { why });
     }
     // An election serves no clients, and consensus on a single value refuses all proposals but one.
     let promises = |name: &str| judge.header.as_ref().is_some_and(|header| header.promises.contains_key(name));

@@ -7,16 +7,17 @@
 
 use super::evidence::Evidence;
 use crate::header::{Condition, Header};
+use crate::ledger::Ledger;
 use crate::op::Node;
 use crate::proof::Proof;
 use crate::properties::test_commands;
-use crate::property::{Ending, Finding, Remark, UNREPORTED, listed};
+use crate::property::{Ending, Finding, Remark, listed};
+use crate::reason::Reason;
 use crate::spread::{Spread, spread};
 use crate::table::{Feed, PropertyKind, find};
 use crate::tally::KEPT;
-use crate::verdict::{
-    Counts, HARDLY_TESTED, Judgement, MAYBE_ADDED, MAYBE_DEQUEUED, Outcome, PropertyVerdict, Standing,
-};
+use crate::unknown::{Unknown, UnknownKind};
+use crate::verdict::{Counts, Judgement, Outcome, PropertyVerdict, Standing};
 
 /// One property, judged.
 pub struct Judged {
@@ -28,6 +29,30 @@ pub struct Judged {
     pub overall: Judgement,
     /// The same, for messages whose senders never crashed.
     pub of_living_senders: Judgement,
+    /// Why the property is unknown, if it is.
+    pub unknown: UnknownKind,
+}
+
+/// The outcome of a run, with typed reasons.
+pub(super) enum Conclusion {
+    Clean,
+    Violation,
+    Inconclusive(Vec<Reason>),
+    Nothing(Reason),
+}
+
+impl Conclusion {
+    /// The outcome with its sentences, and the reasons behind them.
+    pub fn into_parts(self) -> (Outcome, Vec<Reason>) {
+        match self {
+            Self::Clean => (Outcome::Clean, Vec::new()),
+            Self::Violation => (Outcome::Violation, Vec::new()),
+            Self::Inconclusive(reasons) => {
+                (Outcome::Inconclusive(reasons.iter().map(Reason::to_string).collect()), reasons)
+            }
+            Self::Nothing(reason) => (Outcome::Nothing(reason.to_string()), vec![reason]),
+        }
+    }
 }
 
 /// Judges one property by the finding of its checker.
@@ -52,7 +77,9 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     if kind == PropertyKind::Both && is_silence && standing == Standing::Promised {
         standing = header.and_then(|header| outside_the_model(header, end)).map_or(standing, Standing::NotInForce);
     }
-    let mut reason = (judgement == Judgement::Unknown).then(|| reason(unknown.or(doubt), &kept));
+    let unknown = (judgement == Judgement::Unknown).then(|| with_unmet(unknown.or(doubt), &kept));
+    let unknown_kind = unknown.as_ref().map_or(UnknownKind::Other, |unknown| unknown.kind);
+    let mut reason = unknown.map(|unknown| unknown.why);
     match remark {
         Some(Remark::Excused(what)) if judgement == Judgement::Valid => reason = Some(what),
         Some(Remark::Undecided(why)) if judgement == Judgement::Invalid => reason = Some(why),
@@ -71,7 +98,7 @@ pub fn judged(name: &str, kind: PropertyKind, finding: Finding, header: Option<&
     };
     let proofs = if judgement == Judgement::Invalid { kept } else { Vec::new() };
     let proofs = proofs.into_iter().map(|(_, proof)| proof).collect();
-    let judged = Judged { verdict, proofs, overall, of_living_senders };
+    let judged = Judged { verdict, proofs, overall, of_living_senders, unknown: unknown_kind };
     if promised == Some(Condition::AsStatistic) { as_statistic(judged, header, end) } else { judged }
 }
 
@@ -81,6 +108,7 @@ fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -
         Some(fanout) => spread(end, fanout),
         None => Spread::Unknown("the history does not record the fanout".to_owned()),
     };
+    judged.unknown = UnknownKind::Other;
     let verdict = &mut judged.verdict;
     (verdict.judgement, verdict.violations, verdict.reason) = match &spread {
         Spread::Plausible(0, _) => (Judgement::Valid, 0, None),
@@ -115,22 +143,23 @@ fn as_statistic(mut judged: Judged, header: Option<&Header>, end: &Ending<'_>) -
 }
 
 /// The outcome of the run. One that temblor has conducted has to test something.
-pub(super) fn outcome(
-    properties: &[PropertyVerdict],
+pub(super) fn conclude(
+    judged: &[Judged],
     counts: &Counts,
-    reasons: Vec<String>,
+    mut reasons: Vec<Reason>,
     conducted: bool,
     evidence: &Evidence<'_>,
-) -> Outcome {
-    let counted = || properties.iter().filter(|p| p.standing == Standing::Promised);
+) -> Conclusion {
+    let properties = || judged.iter().map(|judged| &judged.verdict);
+    let counted = || properties().filter(|p| p.standing == Standing::Promised);
     if counted().any(|p| p.judgement == Judgement::Invalid) {
-        return Outcome::Violation;
+        return Conclusion::Violation;
     }
     // A system that promises nothing about messages, such as a leader election, may have none.
     let speaks_of_messages = counted().any(|p| p.property == "no-creation");
     let feeds = || counted().filter_map(|p| feed(&p.property));
     let elected = feeds().any(|feed| feed.is_of_elections() && evidence.has(feed))
-        || properties.iter().any(|p| p.exercised > 0 && feed(&p.property) == Some(Feed::Leaders));
+        || properties().any(|p| p.exercised > 0 && feed(&p.property) == Some(Feed::Leaders));
     // Without clients, the missing text says more than the missing requests.
     let ledger = evidence.end.ledger;
     let lacks_lines = counts.invoked == 0
@@ -148,29 +177,38 @@ pub(super) fn outcome(
         && !has_tests
         && !lacks_lines
     {
-        return Outcome::Nothing("no request was acknowledged and nothing was delivered".to_owned());
+        let why = "no request was acknowledged and nothing was delivered".to_owned();
+        return Conclusion::Nothing(Reason::NothingHappened { why });
     }
-    // A crash may fall between storing a snapshot and reporting the deliveries in it.
-    let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
-    let lacks_replies =
-        |why: &str| !counts.bites.is_empty() && (why.ends_with(MAYBE_ADDED) || why.ends_with(MAYBE_DEQUEUED));
-    let unknown = counted().filter(|p| p.judgement == Judgement::Unknown);
-    let unknown = unknown.map(|p| match p.reason.as_deref().unwrap_or_default() {
-        // Other runs of a search may make up for that.
-        why @ (test_commands::UNMET | test_commands::UNUSED | test_commands::NO_OVERLAP) => {
-            format!("{HARDLY_TESTED}: {why}")
+    for Judged { verdict, unknown, .. } in judged {
+        if verdict.standing == Standing::Promised && verdict.judgement == Judgement::Unknown {
+            reasons.push(reason(verdict, *unknown, counts, ledger));
         }
-        why if may_lack_reports && why.contains(UNREPORTED) || lacks_replies(why) => {
-            format!("{HARDLY_TESTED}: {} is unknown: {why}", p.property)
-        }
-        why => format!("{} is unknown: {why}", p.property),
-    });
-    let reasons: Vec<String> = reasons.into_iter().chain(unknown).collect();
+    }
     // Of messages, what was delivered shows that something happened.
     match untested(counted()).filter(|_| conducted && counts.deliveries == 0) {
-        _ if !reasons.is_empty() => Outcome::Inconclusive(reasons),
-        Some(names) => Outcome::Nothing(format!("nothing happened that could break {names}")),
-        None => Outcome::Clean,
+        _ if !reasons.is_empty() => Conclusion::Inconclusive(reasons),
+        Some(names) => {
+            Conclusion::Nothing(Reason::NothingHappened { why: format!("nothing happened that could break {names}") })
+        }
+        None => Conclusion::Clean,
+    }
+}
+
+/// What an unknown property means for the run. Lost replies and deliveries are only harmless if a fault can explain them.
+fn reason(verdict: &PropertyVerdict, kind: UnknownKind, counts: &Counts, ledger: &Ledger) -> Reason {
+    let property = verdict.property.clone();
+    let why = verdict.reason.clone().unwrap_or_default();
+    let has_faults = !counts.bites.is_empty();
+    // A crash may fall between storing a snapshot and reporting the deliveries in it.
+    let may_lack_reports = ledger.comparison.is_none() && ledger.nodes.iter().any(|(_, node)| node.crashes > 0);
+    match kind {
+        UnknownKind::FaultsMissedTests => Reason::FaultsMissedTests { why },
+        UnknownKind::UnreportedSnapshot if may_lack_reports => Reason::HiddenByFaults { property, why },
+        UnknownKind::LostReplies if has_faults => Reason::HiddenByFaults { property, why },
+        UnknownKind::NoRequests => Reason::NoEvents { property, why },
+        UnknownKind::NoDeliveries if has_faults => Reason::NoEvents { property, why },
+        _ => Reason::Unknown { property, why },
     }
 }
 
@@ -198,12 +236,13 @@ fn judgement(finding: &Finding, counts: impl Fn(Option<Node>) -> bool) -> Judgem
     }
 }
 
-fn reason(why: Option<String>, unmet: &[(Option<Node>, Proof)]) -> String {
-    let why = why.expect("a judgement is unknown for a reason");
-    match unmet.first() {
-        Some((_, proof)) => format!("{why}, and so far {}", proof.sentence),
-        None => why,
-    }
+/// Adds the first unmet obligation to the cause of an unknown judgement.
+fn with_unmet(unknown: Option<Unknown>, unmet: &[(Option<Node>, Proof)]) -> Unknown {
+    let unknown = unknown.expect("a judgement is unknown for a reason");
+    let Some((_, proof)) = unmet.first() else { return unknown };
+    // The obligation may be a violation, unless it is what the unreported snapshot contained.
+    let kind = if unknown.kind == UnknownKind::UnreportedSnapshot { unknown.kind } else { UnknownKind::Other };
+    kind.because(format!("{}, and so far {}", unknown.why, proof.sentence))
 }
 
 fn sender_crashed(kept: &[(Option<Node>, Proof)], end: &Ending<'_>) -> String {

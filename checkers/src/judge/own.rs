@@ -51,7 +51,7 @@ impl Own {
             }
             Found::Unknown(reason) => (Some(0), Some(reason)),
         };
-        Finding { unknown, ..Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)) }
+        Finding::of_safety(tally, checked.unwrap_or(end.requests.ok)).or_unknown(unknown)
     }
 }
 

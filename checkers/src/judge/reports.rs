@@ -37,10 +37,7 @@ impl Judge {
                 self.ledger.payments.charged(self.last, node, &other.value);
                 None
             }
-            "nonsense" => {
-                let line = text("line").unwrap_or_default();
-                misbehaved(Misbehaviour::Nonsense, format!("printed a line that is not a message: {line:?}"))
-            }
+            "nonsense" => Some(ReportContent::Nonsense(text("line").unwrap_or_default().to_owned())),
             "silent" if self.ledger.may_stop(node) => None,
             "silent" => {
                 let reason = text("reason").unwrap_or("unknown reason");

@@ -290,16 +290,22 @@ impl Failure {
 
     /// Why it failed, to follow a sentence.
     pub fn words(&self) -> String {
-        let message = match &self.part {
+        match (self.message(), &self.crash) {
+            (Some(message), _) => format!(": {}", quoted(message)),
+            (None, Some(signal)) => format!(": {}", shortened(signal)),
+            (None, None) => String::new(),
+        }
+    }
+
+    /// The line of its output that says why it failed.
+    pub fn message(&self) -> Option<&String> {
+        let of_case = match &self.part {
             Part::Case(_, message) => Some(message).filter(|message| !message.is_empty()),
             Part::Whole => None,
             // The output is about the cases, and might match what is expected of them.
-            Part::End | Part::Rest => {
-                return self.crash.as_ref().map_or(String::new(), |signal| format!(": {}", shortened(signal)));
-            }
+            Part::End | Part::Rest => return None,
         };
-        let line = self.crash.as_ref().or(self.cause.as_ref()).or(message).or(self.lines.last());
-        line.map_or(String::new(), |line| format!(": {}", quoted(line)))
+        self.crash.as_ref().or(self.cause.as_ref()).or(of_case).or(self.lines.last())
     }
 
     fn as_mistake(&self, case: Option<&str>) -> String {

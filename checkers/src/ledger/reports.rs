@@ -90,6 +90,8 @@ pub enum ReportContent {
     Logged(String, Vec<String>),
     /// It broke the protocol, and no fault explains this. The text follows the node's name.
     Misbehaved(Misbehaviour, String),
+    /// It printed this line, which is not a message.
+    Nonsense(String),
 }
 
 /// An error in a delivery log.
@@ -123,8 +125,6 @@ pub enum LogError {
 /// A way of breaking the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misbehaviour {
-    /// It printed a line that is not a message.
-    Nonsense,
     /// It did not answer.
     Silent,
     /// It wrote more output than temblor accepts.

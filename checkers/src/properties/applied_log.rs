@@ -38,7 +38,7 @@ impl Comparison {
             || !is_mixed && !self.batches.entries.iter().any(|entry| matches!(entry.content, Content::Message(_)));
         match property {
             "validity" | "no-creation" | "fifo-order" | "causal-order" if lacks_ids() => Finding {
-                unknown: Some("no entry has the id of a message".to_owned()),
+                unknown: Some("no entry has the id of a message".into()),
                 ..Finding::of_safety(Tally::new(), 0)
             },
             "agreement" | "uniform-agreement" if !has_violation || plain.doubt.is_some() || lacks_ids() => {
@@ -48,12 +48,12 @@ impl Comparison {
             _ if PROPERTIES.contains(&property) => {
                 let mut finding = self.safety(property, end);
                 if is_mixed {
-                    finding.unknown = Some("only some deliveries have an index".to_owned());
+                    finding.unknown = Some("only some deliveries have an index".into());
                 }
                 finding
             }
             "fifo-order" | "causal-order" if self.unreported.is_some() || !self.disputed.is_empty() => {
-                Finding { doubt: Some("it is not known which entries each node's state has".to_owned()), ..plain }
+                Finding { doubt: Some("it is not known which entries each node's state has".into()), ..plain }
             }
             _ => plain,
         }
@@ -134,7 +134,7 @@ impl Comparison {
         }
         let finding = end.finding_of_liveness(tally, plain.exercised.max(self.compared));
         // A snapshot is known by its index here, so unreported entries in it raise no doubt.
-        Finding { doubt: end.excuse(), unknown: finding.unknown.or(unknown), ..finding }
+        Finding { doubt: end.excuse().map(Into::into), ..finding }.or_unknown(unknown)
     }
 }
 

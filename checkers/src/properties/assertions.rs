@@ -12,6 +12,7 @@ use crate::ledger::faults::Moment;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, NodeReport, Property, Remark, ReportContent};
+use crate::steps::Details;
 use crate::tally::{KEPT, Rank, Tally};
 use crate::text::{interned, quoted, shortened};
 
@@ -57,7 +58,7 @@ impl Property for Assertions {
             self.tally.map(|(node, at, value)| proof(node, at, &value, end)),
             self.checked.len() as u64,
         );
-        Finding { remark: unknown.clone().map(Remark::Undecided), unknown, ..finding }
+        Finding { remark: unknown.clone().map(Remark::Undecided), ..finding }.or_unknown(unknown)
     }
 }
 
@@ -76,9 +77,10 @@ fn proof(node: Node, at: Moment, value: &Value, end: &Ending<'_>) -> Proof {
     });
     let fact = details.map_or("it has no details".to_owned(), |details| details.chars().take(2_000).collect());
     let (process, place) = (shortened(text("process")), place.unwrap_or_default());
+    let details = Details { is_unreachable: text("kind") != "always", ..Details::default() };
     Proof {
         sentence: format!("{process} on {name} {what}{place}{}", brief.unwrap_or_default()),
-        points: vec![Point::known(at, name, format!("fails an assertion in {process}"), fact)],
+        points: vec![Point::known(at, name, format!("fails an assertion in {process}"), fact).with_details(details)],
         nodes: [node].into_iter().chain(end.processes.iter().copied().filter(|other| *other != node)).collect(),
         messages: Vec::new(),
         shape: interned(text("message")),

@@ -64,7 +64,7 @@ impl Property for Bank {
         let opening = self.record.opening(end.ledger.initially.as_ref());
         let mut finding = (self.judge)(&self.record, &opening, end);
         let unread = || self.record.reads.is_empty().then(|| "no client has read the balances".to_owned());
-        finding.unknown = self.record.unreadable.take().or_else(unread).or(finding.unknown);
+        finding.unknown = self.record.unreadable.take().or_else(unread).map(Into::into).or(finding.unknown);
         finding
     }
 }

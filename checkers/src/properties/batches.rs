@@ -116,7 +116,7 @@ impl Property for Batches {
                 *certain_at = Some(certain_at.unwrap_or(u64::MAX).min(scan.request.at.index));
             }
         }
-        Finding { unknown: self.unreadable, ..Finding::of_safety(tally, tested.len() as u64) }
+        Finding::of_safety(tally, tested.len() as u64).or_unknown(self.unreadable)
     }
 }
 

@@ -171,7 +171,8 @@ impl Property for CausalOrder {
         };
         let unknown = unknown.map(str::to_owned);
         let tally = self.tally.map(|inversion| inversion.into_proof(end));
-        Finding { unknown, ..Finding::of_safety(tally, self.exercised) }
+        Finding::of_safety(tally, self.exercised)
+            .or_unknown(unknown)
             .noting([unordered(ledger), ledger.logs.left_out()])
     }
 }

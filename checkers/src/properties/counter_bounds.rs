@@ -41,7 +41,7 @@ impl Property for CounterBounds {
         let not_whole =
             counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
         let unread = counters.reads.is_empty().then(|| "no client read the counter".to_owned());
-        Finding { tally, exercised, unknown: not_whole.clone().or(unread), doubt: not_whole, remark: None }
+        Finding::of_safety(tally, exercised).or_unknown(not_whole.clone().or(unread)).or_doubt(not_whole)
     }
 }
 

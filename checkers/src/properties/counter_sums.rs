@@ -15,7 +15,7 @@ use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property};
 use crate::sums::Sums;
 use crate::tally::{Rank, Tally};
-use crate::verdict::MAYBE_ADDED;
+use crate::unknown::UnknownKind;
 
 use super::reads::{client, unread};
 
@@ -66,17 +66,20 @@ impl Property for CounterSums {
             let all: u64 = due.must.values().sum();
             if 10 * shows < all {
                 let node = end.name(read.answer.node);
-                vague = Some(format!("the sum of {node} proves only {shows} of {all} adds: {MAYBE_ADDED}"));
+                let why = format!(
+                    "the sum of {node} proves only {shows} of {all} adds: those without a reply could hide the rest"
+                );
+                vague = Some(UnknownKind::LostReplies.because(why));
             }
             exercised += shows;
         }
         let not_whole =
             || counters.not_whole.as_ref().map(|delta| format!("a client added {delta}, which is not a whole number"));
-        let mut finding = end.finding_of_liveness(tally, exercised);
-        finding.doubt = finding.doubt.or_else(not_whole);
-        finding.unknown =
-            finding.unknown.or_else(not_whole).or_else(|| unread("counter-sums", &correct, end)).or(vague);
-        finding
+        end.finding_of_liveness(tally, exercised)
+            .or_doubt(not_whole())
+            .or_unknown(not_whole())
+            .or_unknown(unread("counter-sums", &correct, end))
+            .or_unknown(vague)
     }
 }
 

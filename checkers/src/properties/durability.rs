@@ -90,7 +90,7 @@ impl Property for Durability {
         // The broadcasts of the lectures may lose the messages of a sender that crashed.
         if !end.promises.contains_key(NAME) {
             let unknown = has_writes.then(|| "this system does not promise it".to_owned());
-            return Finding { unknown, ..Finding::of_safety(Tally::new(), 0) };
+            return Finding::of_safety(Tally::new(), 0).or_unknown(unknown);
         }
         let [(elements, of_sets), (messages, of_logs)] = [Object::Set, Object::Log].map(|object| absent(object, end));
         let correct = end.correct().len();
@@ -109,7 +109,7 @@ impl Property for Durability {
         let unknown = open.first().map(|write| format!("no final read returns {}, but {why}", write.name));
         let mixed = || self.queue.has_enqueues().then(|| "the history has both a queue and a set or a log".to_owned());
         let unknown = unknown.or_else(mixed);
-        Finding { unknown, ..Finding::of_safety(tally(&lost, end), elements + messages - open.len() as u64) }
+        Finding::of_safety(tally(&lost, end), elements + messages - open.len() as u64).or_unknown(unknown)
     }
 }
 

@@ -86,7 +86,7 @@ impl Property for EventualLeadership {
         let mut tally = Tally::new();
         if !end.promises.contains_key(NAME) {
             let unknown = Some("this system does not promise to elect leaders".to_owned());
-            return Finding { unknown, ..Finding::of_safety(tally, 0) };
+            return Finding::of_safety(tally, 0).or_unknown(unknown);
         }
         let members = &end.ledger.members;
         // Each role that elects needs a leader of its own. If none has shown that it does, any leader will do.
@@ -110,7 +110,7 @@ impl Property for EventualLeadership {
             .has_resigned
             .then_some("the last leader may have stepped down because it was stopped")
             .or(is_unflushed.then_some(UNFLUSHED));
-        finding.doubt = finding.doubt.or(doubt.map(str::to_owned));
+        finding = finding.or_doubt(doubt);
         finding
     }
 }

@@ -82,8 +82,7 @@ impl Property for OneLeaderInTheEnd {
                 unknown = why.map(|why| format!("{}, but {why}", several(group.as_deref(), &all, end).sentence));
             }
         }
-        let finding = end.finding_of_liveness(tally, self.elections.saturating_sub(1));
-        Finding { unknown: finding.unknown.or(unknown), ..finding }
+        end.finding_of_liveness(tally, self.elections.saturating_sub(1)).or_unknown(unknown)
     }
 }
 

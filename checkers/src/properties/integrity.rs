@@ -57,7 +57,7 @@ impl Property for NoDuplication {
                      duplicates"
             )
         });
-        Finding { unknown, ..Finding::of_safety(tally, self.exercised) }
+        Finding::of_safety(tally, self.exercised).or_unknown(unknown)
     }
 }
 

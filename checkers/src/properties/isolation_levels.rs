@@ -20,7 +20,7 @@ impl Property for Isolation {
         let mut finding = Finding::of_safety(Tally::new(), analysis.exercised);
         match &analysis.levels[self.0] {
             Status::Holds => {}
-            Status::Unknown(why) => finding.unknown = Some(why.clone()),
+            Status::Unknown(why) => finding.unknown = Some(why.clone().into()),
             Status::Broken(accounts) => {
                 for ((account, count), place) in accounts.iter().zip(0..) {
                     finding.tally.add(None, Rank::First, place, || account.proof(end.names));

@@ -103,7 +103,7 @@ impl Property for OneLeaderPerTerm {
         let unknown = (indications == 0 && lacks_terms).then_some(
             "the claims to lead name no terms (put <term> in the `leader` pattern, or add a `term` pattern)",
         );
-        Finding { unknown: unknown.map(str::to_owned), ..Finding::of_safety(tally, indications.saturating_sub(1)) }
+        Finding::of_safety(tally, indications.saturating_sub(1)).or_unknown(unknown.map(str::to_owned))
     }
 }
 

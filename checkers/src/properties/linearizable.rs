@@ -47,7 +47,7 @@ impl Property for Linearizable {
             let key = registers.value(register.key);
             unknown = Some(format!("it takes too long to find out whether key {key} is linearizable"));
         }
-        Finding { unknown, ..Finding::of_safety(tally, exercised) }
+        Finding::of_safety(tally, exercised).or_unknown(unknown)
     }
 }
 

@@ -21,10 +21,7 @@ impl Property for MajorityServes {
         let (ledger, mut tally) = (end.ledger, Tally::new());
         let Some(bound_ns) = ledger.serves_within_ns() else {
             let why = "the history has no bound for it; `serves-within` under [majority] in a description sets one";
-            return Finding {
-                unknown: end.promises.contains_key(NAME).then(|| why.to_owned()),
-                ..Finding::of_safety(tally, 0)
-            };
+            return Finding::of_safety(tally, 0).or_unknown(end.promises.contains_key(NAME).then_some(why));
         };
         let is_excused = |Stall { since, until, .. }: &&Stall| {
             (until.time - since.time).saturating_sub(ledger.service.late_ns(since.time, until.time)) <= bound_ns
@@ -35,7 +32,7 @@ impl Property for MajorityServes {
         for stall in if proven.is_empty() { excused } else { proven } {
             tally.add(None, Rank::First, stall.since.index, || stalled(stall, bound_ns, end));
         }
-        Finding { doubt, ..Finding::of_safety(tally, ledger.majorities.exercised) }
+        Finding::of_safety(tally, ledger.majorities.exercised).or_doubt(doubt)
     }
 }
 

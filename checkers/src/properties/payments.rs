@@ -65,7 +65,7 @@ impl Property for Payments {
         let Some(reading) = payments.reading else {
             let asked = payments.accounts.values().any(|account| account.asked > 0);
             let unknown = asked.then(|| "no client has read the ledger".to_owned());
-            return Finding { unknown, ..Finding::of_safety(tally, 0) };
+            return Finding::of_safety(tally, 0).or_unknown(unknown);
         };
         for (purchase, account) in payments.accounts.iter().filter(|(_, account)| (self.is_wrong)(account)) {
             let order = account.lines.first().map_or(u64::MAX, |line| line.at.index);

@@ -99,8 +99,7 @@ impl Property for Complete {
                     .get_or_insert_with(|| format!("no final poll read log {key:?} to its end on {}", end.name(*node)));
             }
         }
-        let mut finding = end.finding_of_liveness(tally, exercised);
-        finding.unknown = finding.unknown.or(unpolled);
+        let finding = end.finding_of_liveness(tally, exercised).or_unknown(unpolled);
         despite_lateness(finding, Object::Log, end)
     }
 }
@@ -134,7 +133,7 @@ impl Property for NoneLost {
             }
         }
         let finding = end.finding_of_liveness(tally, exercised);
-        Finding { unknown: finding.unknown.or(unreached), ..finding }
+        finding.or_unknown(unreached)
     }
 }
 

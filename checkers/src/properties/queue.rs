@@ -61,7 +61,7 @@ impl Property for Queue {
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
         let finding = (self.judge)(&self.record, end);
-        Finding { unknown: self.record.unreadable.or(finding.unknown), ..finding }
+        Finding { unknown: self.record.unreadable.map(Into::into).or(finding.unknown), ..finding }
     }
 }
 

@@ -72,7 +72,7 @@ impl Property for CommitOnQuorum {
             tally.add(None, Rank::First, commit.at.index, || self.proof(commit, end));
         }
         let unknown = (!end.ledger.judges_quorums).then(|| "it is only checked on request".to_owned());
-        Finding { unknown, ..Finding::of_safety(tally, self.commits.len() as u64) }
+        Finding::of_safety(tally, self.commits.len() as u64).or_unknown(unknown)
     }
 }
 

@@ -102,7 +102,7 @@ impl Property for Refused {
                 tally.add(None, Rank::First, shown, || applied(id, line, end));
             }
         }
-        Finding { unknown: unread("reads-omit-refused", &end.correct(), end), ..Finding::of_safety(tally, exercised) }
+        Finding::of_safety(tally, exercised).or_unknown(unread("reads-omit-refused", &end.correct(), end))
     }
 }
 
@@ -183,7 +183,7 @@ impl Property for Complete {
             });
         });
         let mut finding = end.finding_of_liveness(tally, exercised);
-        finding.unknown = finding.unknown.or_else(|| unread("reads-complete", &correct, end));
+        finding = finding.or_unknown(unread("reads-complete", &correct, end));
         despite_lateness(finding, Object::Set, end)
     }
 }
@@ -205,7 +205,7 @@ impl Property for Invented {
             tally.add(None, Rank::First, answer.at.index, || invented_element(*id, answer, elements, end));
         }
         let unknown = unread("reads-invent-nothing", &end.correct(), end);
-        Finding { unknown, ..Finding::of_safety(tally, elements.seen) }
+        Finding::of_safety(tally, elements.seen).or_unknown(unknown)
     }
 }
 
@@ -217,7 +217,7 @@ impl Property for Repeated {
             tally.add(None, Rank::First, order, || repeats(*id, repetition, elements, end));
         }
         let unknown = unread("reads-repeat-nothing", &end.correct(), end);
-        Finding { unknown, ..Finding::of_safety(tally, elements.seen) }
+        Finding::of_safety(tally, elements.seen).or_unknown(unknown)
     }
 }
 

@@ -41,7 +41,7 @@ impl Property for Recovers {
         let (Some(healed), Some(settle_us)) = (service.healed, end.settle_us) else {
             let why = "the history does not show that clients kept asking after a heal";
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
-            return Finding { unknown, ..Finding::of_safety(tally, 0) };
+            return Finding::of_safety(tally, 0).or_unknown(unknown);
         };
         for node in end.processes.iter().copied().filter(|node| !end.ledger.faulty(*node)) {
             match (&end.ledger.nodes.get(node).gave_up, service.unready.get(&node)) {
@@ -65,7 +65,7 @@ impl Property for Recovers {
         }
         let mut finding = end.finding_of_liveness(tally, u64::from(after.asked > 0 || self.exits.has_any));
         let doubt = || partly_served(end).or(doubt).or_else(|| unread(end)).or_else(|| left_behind(end));
-        finding.unknown = finding.unknown.or_else(|| doubt().filter(|_| is_back));
+        finding.unknown = finding.unknown.or_else(|| doubt().filter(|_| is_back).map(Into::into));
         Finding { remark: end.excused().map(Remark::Excused), ..finding }
     }
 }

@@ -31,7 +31,7 @@ fn where_promised(name: &str, end: &Ending<'_>, find: impl FnOnce() -> Finding) 
         return find();
     }
     let unknown = Some("this system does not promise consensus on a single value".to_owned());
-    Finding { unknown, ..Finding::of_safety(Tally::new(), 0) }
+    Finding::of_safety(Tally::new(), 0).or_unknown(unknown)
 }
 
 fn decides(node: Node, id: Id, fact: &str, end: &Ending<'_>) -> Point {

@@ -10,6 +10,7 @@ use crate::ledger::nodes::ExitCause;
 use crate::op::Node;
 use crate::proof::{Point, Proof};
 use crate::property::{Ending, Finding, Misbehaviour, NodeReport, Property, ReportContent};
+use crate::steps::Details;
 use crate::tally::{Rank, Tally};
 use crate::verdict::NEVER_STARTED;
 
@@ -30,6 +31,7 @@ struct Failure {
     what: String,
     /// The lines of its log, if they are the proof.
     lines: Vec<String>,
+    details: Details,
     consequence_of: Option<String>,
 }
 
@@ -52,8 +54,18 @@ impl Property for Survives {
                 ("forbidden-line", what.clone())
             }
             ReportContent::Misbehaved(misdeed, what) => (shape_of(*misdeed), what.clone()),
+            ReportContent::Nonsense(line) => ("nonsense", format!("printed a line that is not a message: {line:?}")),
             _ => return,
         };
+        let mut details = Details::default();
+        match &report.what {
+            ReportContent::Exited(_, status, _) => details.status = Some(status.clone()),
+            ReportContent::Nonsense(line) => details.message = Some(line.clone()),
+            ReportContent::Logged(_, quoted) => {
+                details.message = quoted.first().map(|line| line.trim_matches('"').to_owned());
+            }
+            _ => {}
+        }
         let what = match ledger.nodes.get(report.node).version {
             // The history has the end of an upgrade's SIGTERM only after the next start.
             Some(_) if shape == "crash" => what,
@@ -68,7 +80,7 @@ impl Property for Survives {
         if consequence_of.is_none() {
             self.failed.push((report.node, what.clone()));
         }
-        let failure = Failure { node: report.node, at: report.at, shape, what, lines, consequence_of };
+        let failure = Failure { node: report.node, at: report.at, shape, what, lines, details, consequence_of };
         self.tally.add(None, rank, report.at.index, || failure);
     }
 
@@ -76,7 +88,7 @@ impl Property for Survives {
         let lives = end.ledger.nodes.iter().filter(|(_, state)| state.seen).count() as u64;
         // The cause is the set-up far more often than the system.
         let doubt = end.ledger.service.unstarted.as_ref().map(|_| NEVER_STARTED.to_owned());
-        Finding { doubt, ..Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), lives) }
+        Finding::of_safety(self.tally.map(|failure| failure.into_proof(end)), lives).or_doubt(doubt)
     }
 }
 
@@ -89,7 +101,7 @@ impl Failure {
         };
         Proof {
             sentence: format!("{name} {}", self.what),
-            points: vec![point],
+            points: vec![point.with_details(self.details)],
             nodes: vec![self.node],
             messages: Vec::new(),
             shape: self.shape,
@@ -100,7 +112,6 @@ impl Failure {
 
 fn shape_of(misdeed: Misbehaviour) -> &'static str {
     match misdeed {
-        Misbehaviour::Nonsense => "nonsense",
         Misbehaviour::Silent => "silent",
         Misbehaviour::Flood => "flood",
         Misbehaviour::Breach => "breach",

@@ -7,16 +7,13 @@ use crate::ledger::executions::{Executions, Failure, Part};
 use crate::ledger::faults::RecordedFault;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Ending, Finding, Property, Remark};
+use crate::steps::Details;
 use crate::tally::{Rank, Tally};
-use crate::text::{interned, quoted, shortened};
+use crate::text::{interned, on_one_line, quoted, shortened};
+use crate::unknown::{Unknown, UnknownKind};
 
 /// Its name.
 pub const NAME: &str = "tests-pass";
-
-/// Why faults don't count.
-pub const UNUSED: &str = "no test used a server while the faults came and went";
-pub const UNMET: &str = "no fault that had an effect hit a server while a test was using it";
-pub(crate) const NO_OVERLAP: &str = "no fault that had an effect overlapped a test";
 
 struct TestsPass;
 
@@ -49,8 +46,10 @@ impl Property for TestsPass {
         let is_asked = end.promises.contains_key(NAME) && (end.ledger.service.healed.is_some() || all.has_judge);
         let open = all.doubt.clone().or(excused.first().map(busy));
         let mistake = all.mistake.as_ref().map(|_| "a test failed before any fault".to_owned());
-        let unknown = mistake.or(open.clone()).or_else(|| unearned(all, judged, &faults, end).filter(|_| is_asked));
-        let finding = Finding { unknown, ..Finding::of_safety(tally, judged) };
+        let mut finding = Finding::of_safety(tally, judged).or_unknown(mistake).or_unknown(open.clone());
+        if is_asked {
+            finding = finding.or_unknown(unearned(all, judged, &faults, end));
+        }
         let unseen = "temblor can't see what these tests use, so faults counted that overlapped them in time";
         match open {
             Some(why) => Finding { remark: Some(Remark::Undecided(why)), ..finding },
@@ -60,25 +59,23 @@ impl Property for TestsPass {
 }
 
 /// Why the executions prove nothing. Beside other requests, load needs no test that judges.
-fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Ending<'_>) -> Option<String> {
+fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Ending<'_>) -> Option<Unknown> {
     let are_alone = end.requests.asked == 0;
     if let Some(name) = all.unended().find_map(|(_, name)| name) {
-        return Some(format!("the test {} has not ended", shortened(name)));
+        return Some(format!("the test {} has not ended", shortened(name)).into());
     }
     if let Some((name, error)) = all.broken_load() {
-        return Some(format!(
-            "the test {} never passed, and has an error in its own code: {}",
-            shortened(name),
-            quoted(error)
-        ));
+        let why =
+            format!("the test {} never passed, and has an error in its own code: {}", shortened(name), quoted(error));
+        return Some(why.into());
     }
     match &all.undecided {
         Some(which) if judged == 0 || all.lacks_final => {
-            return Some(format!("a test that judges {which}"));
+            return Some(format!("a test that judges {which}").into());
         }
         _ if judged == 0 && (are_alone || all.has_judge) => {
             let when = if faults.is_empty() { "" } else { " after a fault had begun" };
-            return Some(format!("no test that judges ran to its end{when}"));
+            return Some(format!("no test that judges ran to its end{when}").into());
         }
         _ => {}
     }
@@ -86,7 +83,12 @@ fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Endi
         return None;
     }
     if all.contacts.are_recorded {
-        return met(all, faults).is_none().then(|| if all.contacts.is_empty() { UNUSED } else { UNMET }.to_owned());
+        let why = if all.contacts.is_empty() {
+            "no test used a server while the faults came and went"
+        } else {
+            "no fault that had an effect hit a server while a test was using it"
+        };
+        return met(all, faults).is_none().then(|| UnknownKind::FaultsMissedTests.because(why));
     }
     let spans = || all.spans.iter().copied().chain(all.unended().map(|(began, _)| (began, u64::MAX)));
     let overlaps = |fault: &&RecordedFault| {
@@ -94,7 +96,7 @@ fn unearned(all: &Executions, judged: u64, faults: &[&RecordedFault], end: &Endi
         !fault.is_idle && spans().any(|(first, last)| first < ended && began < last)
     };
     let is_missed = !faults.iter().any(overlaps);
-    is_missed.then(|| NO_OVERLAP.to_owned())
+    is_missed.then(|| UnknownKind::FaultsMissedTests.because("no fault that had an effect overlapped a test"))
 }
 
 fn met(all: &Executions, faults: &[&RecordedFault]) -> Option<Met> {
@@ -155,7 +157,13 @@ fn proof(failure: &Failure, end: &Ending<'_>) -> Proof {
         _ => None,
     };
     let output = Vec::from_iter(message.into_iter().chain(failure.lines.iter().cloned())).join("\n");
-    points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output));
+    let details = Details {
+        message: failure.message().map(|line| on_one_line(line)),
+        status: Some(shortened(&failure.status)),
+        is_before_faults: !failure.is_disturbed,
+        is_unreachable: false,
+    };
+    points.push(Point::known(*ended, place, format!("{test} {}", failure.how()), output).with_details(details));
     let (what, shape) = match part {
         Part::Rest => (format!("more cases of the test {test}"), format!("{test}: more cases")),
         Part::Case(case, _) => (format!("{case} of the test {test}"), format!("{test}: {case}")),

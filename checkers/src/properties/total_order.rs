@@ -103,7 +103,7 @@ impl Property for GapFree {
 /// The finding of a checker that compares pairs of nodes.
 fn of_pairs(tally: Tally<Proof>, end: &Ending<'_>) -> Finding {
     let unknown = end.orders.has_forgotten.then(|| UNANNOUNCED.to_owned());
-    Finding { unknown, ..Finding::of_safety(tally, end.orders.exercised) }.noting([end.ledger.logs.left_out()])
+    Finding::of_safety(tally, end.orders.exercised).or_unknown(unknown).noting([end.ledger.logs.left_out()])
 }
 
 /// `p` delivered `early` before `late`, and `q` did the opposite. `already` is a weaker property that this violates too.

@@ -59,7 +59,7 @@ impl Property for Consistent {
             }
         }
         let exercised = delivered(end) + watches.listings.len() as u64;
-        Finding { unknown: unreadable(end), ..Finding::of_safety(tally, exercised) }
+        Finding::of_safety(tally, exercised).or_unknown(unreadable(end))
     }
 }
 

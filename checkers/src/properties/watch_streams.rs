@@ -40,7 +40,7 @@ impl Property for Order {
                 tally.add(None, rank, batch.line, || went_back(batch, before, revision, end));
             }
         }
-        Finding { unknown: unreadable(end), ..Finding::of_safety(tally, delivered(end)) }
+        Finding::of_safety(tally, delivered(end)).or_unknown(unreadable(end))
     }
 }
 
@@ -70,7 +70,7 @@ impl Property for Complete {
                 tally.add(None, Rank::First, watcher.replied.index, || stuck(*number, watcher, owed, end));
             }
         }
-        Finding { unknown, ..Finding::of_safety(tally, delivered(end)) }
+        Finding::of_safety(tally, delivered(end)).or_unknown(unknown)
     }
 }
 

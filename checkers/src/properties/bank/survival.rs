@@ -48,15 +48,14 @@ pub(super) fn final_balances(record: &Record, opening: &Opening, end: &Ending<'_
             tally.add(None, Rank::First, audit.read.at, || audit.proof(account, record, end));
         }
     }
-    let mut finding = end.finding_of_liveness(tally, audits.iter().map(Audit::proven).max().unwrap_or(0));
-    finding.doubt = finding.doubt.or_else(|| doubt(&audits, record, end));
+    let finding = end.finding_of_liveness(tally, audits.iter().map(Audit::proven).max().unwrap_or(0));
+    let finding = finding.or_doubt(doubt(&audits, record, end));
     let unchanged = audits.iter().find(|audit| audit.misfit().is_none() && audit.is_unchanged(&baseline));
     let unchanged = unchanged.map(|audit| {
         let node = end.name(audit.read.node);
         format!("the final balances of {node} are the opening ones, which only transfers without a reply explain")
     });
-    finding.unknown = finding.unknown.or_else(|| unread(&reads, record, end)).or(unchanged);
-    finding
+    finding.or_unknown(unread(&reads, record, end)).or_unknown(unchanged)
 }
 
 fn baseline(record: &Record, opening: &Opening) -> Option<Baseline> {

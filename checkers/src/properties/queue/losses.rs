@@ -9,7 +9,7 @@ use crate::op::Node;
 use crate::proof::{OpRef, Point, Proof};
 use crate::property::{Close, Ending, Finding, Remark, listed};
 use crate::tally::{Rank, Tally};
-use crate::verdict::MAYBE_DEQUEUED;
+use crate::unknown::{Unknown, UnknownKind};
 
 /// The most final dequeues in a witness.
 const SHOWN: usize = 3;
@@ -27,11 +27,11 @@ struct Missing {
 /// The losses of a queue.
 pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
     let (returned, missing) = missing(record);
-    let finding = |tally, unknown: Option<String>| Finding {
-        unknown: record.unreadable.clone().or(unknown),
-        ..Finding::of_safety(tally, returned as u64)
+    let finding = |tally, unknown: Option<Unknown>| {
+        Finding::of_safety(tally, returned as u64).or_unknown(record.unreadable.clone()).or_unknown(unknown)
     };
-    let undecided = |missing: &Missing, why: &str| Some(format!("no dequeue returns {}, but {why}", missing.name));
+    let undecided =
+        |missing: &Missing, why: &str| Some(Unknown::from(format!("no dequeue returns {}, but {why}", missing.name)));
     let Some(first) = missing.first() else { return finding(Tally::new(), None) };
     let empties = match empties(record, end) {
         Ok(empties) => empties,
@@ -47,10 +47,10 @@ pub fn losses(record: &Record, end: &Ending<'_>) -> Finding {
     let unknown = match waiting.first() {
         Some(waiting) => undecided(waiting, "it came after the queue was drained"),
         None if !record.unanswered_drains.is_empty() => undecided(first, "a drain without a reply may have taken it"),
-        None if returned * ONE_IN < returned + gone.len() => Some(format!(
-            "clients got only {returned} of {} acknowledged elements: {MAYBE_DEQUEUED}",
+        None if returned * ONE_IN < returned + gone.len() => Some(UnknownKind::LostReplies.because(format!(
+            "clients got only {returned} of {} acknowledged elements: dequeues without a reply may have taken the rest",
             returned + gone.len()
-        )),
+        ))),
         None => None,
     };
     let excused = format!(

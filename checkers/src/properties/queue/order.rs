@@ -57,7 +57,7 @@ pub(super) fn overtakings(record: &Record, end: &Ending<'_>) -> Finding {
             tally.add(None, Rank::First, early.first_asked.at, || overtaking(early, late, end));
         }
     }
-    Finding { unknown: unknown.or_else(|| repeated(record)), ..Finding::of_safety(tally, exercised) }
+    Finding::of_safety(tally, exercised).or_unknown(unknown.or_else(|| repeated(record)))
 }
 
 fn repeated(record: &Record) -> Option<String> {
