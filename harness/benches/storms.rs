@@ -22,6 +22,7 @@ use temblor::runner::generator::{storm, varied};
 use temblor::runner::hunt::violates;
 use temblor::runner::trial::Trials;
 use temblor::systems::System;
+use temblor_checkers::reason::Reason;
 use temblor_checkers::verdict::Outcome;
 use temblor_node::algorithms::{self, Algorithm};
 use temblor_node::bugs::BUGS;
@@ -52,6 +53,10 @@ fn main() -> Result<()> {
     Ok(())
 }
 
+fn may_hide_a_violation(reason: &Reason) -> bool {
+    matches!(reason, Reason::CutShort { .. } | Reason::Unresolved { .. } | Reason::Unknown { .. })
+}
+
 /// Prints the row of an algorithm, and returns the number of its red and undecided runs.
 fn alarms(name: &str, count: u64) -> Result<u64> {
     let stacks = algorithms::ALGORITHMS.iter().filter(|algorithm| algorithm.name == name);
@@ -65,7 +70,7 @@ fn alarms(name: &str, count: u64) -> Result<u64> {
         match verdict.outcome {
             Outcome::Clean => held += 1,
             Outcome::Violation => red += 1,
-            Outcome::Inconclusive(_) if !verdict.only_lacks_coverage() => undecided += 1,
+            Outcome::Inconclusive(_) if verdict.parse_reasons().iter().any(may_hide_a_violation) => undecided += 1,
             _ => little += 1,
         }
         if undecided + red > wrong && wrong < 5 {

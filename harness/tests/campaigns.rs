@@ -3,6 +3,7 @@
 mod causes;
 mod definitions;
 mod earlier;
+mod reasons;
 
 use std::collections::BTreeSet;
 use std::fs;

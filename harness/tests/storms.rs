@@ -1,7 +1,6 @@
 //! Searches of consensus nodes: storms, small clusters, and `commit-on-quorum`.
 
 use serde_json::{Value, json};
-use temblor_checkers::verdict::Verdict;
 
 use crate::command::Temblor;
 
@@ -69,8 +68,10 @@ fn a_storm_in_which_nothing_is_delivered_leaves_a_search_conclusive() {
     let kill = json!([{ "id": 1, "when": { "at_us": 0 }, "fault": { "kill": { "node": "n1" } } }]);
     let late = json!([{ "when": { "at_us": 100_000 }, "node": "n2", "broadcast": 1 }]);
     temblor.write_plan("fifo-total --nodes 3", &json!({ "faults": kill, "operations": late }));
-    let verdict = temblor.run("run fifo-total -x sim --plan plan.json --json").expect(3).verdicts().remove(0);
-    assert!(serde_json::from_value::<Verdict>(verdict).unwrap().only_lacks_coverage());
+    temblor.run("run fifo-total -x sim --plan plan.json").expect(3);
+    let run: serde_json::Value = serde_json::from_str(&temblor.read("results/latest/run.json")).unwrap();
+    let reasons = run["reasons"].as_array().unwrap();
+    assert!(!reasons.is_empty() && reasons.iter().all(|reason| reason["kind"] == "no-events"), "{reasons:?}");
 }
 
 #[apply(trial!)]

@@ -95,6 +95,7 @@ fn correct_algorithms_raise_no_alarm() {
         let case = Case::new(algorithm.name, algorithm.over, None);
         let proves = |seed| {
             let verdict = judge(&case.simulate(&case.plan(5, seed)).history);
+            #[allow(deprecated, reason = "the released predicate has to keep working")]
             let is_quiet =
                 matches!(verdict.outcome, Outcome::Clean | Outcome::Nothing(_)) || verdict.is_hardly_tested();
             assert!(is_quiet, "{} seed {seed}: {verdict:#?}", algorithm.name);

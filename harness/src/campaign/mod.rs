@@ -21,7 +21,7 @@ pub(crate) mod regression;
 pub(crate) mod reports;
 pub(crate) mod search;
 pub(crate) mod session;
-mod settings;
+pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 pub mod triage;

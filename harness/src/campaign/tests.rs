@@ -6,7 +6,6 @@ use expect_test::expect;
 use serde_json::json;
 use temblor_checkers::verdict::NEVER_STARTED;
 
-use crate::campaign::records::notes;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::record::{Line, TriageLine};
 use crate::campaign::reports::junit;
@@ -19,6 +18,8 @@ use crate::campaign::settings::shard::Shard;
 
 const FILE: &str = "runs = 2\n[[scenario]]\nname = \"shop\"\nalgorithms = [\"fifo\"]\nfaults = [\"none\", \"kill\"]\nexecutors = [\"sim\"]\n";
 
+const RECORDING: &str = "a recording without faults";
+const TOO_LATE: &str = "clients sent no requests after the first fault";
 const WHY: &str = "nodes answered 1 of 99 requests";
 
 /// Two runs; the second one came to this mark. A canary that was `found` or missed.
@@ -226,7 +227,7 @@ fn no_cell_is_ok_in_a_campaign_without_a_verdict() {
 
 #[test]
 fn a_recording_is_not_hardly_tested() {
-    let (recording, held) = (("idle", notes::RECORDING), ("held", ""));
+    let (recording, held) = (("idle", RECORDING), ("held", ""));
     let clean = of_runs(&[recording, held, held]);
     assert_eq!(report::closing(&clean), "OK: 3 runs: 2 held, 1 recording only. Seed 7.");
     assert_eq!(clean.matrix[0].result(), "ok");
@@ -238,7 +239,7 @@ fn a_recording_is_not_hardly_tested() {
 #[test]
 fn more_time_is_only_advised_where_it_can_help() {
     let advises = |why| report::closing(&of_runs(&[("idle", why); 2])).contains("longer");
-    assert_eq!([notes::RECORDING, notes::TOO_LATE, NEVER_STARTED, WHY].map(advises), [true, true, false, false]);
+    assert_eq!([RECORDING, TOO_LATE, NEVER_STARTED, WHY].map(advises), [true, true, false, false]);
 }
 
 #[test]

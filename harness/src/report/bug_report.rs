@@ -1,7 +1,7 @@
 //! A failure as a bug report in Markdown. Whatever comes from the run stands in blocks of code, so it stays text.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use serde_json::Value;
@@ -15,6 +15,7 @@ use crate::host::files::read_within;
 use crate::host::info;
 use crate::host::text::{counted, harmless, listed, wrap};
 use crate::store::history::History;
+use crate::store::record::facts::{RunFile, SystemIdentity};
 
 /// The file of a run in which `replay` notes how often the violation has returned.
 pub(crate) const REPLAYS: &str = "replays.json";
@@ -28,7 +29,8 @@ pub(crate) fn markdown(
     commands: &str,
 ) -> Result<String> {
     let read = |name: &str| read_within(folder, name).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
-    let [record, plan, replays] = ["run.json", "plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
+    let [plan, replays] = ["plan.json", REPLAYS].map(|name| read(name).unwrap_or_default());
+    let record = RunFile::read(folder);
     let name = &violation.0.property;
     let definition = CHECKERS.iter().find(|checker| checker.name == name).map(|checker| checker.definition);
     let promise = format!("{name}: {}", definition.unwrap_or("a property defined by the system's own checker"));
@@ -53,36 +55,36 @@ fn section(text: &mut String, heading: &str, body: &str) {
     let _ = write!(text, "\n## {heading}\n{fence}text\n{}\n{fence}\n", lines.join("\n"));
 }
 
-fn settings(record: &Value, plan: &Value) -> Vec<String> {
+fn settings(record: &RunFile, plan: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
-    let images = |system: &Value| {
-        let all = system["images"].as_object().into_iter().flatten();
-        let all =
-            Vec::from_iter(all.filter_map(|(name, image)| Some(format!("{name} {}", image["content"].as_str()?))));
+    let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+    let images = |system: &SystemIdentity| {
+        let all = Vec::from_iter(system.image_hashes().map(|(name, hash)| format!("{name} {hash}")));
         (!all.is_empty()).then(|| all.join(", "))
     };
-    let (old, new) = (&record["system"], &record["upgrade"]["system"]);
+    let upgrade = record.upgrade.clone().unwrap_or_default();
+    let (old, new) = (&record.system, &upgrade.system);
     let facts = [
         ("system", text(&plan["algorithm"])),
         ("variant", text(&plan["over"])),
-        ("planted bug", text(&record["bug"])),
-        ("program", text(&record["bin"])),
-        ("version", text(&old["version"])),
+        ("planted bug", record.bug.clone()),
+        ("program", path(&record.bin)),
+        ("version", old.version().map(str::to_owned)),
         ("images", images(old)),
-        ("upgraded to", text(&new["version"]).or_else(|| text(&record["upgrade"]["bin"]))),
+        ("upgraded to", new.version().map(str::to_owned).or_else(|| path(&upgrade.bin))),
         ("new images", images(new)),
         ("nodes", plan["nodes"].as_array().map(|nodes| listed(nodes.iter().filter_map(Value::as_str)))),
         ("workload", text(&plan["workload"]).filter(|name| !name.is_empty())),
         ("seed", plan["seed"].as_u64().map(|seed| seed.to_string())),
-        ("executor", text(&record["executor"])),
-        ("temblor", text(&record["temblor"])),
-        ("machine", record.get("machine").map(info::in_words)),
+        ("executor", record.executor.clone()),
+        ("temblor", record.temblor.clone()),
+        ("machine", (!record.machine.is_null()).then(|| info::in_words(&record.machine))),
     ];
     facts.into_iter().filter_map(|(name, value)| Some(wrap(&format!("{name}: {}", value?), 2))).collect()
 }
 
-fn frequency(record: &Value, replays: &Value) -> String {
-    match (record["executor"].as_str(), replays["returned"].as_u64().zip(replays["runs"].as_u64())) {
+fn frequency(record: &RunFile, replays: &Value) -> String {
+    match (record.executor.as_deref(), replays["returned"].as_u64().zip(replays["runs"].as_u64())) {
         (Some("sim" | "lockstep"), _) => "Always: it ran in virtual time, which is deterministic.".to_owned(),
         (_, Some((returned, runs))) => {
             format!("In {returned} of {} of the same plan.", counted(runs, "replay", "replays"))

@@ -1,7 +1,6 @@
 //! The explanation of one violation as text, at most 80 columns wide: the sentence, the diagram with its panels, and the
 //! numbered steps with their reasons.
 
-use temblor_checkers::op::Names;
 use temblor_checkers::verdict::{Bar, Step, Witness};
 
 use crate::host::terminal::Paint;
@@ -78,7 +77,7 @@ pub fn headline(property: &str, witness: &Witness, style: Style) -> String {
 
 /// One line for a violation that is not shown in full.
 pub fn folded_up(property: &str, witness: &Witness, style: Style) -> String {
-    let witness = MessageIds::of(Names::default(), witness).witness(witness);
+    let witness = MessageIds::of_sentence(witness).witness(witness);
     let follows = witness.consequence_of.as_ref().map_or(String::new(), |earlier| format!(" (because {earlier})"));
     lines(&format!("{property}: {}{follows}", witness.sentence), "  ", style, Paint::Plain)
 }

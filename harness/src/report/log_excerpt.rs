@@ -14,11 +14,12 @@ use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::Witness;
 
 use self::selection::{Selection, Weight};
-use crate::host::files::{open_within, read_within};
+use crate::host::files::open_within;
 use crate::host::sort::SortCold;
 use crate::store::event_logs::reader::without_colours;
 use crate::store::history::History;
 use crate::store::logs;
+use crate::store::record::facts::RunFile;
 
 /// Only the beginning of a longer log is read, in bytes.
 const LOG_MAX: u64 = 256 << 20;
@@ -62,19 +63,17 @@ pub(crate) fn around_typed(
     steps: &TypedSteps,
     begin_ns: Option<u64>,
 ) -> Vec<Logged> {
-    let record: Value =
-        read_within(run, "run.json").ok().and_then(|t| serde_json::from_str(&t).ok()).unwrap_or_default();
-    let Some(began) = record["run"]["began_unix_ms"].as_i64() else { return Vec::new() };
-    let started_ms = record["run"]["main_phase_ns"].as_i64().unwrap_or(0) / 1_000_000;
+    let RunFile { run: Some(facts), system, .. } = RunFile::read(run) else { return Vec::new() };
+    let Some(began) = facts.began_unix_ms else { return Vec::new() };
+    let started_ms = (facts.main_phase_ns.unwrap_or(0) / 1_000_000) as i64;
     let folder = run.join("nodes");
     let (names, mut all) = (logs::names(&folder), Vec::new());
     for node in nodes {
         let Some(mut selection) = Selection::new(witness, steps, started_ms, begin_ns) else { break };
-        let was_wrong = record["run"]["wrong_clocks"].as_array().is_some_and(|all| all.iter().any(|one| one == node));
+        let was_wrong = facts.wrong_clocks.contains(node);
         let clock = Clock { began, was_wrong };
         for (name, rest) in names.iter().filter_map(|name| Some((name, name.strip_prefix(node)?.strip_prefix('.')?))) {
-            let notable = record["system"]["notable"][rest.trim_end_matches(".log")].as_array().into_iter().flatten();
-            let notable: Vec<&str> = notable.filter_map(Value::as_str).collect();
+            let notable = system.notable(rest.trim_end_matches(".log"));
             read(&folder, name, clock, |time_ms, text, line| {
                 let weight = match logs::is_error(line) {
                     true => Weight::Error,

@@ -1,9 +1,7 @@
 //! Formats a verdict for people: at most 80 columns, one line per property, then the violations.
 
 use std::fmt::Write as _;
-use std::io::{BufRead as _, BufReader};
 
-use serde_json::Value;
 use temblor_checkers::isolation;
 use temblor_checkers::outage::Outage;
 use temblor_checkers::statistics::{Polled, Quantiles, Visibility};
@@ -17,6 +15,7 @@ use crate::report::diagram::cycle::Cycle;
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::store::history::History;
 use crate::store::ranking::{broken, names};
+use crate::store::record::events::{self, Stage};
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 
@@ -214,11 +213,13 @@ pub(crate) fn with_named_faults(verdict: &Verdict, history: &History) -> Verdict
     let mut shown = verdict.clone();
     let bites = &mut shown.counts.bites;
     let named = Vec::from_iter(FAULTS.iter().filter(|fault| fault.is_added() && bites.contains_key(fault.class)));
-    let Some(bytes) = (!named.is_empty()).then(|| history.bytes().ok()).flatten() else { return shown };
-    let lines = BufReader::new(bytes).lines().map_while(Result::ok).filter(|line| line.contains("\"nemesis\""));
-    let ops = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
-    for op in ops.filter(|op| op["process"] == "nemesis" && op["type"] == "ok") {
-        if let Some(fault) = named.iter().find(|fault| op["f"] == fault.name && op["value"]["class"] == fault.class) {
+    if named.is_empty() {
+        return shown;
+    }
+    let Ok(events) = events::read(history) else { return shown };
+    for event in events::faults(&events).filter(|event| event.stage == Stage::TookEffect) {
+        let is_it = |name: &str, class: &str| event.name == name && event.class.as_deref() == Some(class);
+        if let Some(fault) = named.iter().find(|fault| is_it(fault.name, fault.class)) {
             bites.entry(fault.class.to_owned()).and_modify(|count| *count = count.saturating_sub(1));
             *bites.entry(fault.name.to_owned()).or_default() += 1;
         }

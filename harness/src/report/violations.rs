@@ -6,12 +6,10 @@ use std::io::BufReader;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_checkers::steps::TypedSteps;
 use temblor_checkers::verdict::{Verdict, Witness};
 
-use crate::host::files::{RECORD_MAX, read_text};
 use crate::host::terminal::Paint;
 use crate::host::text::{clipped, harmless, wrap};
 use crate::report::diagram::evidence::{self, Evidence};
@@ -23,10 +21,12 @@ use crate::report::diagram::{self, Diagram, Material, calls, messages_of, served
 use crate::report::log_excerpt::Logged;
 use crate::report::mermaid::mermaid;
 use crate::report::{explanation, log_excerpt};
-use crate::store::crashes::Crashes;
+use crate::store::crashes::crash_behind;
 use crate::store::history::{FromStart, History, is_archive, is_packed, unpacked};
 use crate::store::logs::last_lines;
 pub use crate::store::ranking::{Violation, is_broken, violations};
+use crate::store::record::events;
+use crate::store::record::facts::RunFile;
 
 /// The most lines to show from the log of a node that did not survive.
 const LOG_LINES: usize = 10;
@@ -67,7 +67,7 @@ pub(crate) fn selected_lines(
 ) -> Result<Vec<Logged>> {
     let steps = history.steps_of(witness)?;
     // The numbers of messages that have other ids are in no log.
-    let has_numbers = !witness.messages.iter().any(|message| witness.sentence.contains(&format!("m{message} is \"")));
+    let has_numbers = steps.message_ids().is_empty();
     let sought = if has_numbers { witness } else { &Witness { messages: Vec::new(), ..witness.clone() } };
     Ok(log_excerpt::around_typed(run, &history.nodes()?, sought, &steps, diagram.begin_ns()))
 }
@@ -84,29 +84,23 @@ pub(crate) fn hit_calls(run: &Path, verdict: &Verdict) -> Result<Vec<String>> {
 
 /// A sentence with the error of a node that has crashed, if the witness lacks it.
 pub(crate) fn own_error(run: &Path, violation: Violation<'_>) -> Option<String> {
-    let error = Crashes::of(run).behind(violation)?.error_beyond(&violation.1.sentence)?;
+    let read_events = || events::read(&History::open(run).ok()?).ok();
+    let error = crash_behind(violation, run, read_events)?.error_beyond(&violation.1.sentence)?;
     Some(format!("{}'s own error: \"{error}\"", violation.1.node.as_ref()?))
 }
 
 /// The notes that a run printed when it ended. They have the errors of nodes that did not start.
 pub(crate) fn notes_of(run: &Path) -> String {
-    let facts = facts_of(run);
-    let notes = facts["notes"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let notes = RunFile::read(run).notes.unwrap_or_default();
     // The run may have been moved since.
-    let notes = notes.filter(|note| !note.starts_with("log: ")).take(LOG_LINES);
+    let notes = notes.iter().filter(|note| !note.starts_with("log: ")).take(LOG_LINES);
     notes.map(|note| wrap(&clipped(&harmless(note), 3 * WIDTH), 2) + "\n").collect()
-}
-
-fn facts_of(run: &Path) -> Value {
-    let facts = read_text(&run.join("run.json"), RECORD_MAX).ok();
-    facts.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
 }
 
 /// For a node that did not survive: its command, and the end of its log, if the run folder exists.
 fn log(run: &Path, witness: &Witness, style: Style) -> String {
-    let facts = facts_of(run);
     let mut text = String::new();
-    if let Some(command) = facts["node_command"].as_str() {
+    if let Some(command) = &RunFile::read(run).node_command {
         text.push_str(&format!("\nNodes were started as:\n{}", explanation::lines(command, "  ", style, Paint::Plain)));
     }
     let Some(node) = &witness.node else { return text };

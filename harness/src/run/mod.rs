@@ -25,8 +25,6 @@ pub mod services;
 mod triggers;
 mod truncate;
 
-pub(crate) use requests::MOSTLY_FAILED;
-
 #[doc(hidden)]
 #[allow(deprecated, reason = "released names")]
 pub use crate::compat::nested::said;

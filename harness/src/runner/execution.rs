@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
+use serde_json::Value;
 use temblor_checkers::header::Header;
 use temblor_checkers::options::Options;
+use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::{Plan, TIME_MAX_US};
 use tokio::task::LocalSet;
@@ -16,22 +17,22 @@ use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
 use crate::executor;
 use crate::executor::processes::{
-    Capture, Continuation, Interrupts, RunEnd, Setup, provide_descriptors, provide_least,
+    Capture, Continuation, Ending, Interrupts, RunEnd, Setup, provide_descriptors, provide_least,
 };
 use crate::executor::virtual_time::{self, Lockstep};
 use crate::host::exit::{Exit, UsageError};
 use crate::host::info;
 use crate::report::html;
 use crate::report::html::run::REPORT;
-use crate::run::MOSTLY_FAILED;
-use crate::run::coverage::behaviours::OBSERVED;
+use crate::run::coverage::behaviours::Observed;
 use crate::store::checker::Program;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
 use crate::store::history::History;
 use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::{self, NewVersion, RunFile, ScriptCommand, SystemIdentity};
 use crate::store::sparse::punch_holes;
-use crate::systems::daemons::Real;
 use crate::systems::launch::Launch;
 use crate::systems::trust::remember;
 use crate::systems::{System, upgrade};
@@ -69,6 +70,19 @@ pub struct Execution {
     pub ended: RunEnd,
     /// Its verdict.
     pub verdict: Verdict,
+    /// Files that temblor could not write; the verdict does not depend on them.
+    pub failures: Vec<anyhow::Error>,
+}
+
+/// A run that this process has just made. [`Execution`] is its public form.
+pub(crate) struct ExecutedRun {
+    pub record: RunRecord,
+    /// Whether it ended before the drain was over.
+    pub is_aborted: bool,
+    /// Notes for the user: faults that never began, nodes that were not ready.
+    pub notes: Vec<String>,
+    /// What a real system has shown to a search.
+    pub observed: Option<Observed>,
     /// Files that temblor could not write; the verdict does not depend on them.
     pub failures: Vec<anyhow::Error>,
 }
@@ -122,16 +136,16 @@ pub fn open_as(order: &RunSpec<'_>, make: impl FnOnce() -> Result<RunFolder>) ->
 /// # Errors
 /// It could not be begun, or left no history that can be judged.
 pub async fn execute(order: &RunSpec<'_>, folder: RunFolder, interrupts: &Interrupts) -> Result<Execution> {
-    execute_capturing(order, folder, interrupts, None).await
+    execute_capturing(order, folder, interrupts, None).await.map(Execution::from)
 }
 
-/// Like [`execute`], and keeps copies of a node's disk.
+/// Like [`execute`], with a typed result. With a `capture`, it keeps copies of a node's disk.
 pub(crate) async fn execute_capturing(
     order: &RunSpec<'_>,
     folder: RunFolder,
     interrupts: &Interrupts,
     capture: Option<&mut Capture>,
-) -> Result<Execution> {
+) -> Result<ExecutedRun> {
     let RunSpec { system, launch, plan, executor, .. } = *order;
     let (mut launch, mut plan) = (launch.clone(), Cow::Borrowed(plan));
     if system.needs_machines(&plan, executor) {
@@ -166,21 +180,28 @@ pub(crate) async fn execute_continued(
     folder: RunFolder,
     interrupts: &Interrupts,
     continuation: &mut Continuation<'_>,
-) -> Result<Execution> {
+) -> Result<ExecutedRun> {
     let RunSpec { system, launch, plan, init_timeout_us, options, .. } = *order;
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
-    let mut ended = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
-    let (verdict, failures) = (History::open(folder.path())?.judge(options)?, Vec::from_iter(ended.failure.take()));
-    Ok(Execution { folder, ended, verdict, failures })
+    let ending = executor::processes::run_in(&setup, None, Some(continuation), None).await?;
+    let judged = History::open(folder.path())?.judge_typed(options)?;
+    Ok(ExecutedRun::new(folder, judged, ending))
 }
 
-/// Adds the files that the folder of such a run lacks.
-pub(crate) fn complete(order: &RunSpec<'_>, Execution { folder, ended, verdict, .. }: &Execution) -> Result<()> {
+/// Adds the files that the folder of a [continued](execute_continued) run lacks.
+pub(crate) fn complete(order: &RunSpec<'_>, ExecutedRun { record, notes, .. }: &ExecutedRun) -> Result<()> {
+    let folder = &record.folder;
     folder.write("plan.json", order.plan.to_json().as_bytes())?;
-    keep(folder, record(order)?, ended)?;
-    write_verdict(folder, verdict)?;
-    write_page(folder, &History::open(folder.path())?, verdict)
+    let file = RunFile {
+        run: Some(record.facts().clone()),
+        notes: Some(notes.clone()),
+        reasons: record.judged.reasons().to_vec(),
+        ..run_file(order)?
+    };
+    file.write(folder)?;
+    write_verdict(folder, record.verdict())?;
+    write_page(folder, &History::open(folder.path())?, record.verdict())
 }
 
 pub(crate) fn header(RunSpec { system, launch, plan, options, executor, .. }: &RunSpec<'_>) -> Result<Header> {
@@ -207,14 +228,14 @@ async fn execute_as_is(
     folder: RunFolder,
     interrupts: &Interrupts,
     capture: Option<&mut Capture>,
-) -> Result<Execution> {
+) -> Result<ExecutedRun> {
     let RunSpec { system, launch, plan, executor, init_timeout_us, options, .. } = *order;
-    let record = record(order)?;
+    let mut file = run_file(order)?;
     if order.foreign.is_some() || launch.is_described() {
         // This makes it possible to replay the run.
         remember(launch);
     }
-    folder.write("run.json", (serde_json::to_string_pretty(&record)? + "\n").as_bytes())?;
+    file.write(&folder)?;
     let (header, bound_ms) = (header(order)?, system.bound_ms(plan));
     let setup = Setup { plan, header: &header, launch, folder: &folder, bound_ms, init_timeout_us, interrupts };
     let watch = order.foreign.filter(|_| launch.real.is_some()).map(BinWatch::begin);
@@ -224,8 +245,8 @@ async fn execute_as_is(
             let setting = system.real().map(|_| system.setting(plan.nodes.clone()));
             executor::processes::run_in(&setup, setting, None, capture).await
         }
-        Executor::Lockstep => virtual_time::carry_out(&setup, lockstep(&setup)),
-        Executor::Sim => virtual_time::carry_out(&setup, system.simulated(&plan.nodes)?),
+        Executor::Lockstep => virtual_time::run_in(&setup, lockstep(&setup)),
+        Executor::Sim => virtual_time::run_in(&setup, system.simulated(&plan.nodes)?),
     };
     folder.tidy();
     if ended.as_ref().is_err_and(|error| error.is::<UsageError>()) {
@@ -237,52 +258,81 @@ async fn execute_as_is(
         true => error,
         false => error.context(format!("the run in {} failed", folder.path().display())),
     })?;
-    let mut kept = keep(&folder, record.clone(), &ended);
+    // The facts are written now, in case judging fails or is killed.
+    file.run = Some(ended.facts.clone());
+    file.notes = Some(ended.notes.clone());
+    let mut kept = file.write(&folder);
     let history = History::open(folder.path())?;
-    let verdict = history.judge(options)?;
+    let judged = history.judge_typed(options)?;
+    let verdict = &judged.verdict;
     // Virtual time doesn't tell when the disk filled up. A node that meets a full disk usually exits.
-    if executor == Executor::Lockstep && violations(&verdict).first().is_some_and(|(of, _)| of.property == "survives") {
+    if executor == Executor::Lockstep && violations(verdict).first().is_some_and(|(of, _)| of.property == "survives") {
         free_space.check();
         free_space.check_logs();
         free_space.error().map_or(Ok(()), Err)?;
     }
     // The conductor also counts the requests by which it waits for a node. The figures of the verdict don't.
-    let (notes, counts) = (ended.notes.len(), &verdict.counts);
-    ended.notes.retain(|note| !note.starts_with(MOSTLY_FAILED) || 2 * counts.acknowledged < counts.invoked);
-    let outages = history.outages();
-    if outages.is_some() || ended.notes.len() < notes {
-        outages.iter().for_each(|outages| ended.facts["outages"] = json!(outages));
-        kept = kept.and_then(|()| keep(&folder, record, &ended));
+    let refuted_note = ended.error_note.take_if(|_| 2 * verdict.counts.acknowledged >= verdict.counts.invoked);
+    if refuted_note.is_some() || judged.outages.is_some() || !judged.reasons().is_empty() {
+        ended.notes.retain(|note| Some(note) != refuted_note.as_ref());
+        ended.facts.outages.clone_from(&judged.outages);
+        file.run = Some(ended.facts.clone());
+        file.notes = Some(ended.notes.clone());
+        file.reasons = judged.reasons().to_vec();
+        kept = kept.and_then(|()| file.write(&folder));
     }
-    if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(&verdict)) {
-        watch.check(&verdict)?;
+    if let (Some(watch), Exit::Clean | Exit::Violation) = (watch, Exit::from(verdict)) {
+        watch.check(verdict)?;
     }
-    let (written, shown) = (write_verdict(&folder, &verdict), write_page(&folder, &history, &verdict));
+    let (written, shown) = (write_verdict(&folder, verdict), write_page(&folder, &history, verdict));
     // A real system leaves hundreds of megabytes, which explain nothing where nothing is wrong.
-    let forgotten = match Exit::from(&verdict) {
+    let forgotten = match Exit::from(verdict) {
         Exit::Clean if launch.real.is_some() => folder.forget_data(&plan.nodes),
         _ => Ok(()),
     };
     if launch.real.is_some() {
         punch_holes(&folder.file("nodes"));
     }
-    let failures = [ended.failure.take(), kept.err(), written.err(), shown.err(), forgotten.err()];
-    let failures = failures.into_iter().flatten().collect();
-    Ok(Execution { folder, ended, verdict, failures })
+    let mut run = ExecutedRun::new(folder, judged, ended);
+    run.failures.extend([kept, written, shown, forgotten].into_iter().filter_map(Result::err));
+    Ok(run)
+}
+
+impl ExecutedRun {
+    pub fn new(folder: RunFolder, judged: TypedVerdict, ending: Ending) -> Self {
+        let Ending { is_aborted, notes, facts, observed, failure, error_note: _ } = ending;
+        let record = RunRecord::new(folder, judged, facts);
+        Self { record, is_aborted, notes, observed, failures: Vec::from_iter(failure) }
+    }
+
+    pub fn exit(&self) -> Exit {
+        exit(self.record.verdict(), &self.failures, self.is_aborted)
+    }
+}
+
+impl From<ExecutedRun> for Execution {
+    fn from(ExecutedRun { record, is_aborted, notes, observed, failures }: ExecutedRun) -> Self {
+        let ended = Ending { is_aborted, notes, facts: record.facts().clone(), observed, ..Ending::default() }.into();
+        Self { folder: record.folder, ended, verdict: record.judged.verdict, failures }
+    }
 }
 
 impl Execution {
     /// Its exit code.
     pub fn exit(&self) -> Exit {
-        let mut exit = Exit::from(&self.verdict);
-        if !self.failures.is_empty() {
-            exit = exit.worst(Exit::Failed);
-        }
-        if self.ended.aborted {
-            exit = exit.worst(Exit::Inconclusive);
-        }
-        exit
+        exit(&self.verdict, &self.failures, self.ended.aborted)
     }
+}
+
+fn exit(verdict: &Verdict, failures: &[anyhow::Error], is_aborted: bool) -> Exit {
+    let mut exit = Exit::from(verdict);
+    if !failures.is_empty() {
+        exit = exit.worst(Exit::Failed);
+    }
+    if is_aborted {
+        exit = exit.worst(Exit::Inconclusive);
+    }
+    exit
 }
 
 /// The nodes of a run in lockstep.
@@ -292,45 +342,39 @@ fn lockstep(setup: &Setup<'_>) -> Lockstep {
 }
 
 /// The content of `run.json` before the run begins: enough for a replay, even if the rest is never added.
-fn record(order: &RunSpec<'_>) -> Result<Value> {
-    let command: Vec<String> = std::env::args().collect();
+fn run_file(order: &RunSpec<'_>) -> Result<RunFile> {
     let foreign = order.foreign.cloned().unwrap_or_default();
-    let mut record = json!({
-        "format": 1,
-        "temblor": env!("CARGO_PKG_VERSION"),
-        "command": command,
-        "folder": std::env::current_dir().ok().as_deref().and_then(Path::to_str),
-        "init_timeout_us": order.init_timeout_us,
-        "bug": order.system.bug(),
-        "seed": order.plan.seed,
-        "executor": order.executor.name(),
-        "in_machines": order.launch.in_machines,
-        "bin": foreign.named_bin(),
-        "bin_args": foreign.args,
-        "bin_env": foreign.env,
-        "node": order.program,
-        "node_command": order.launch.to_string(),
-        "system": order.launch.real.as_deref().map(Real::identity),
-        "machine": info::describe(),
-    });
-    if let Some(script) = order.system.script() {
-        record["script"] = json!(script);
-    }
-    if let Some(new) = &order.launch.upgrade {
-        record["upgrade"] = json!({
-            "bin": foreign.upgrade_to,
-            "node": info::program(&new.program)?,
-            "node_command": new.to_string(),
-            "system": new.real.as_deref().map(Real::identity),
-        });
-    }
-    Ok(record)
-}
-
-/// `run.json`: everything that differs from run to run.
-fn keep(folder: &RunFolder, mut record: Value, ended: &RunEnd) -> Result<()> {
-    record["run"] = ended.facts.clone();
-    record["run"].as_object_mut().map(|facts| facts.remove(OBSERVED));
-    record["notes"] = json!(ended.notes);
-    folder.write("run.json", (serde_json::to_string_pretty(&record)? + "\n").as_bytes())
+    let identity = |launch: &Launch| SystemIdentity(launch.real.as_ref().map_or(Value::Null, |real| real.identity()));
+    let upgrade = match &order.launch.upgrade {
+        Some(new) => Some(NewVersion {
+            bin: foreign.upgrade_to.clone(),
+            node: facts::Program(info::program(&new.program)?),
+            node_command: Some(new.to_string()),
+            system: identity(new),
+        }),
+        None => None,
+    };
+    let script = order.system.script();
+    Ok(RunFile {
+        format: 1,
+        temblor: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        command: Some(std::env::args().collect()),
+        // JSON has no way to write a path that isn't UTF-8.
+        folder: std::env::current_dir().ok().filter(|folder| folder.to_str().is_some()),
+        init_timeout_us: Some(order.init_timeout_us),
+        bug: order.system.bug().map(str::to_owned),
+        seed: Some(order.plan.seed),
+        executor: Some(order.executor.name().to_owned()),
+        in_machines: order.launch.in_machines,
+        bin: foreign.named_bin(),
+        bin_args: foreign.args,
+        bin_env: foreign.env,
+        node: facts::Program(order.program.clone()),
+        node_command: Some(order.launch.to_string()),
+        system: identity(order.launch),
+        machine: info::describe(),
+        script: script.map(|script| ScriptCommand { command: script.command.clone(), is_plain: script.is_plain }),
+        upgrade,
+        ..RunFile::default()
+    })
 }

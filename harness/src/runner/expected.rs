@@ -1,4 +1,6 @@
 //! Tells the failures that a user expects from all others, witness by witness: a run may have both.
+//!
+//! The key `witness` of an entry is the user's pattern for the checker's sentence. That is why witnesses keep their wording.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -6,7 +8,7 @@ use std::path::Path;
 
 use temblor_checkers::verdict::{Judgement, PropertyVerdict, Standing, Verdict, Witness};
 
-use super::engine::cause::{Cause, sentences, shapes, without_suite};
+use super::engine::cause::{Cause, without_suite};
 use crate::config::search::ExpectedFailure;
 use crate::host::files::{open_regular, read_within};
 use crate::host::pattern::contains;
@@ -19,6 +21,8 @@ use crate::systems::daemons::test_commands::TESTS_PASS;
 pub(crate) const OF_SERVICE: [&str; 3] = ["recovers", "majority-serves", "availability"];
 /// The longest piece of a log's line that is searched at once, in bytes.
 const LINE_MAX: u64 = 1 << 16;
+/// How much a sentence quotes, in characters.
+const QUOTED: usize = 200;
 
 /// The violations of a run, sorted.
 #[derive(Debug, Default)]
@@ -84,6 +88,29 @@ pub(crate) fn describes(entry: &ExpectedFailure, saved: &Cause) -> bool {
     entry.property.as_ref().is_none_or(|name| *name == saved.property)
         && entry.shape.as_ref().is_none_or(|shape| *shape == saved.shape || Some(shape) == plain_shape.as_ref())
         && entry.witness.as_ref().is_none_or(|text| contains(&saved.sentence, text))
+}
+
+/// The shape of a violation, and the same without the name of a test suite.
+fn shapes((judged, witness): Violation<'_>) -> Vec<String> {
+    [witness.shape.clone()].into_iter().chain(without_suite(&judged.property, &witness.shape)).collect()
+}
+
+/// The sentence of a witness, and that of earlier releases, which quoted the message of the case or the last line of the test.
+fn sentences((of, witness): Violation<'_>) -> Vec<String> {
+    let former = || {
+        let (head, _) = witness.sentence.split_once(": \"").filter(|_| of.property == TESTS_PASS)?;
+        let mut lines = witness.steps.iter().rfind(|step| step.process != "nemesis")?.fact.lines();
+        let case = head.rsplit_once(" of the test ").map(|(case, _)| case);
+        let message = case
+            .and_then(|case| lines.next()?.strip_prefix(case)?.strip_prefix(": "))
+            .filter(|message| !message.is_empty());
+        let words = Vec::from_iter(message.or(lines.next_back())?.split_whitespace()).join(" ");
+        Some(match words.char_indices().nth(QUOTED) {
+            Some((end, _)) => format!("{head}: \"{}...\"", &words[..end]),
+            None => format!("{head}: \"{words}\""),
+        })
+    };
+    [witness.sentence.clone()].into_iter().chain(former()).collect()
 }
 
 fn end_ns(witness: &Witness) -> u64 {

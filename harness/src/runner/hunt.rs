@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use nix::sys::resource::UsageWho;
-use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
+use temblor_checkers::verdict::{Judgement, Standing, Verdict};
 use temblor_node::bugs::BugEntry;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
@@ -21,9 +21,11 @@ use crate::config::options::Executor;
 use crate::executor::virtual_time::RunIo;
 use crate::run::coverage::behaviours::Sequences;
 use crate::runner::engine::cause::Cause;
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
 use crate::runner::sources::feedback::{Memory, Planner};
 use crate::runner::sources::generator::varied;
+use crate::runner::trial::TypedTrial;
 use crate::runner::trial::{Failure, Trial, Trials};
 
 /// The smallest number of broadcasts for a run to count ...
@@ -91,6 +93,16 @@ pub fn explore(
     feedback: bool,
     mut goes_on: impl FnMut(&Plan, bool, &Trial) -> Result<bool>,
 ) -> Result<()> {
+    explore_typed(trials, start, feedback, &mut |plan, is_of_seed, trial| goes_on(plan, is_of_seed, &trial.into()))
+}
+
+/// Like [`explore`], with typed reasons.
+pub(crate) fn explore_typed(
+    trials: &Trials<'_>,
+    start: u64,
+    feedback: bool,
+    goes_on: &mut dyn FnMut(&Plan, bool, TypedTrial) -> Result<bool>,
+) -> Result<()> {
     let (system, executor) = (trials.system, trials.executor());
     let planner = Planner { system, executor, wishes: Wishes::default(), original: &|seed| plan(trials, seed) };
     let (feedback, mut memory) = (feedback && executor != Executor::Processes, Memory::default());
@@ -98,11 +110,11 @@ pub fn explore(
         let choice = if feedback { planner.next(&memory, seed)? } else { planner.blind(seed)? };
         let mut sequences = feedback.then(Sequences::default);
         let trial = if feedback {
-            trials.run_observed(&choice.plan, RunIo::default(), &mut sequences)?.0
+            trials.run_observed(&choice.plan, RunIo::default(), &mut sequences)?
         } else {
-            trials.run(&choice.plan)?
+            trials.run_typed(&choice.plan)?
         };
-        if !goes_on(&choice.plan, choice.is_of_seed(), &trial)? {
+        if !goes_on(&choice.plan, choice.is_of_seed(), trial)? {
             break;
         }
         sequences.inspect(|sequences| _ = memory.learn(&choice, sequences.observed(0)));
@@ -166,9 +178,10 @@ fn smallest(trials: &Trials<'_>, plan: Plan, failure: &Failure, begun: Instant, 
 /// Runs a correct algorithm with the plan of this seed, and adds the result.
 pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
     let plan = plan(trials, seed)?;
-    let trial = trials.run(&plan)?;
-    let counts = &trial.verdict.counts;
-    if matches!(trial.verdict.outcome, Outcome::Violation) {
+    let judged = trials.run_typed(&plan)?.judged;
+    let counts = &judged.verdict.counts;
+    let outcome = RunOutcome::of(&judged);
+    if outcome == RunOutcome::Failed {
         quiet.alarms.push(seed);
     }
     let mut senders: Vec<&str> = plan.operations.iter().map(|operation| operation.node.as_str()).collect();
@@ -179,12 +192,12 @@ pub fn listen(trials: &Trials<'_>, seed: u64, quiet: &mut Quiet) -> Result<()> {
     if counts.invoked < BROADCASTS_MIN
         || senders.len() < SENDERS_MIN.min(plan.nodes.len())
         || !all_bit
-        || trial.verdict.is_hardly_tested()
+        || outcome.gap().is_some_and(|gap| !gap.is_empty_run())
     {
         quiet.idle += 1;
         return Ok(());
     }
-    if matches!(trial.verdict.outcome, Outcome::Inconclusive(_) | Outcome::Nothing(_)) {
+    if matches!(outcome, RunOutcome::Untested { .. } | RunOutcome::Undecided(_)) {
         quiet.unknown.push(seed);
     }
     quiet.runs += 1;

@@ -5,7 +5,7 @@
 
 use std::sync::Mutex;
 
-use crate::executor::processes::RunEnd;
+use crate::store::record::facts::RunFacts;
 
 /// The number of consecutive runs on time after which one more is allowed.
 const CALM: u32 = 6;
@@ -114,8 +114,8 @@ pub(crate) fn on_processes() -> usize {
 }
 
 /// Whether the harness was late by a tenth of the bound, so that liveness can't be judged.
-pub(crate) fn was_late(ended: &RunEnd, bound_ms: u64) -> bool {
-    ended.facts["drain_worst_lateness_us"].as_u64().unwrap_or(0) / 1_000 * 10 >= bound_ms
+pub(crate) fn was_late(facts: &RunFacts, bound_ms: u64) -> bool {
+    facts.drain_worst_lateness_us.unwrap_or(0) / 1_000 * 10 >= bound_ms
 }
 
 #[cfg(test)]

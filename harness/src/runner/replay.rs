@@ -1,15 +1,14 @@
 //! A finished run: everything in its folder that is needed to repeat it.
 
 mod archive;
+pub(crate) mod returns;
 mod versions;
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf, absolute};
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use serde::Deserialize;
 use serde_json::Value;
 use temblor_workloads::plan::{Plan, TIME_MAX_US};
 use temblor_workloads::validity::check_against;
@@ -27,6 +26,7 @@ use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::trace_plan::concrete;
 use crate::store::history::{History, refuse_campaign, unpacked, unzipped};
 use crate::store::manifest::Manifest;
+use crate::store::record::facts::{RUN_FILE, RunFile};
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::trust::{Consent, admit, admit_checker};
@@ -85,47 +85,6 @@ enum Files {
     Original,
 }
 
-/// The parts of `run.json` that matter here.
-#[derive(Deserialize)]
-struct Record {
-    temblor: Option<String>,
-    executor: String,
-    folder: Option<PathBuf>,
-    init_timeout_us: Option<u64>,
-    bug: Option<String>,
-    #[serde(default)]
-    in_machines: bool,
-    bin: Option<PathBuf>,
-    #[serde(default)]
-    bin_args: Vec<String>,
-    #[serde(default)]
-    bin_env: BTreeMap<String, String>,
-    node: Option<Program>,
-    #[serde(default)]
-    system: Value,
-    upgrade: Option<Upgrade>,
-    run: Option<RunFacts>,
-    script: Option<Script>,
-}
-
-#[derive(Deserialize)]
-struct Upgrade {
-    bin: Option<PathBuf>,
-    node: Program,
-    #[serde(default)]
-    system: Value,
-}
-
-#[derive(Deserialize)]
-struct Program {
-    hash: String,
-}
-
-#[derive(Deserialize)]
-struct RunFacts {
-    main_phase_ns: Option<u64>,
-}
-
 impl PastRun {
     /// Reads a run folder, or the archive of one.
     ///
@@ -147,18 +106,20 @@ impl PastRun {
                 folder.display()
             )));
         }
-        let (plan, record) = (folder.join("plan.json"), folder.join("run.json"));
+        let (plan, record) = (folder.join("plan.json"), folder.join(RUN_FILE));
         let text = read_text(&plan, PLAN_MAX).with_context(|| format!("failed to read {}", plan.display()))?;
         let plan = Plan::parse(&text).map_err(|error| usage(format!("{}: {error}", plan.display())))?;
         let text = read_text(&record, RECORD_MAX).with_context(|| format!("failed to read {}", record.display()))?;
-        let read: Result<Record, _> = serde_json::from_str(&text);
-        let read = read.map_err(|error| usage(format!("{} is not a valid run.json: {error}", record.display())))?;
-        let executor = Executor::from_str(&read.executor, false)
-            .map_err(|_| usage(format!("{} specifies an unknown executor, {}", record.display(), read.executor)))?;
-        let images = [&read.system, read.upgrade.as_ref().map_or(&Value::Null, |new| &new.system)]
-            .map(|of| of["images"].clone());
-        let (upgrade_to, new_hash) = read.upgrade.map(|new| (new.bin, new.node.hash)).unzip();
-        let foreign = NodeCommand::of(read.bin, upgrade_to.flatten());
+        let read: Result<RunFile, _> = serde_json::from_str(&text);
+        let invalid = |error: String| usage(format!("{} is not a valid run.json: {error}", record.display()));
+        let read = read.map_err(|error| invalid(error.to_string()))?;
+        let executor = read.executor.ok_or_else(|| invalid("missing field `executor`".to_owned()))?;
+        let executor = Executor::from_str(&executor, false)
+            .map_err(|_| usage(format!("{} specifies an unknown executor, {executor}", record.display())))?;
+        let new_version = read.upgrade.unwrap_or_default();
+        let images = [read.system.images().clone(), new_version.system.images().clone()];
+        let foreign = NodeCommand::of(read.bin, new_version.bin);
+        let script = read.script.filter(|script| !script.command.is_empty());
         let mut past = Self {
             folder: folder.to_owned(),
             origin: folder.to_owned(),
@@ -168,15 +129,15 @@ impl PastRun {
             in_machines: read.in_machines,
             foreign: foreign.map(|node| NodeCommand { args: read.bin_args, env: read.bin_env, ..node }),
             main_phase_ns: read.run.and_then(|facts| facts.main_phase_ns),
-            hash: read.node.map(|program| program.hash),
-            new_hash,
+            hash: read.node.hash().map(str::to_owned),
+            new_hash: new_version.node.hash().map(str::to_owned),
             version: read.temblor,
             started_in: read.folder,
             entered: None,
             init_timeout_us: read.init_timeout_us.map(|us| us.min(TIME_MAX_US)),
-            script: read.script.filter(|script| !script.command.is_empty()),
+            script: script.map(|script| Script { command: script.command, is_plain: script.is_plain }),
             images,
-            system_version: read.system["version"].as_str().map(str::to_owned),
+            system_version: read.system.version().map(str::to_owned),
             manifest: if files == Files::Packed { Manifest::read(folder)? } else { None },
             is_admitted: false,
             _unpacked: None,

@@ -8,8 +8,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
-use temblor_checkers::check::check;
+use temblor_checkers::check::check_typed;
 use temblor_checkers::options::Options;
+use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Mentioned, Moments, Oracle};
@@ -26,6 +27,7 @@ use crate::runner::execution::INIT_TIMEOUT_US;
 use crate::runner::plan_clock::PlanClock;
 use crate::runner::trace_plan::{bitten, came_about};
 use crate::store::ranking::violations;
+use crate::store::record::facts::RunFacts;
 use crate::systems::launch::Launch;
 use crate::systems::{Subject, System};
 
@@ -57,6 +59,20 @@ pub struct Trial {
     pub verdict: Verdict,
     /// When the main phase began, in ns; 0 in virtual time.
     pub main_phase_ns: u64,
+}
+
+/// The result of one plan with its typed verdict. [`Trial`] is its public form.
+#[derive(Debug)]
+pub(crate) struct TypedTrial {
+    pub report: VirtualReport,
+    pub judged: TypedVerdict,
+    pub facts: RunFacts,
+}
+
+impl From<TypedTrial> for Trial {
+    fn from(TypedTrial { report, judged, facts }: TypedTrial) -> Self {
+        Self { facts: report, verdict: judged.verdict, main_phase_ns: facts.main_phase_ns.unwrap_or(0) }
+    }
 }
 
 /// The failure of a run, which shrinking must preserve.
@@ -130,9 +146,16 @@ impl<'a> Trials<'a> {
 
     /// Runs a plan and judges it.
     pub fn run(&self, plan: &Plan) -> Result<Trial> {
+        self.run_typed(plan).map(Trial::from)
+    }
+
+    /// Like [`Trials::run`], with typed reasons.
+    pub(crate) fn run_typed(&self, plan: &Plan) -> Result<TypedTrial> {
         match &self.executor {
             TrialExecutor::Processes { launch, folder } => self.run_on_processes(plan, launch, folder),
-            TrialExecutor::Simulated | TrialExecutor::Lockstep { .. } => Ok(self.run_into(plan, RunIo::default())?.0),
+            TrialExecutor::Simulated | TrialExecutor::Lockstep { .. } => {
+                self.run_observed(plan, RunIo::default(), &mut None)
+            }
         }
     }
 
@@ -149,7 +172,7 @@ impl<'a> Trials<'a> {
             TrialExecutor::Lockstep { launch, folder } if likeness == Likeness::Same && cause.crash().is_some() => {
                 let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
                 let run = self.runner(launch)?.run(plan, scratch.path(), &Interrupts::none()).execution?;
-                Ok(cause.find_in(&violations(&run.verdict), run.folder.path()).is_some())
+                Ok(cause.find_in(&violations(run.record.verdict()), &run.record).is_some())
             }
             _ => Ok(likeness == Likeness::Same),
         }
@@ -167,45 +190,40 @@ impl<'a> Trials<'a> {
         settings.runner()
     }
 
-    fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<Trial> {
+    fn run_on_processes(&self, plan: &Plan, launch: &Launch, folder: &Path) -> Result<TypedTrial> {
         let scratch = tempfile::tempdir_in(folder).context("failed to create a directory for the run")?;
         let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
-        let execution = self.runner(launch)?.run(plan, scratch.path(), &interrupts).execution?;
+        let run = self.runner(launch)?.run(plan, scratch.path(), &interrupts).execution?;
         if interrupts.count() > 0 {
             return Err(anyhow!("interrupted by {}", interrupts.name()));
         }
-        let path = execution.folder.file("history.jsonl");
+        let path = run.record.folder.file("history.jsonl");
         let history = std::fs::read(&path).with_context(|| format!("failed to read {}", path.display()))?;
-        let main_phase_ns = execution.ended.facts["main_phase_ns"].as_u64().unwrap_or(0);
-        let facts = VirtualReport { notes: execution.ended.notes, history, ..VirtualReport::default() };
-        Ok(Trial { facts, verdict: execution.verdict, main_phase_ns })
+        let report = VirtualReport { notes: run.notes, history, ..VirtualReport::default() };
+        let facts = run.record.facts().clone();
+        Ok(TypedTrial { report, judged: run.record.judged, facts })
     }
 
     /// The plan with the effects of its link faults listed frame by frame; `None` if there are none.
     pub fn concrete(&self, plan: &Plan) -> Result<Option<Plan>> {
         let mut trace = tempfile::tempfile().context("failed to create a file for the trace")?;
         let messages = trace.try_clone().context("failed to share the trace")?;
-        self.run_into(plan, RunIo { messages: Some(messages), ..RunIo::default() })?;
+        self.run_observed(plan, RunIo { messages: Some(messages), ..RunIo::default() }, &mut None)?;
         trace.rewind().context("failed to read the trace")?;
         bitten(plan, trace, LATENCY_MAX_NS).context("failed to read the trace")
     }
 
-    /// Runs a plan in virtual time. Also returns what it reached, as in `run.json`.
-    pub(crate) fn run_into(&self, plan: &Plan, files: RunIo<'_>) -> Result<(Trial, Value)> {
-        self.run_observed(plan, files, &mut None)
-    }
-
-    /// The same. If there are `sequences`, they get what the nodes met.
+    /// Runs a plan in virtual time. If there are `sequences`, they get what the nodes met.
     pub(crate) fn run_observed(
         &self,
         plan: &Plan,
         files: RunIo<'_>,
         sequences: &mut Option<Sequences>,
-    ) -> Result<(Trial, Value)> {
+    ) -> Result<TypedTrial> {
         self.system.check_needs(plan, Executor::Sim)?;
         let header = self.system.header_on(plan, self.executor(), &self.options)?;
         let bound_ms = self.system.bound_ms(plan);
-        let facts = match &self.executor {
+        let ended = match &self.executor {
             TrialExecutor::Processes { .. } => {
                 return Err(usage("faults on individual messages require virtual time".to_owned()));
             }
@@ -220,9 +238,9 @@ impl<'a> Trials<'a> {
                 run_with_facts(plan, &header, bound_ms, cluster, files, sequences)
             }
         };
-        let (facts, reached) = facts?;
-        let verdict = check(|| Ok(facts.history.as_slice()), &self.options)?;
-        Ok((Trial { facts, verdict, main_phase_ns: 0 }, reached))
+        let (report, facts) = ended?;
+        let judged = check_typed(|| Ok(report.history.as_slice()), &self.options)?;
+        Ok(TypedTrial { report, judged, facts })
     }
 }
 

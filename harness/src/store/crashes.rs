@@ -1,22 +1,17 @@
 //! What a node said when it crashed or did not come back. The judge reads no logs, so a witness seldom has that.
 
-use std::cell::OnceCell;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use serde_json::Value;
 use temblor_checkers::status::crash_signal;
 
 use super::error_line::{self, ErrorLine, Severity};
-use super::history::History;
 use super::logs;
 use super::ranking::Violation;
+use super::record::events::{Change, Event, NodeEvent};
 use crate::host::files::open_within;
 use crate::host::pattern::template;
 use crate::host::text::clipped;
 
-/// The ops that say what became of a node.
-const OPS: [&str; 6] = ["start", "process-start", "exit", "process-exit", "forbidden-line", "drained"];
 /// The shape of a failure before the first start was complete.
 pub(crate) const FIRST_START: &str = "first-start";
 /// The shapes of `survives` and `recovers` in which one node has crashed or stays away.
@@ -25,13 +20,7 @@ const SHAPES: [&str; 7] =
 /// A line without a level that one life has written so often is no reason for its end.
 const ROUTINE: usize = 3;
 
-/// The crashes of the run in a folder.
-pub(crate) struct Crashes<'a> {
-    run: &'a Path,
-    ops: OnceCell<Vec<Value>>,
-}
-
-/// One of them.
+/// The crash of a node, or its failure to come back.
 #[derive(Debug)]
 pub(crate) struct Crash {
     /// The index of the start before it.
@@ -48,61 +37,93 @@ pub(crate) fn is_crash(property: &str, shape: &str) -> bool {
     ["survives", "recovers"].contains(&property) && SHAPES.contains(&shape)
 }
 
-impl<'a> Crashes<'a> {
-    pub(crate) fn of(run: &'a Path) -> Self {
-        Self { run, ops: OnceCell::new() }
+/// The crash that a violation is about, if any. `read_events` returns the events of the run in this folder.
+pub(crate) fn crash_behind<E: AsRef<[Event]>>(
+    (property, witness): Violation<'_>,
+    run: &Path,
+    read_events: impl FnOnce() -> Option<E>,
+) -> Option<Crash> {
+    if !is_crash(&property.property, &witness.shape) {
+        return None;
     }
+    let node = witness.node.as_deref()?;
+    let step = witness.steps.iter().max_by_key(|step| step.index)?;
+    // Only a run folder has logs to read an error from.
+    let events = if run.join("nodes").is_dir() { read_events() } else { None };
+    let events = events.as_ref().map_or(&[][..], AsRef::as_ref);
+    let past = Vec::from_iter(events.iter().filter_map(|event| match event {
+        Event::Node(event) if event.node == node && event.index <= step.index => Some(event),
+        _ => None,
+    }));
 
-    /// The one that a violation is about.
-    pub(crate) fn behind(&self, (of, witness): Violation<'_>) -> Option<Crash> {
-        let node = witness.node.as_deref().filter(|_| is_crash(&of.property, &witness.shape))?;
-        let step = witness.steps.iter().max_by_key(|step| step.index)?;
-        let ops = self.ops.get_or_init(|| read_ops(self.run).unwrap_or_default());
-        let until = |index: u64| ops.iter().filter(move |op| op["process"] == node && number(op, "index") <= index);
-        let is_exit = |op: &&Value| op["f"] == "exit" || op["f"] == "process-exit";
-        let started = until(step.index).rfind(|op| op["f"] == "start").map_or(0, |op| number(op, "index"));
-        // The history has the end of an upgrade's SIGTERM only after the next start.
-        let is_current = |op: &&Value| witness.shape == "crash" || number(op, "index") > started;
-        let own = until(step.index).next_back().filter(|op| op["index"] == step.index);
-        let end = own.or_else(|| until(step.index).rfind(is_exit).filter(is_current));
-        let value = end.map_or(&Value::Null, |op| &op["value"]);
-        let is_start = |op: &&Value| {
-            op["f"] == "start" || op["f"] == "process-start" && op["value"]["process"] == value["process"]
-        };
-        let start = until(end.map_or(step.index, |op| number(op, "index"))).rfind(is_start).unwrap_or(&Value::Null);
-        let (time_ns, status) = (end.map_or(step.time, |op| number(op, "time")), value["status"].as_str());
-        let lines = Vec::from_iter(value["lines"].as_array().into_iter().flatten().filter_map(Value::as_str));
-        let error = if lines.is_empty() {
-            let log =
-                value["process"].as_str().map(|daemon| format!("{daemon}.log")).or(own.map(|_| "stderr".to_owned()));
-            let logs = self.logs(&format!("{node}.{}", log.unwrap_or_default()), (number(start, "time"), time_ns));
-            let found = logs.iter().filter_map(|log| reason(log, status)).max_by_key(|found| found.severity);
-            // An adapter may refuse to open its store. What a server logs while it hangs is a matter of chance.
-            let refusal = ops.iter().rev().find_map(|op| op["value"]["errors"][node].as_str());
-            let is_logged = |text: &str| logs.len() > 1 && logs.iter().any(|log| log.replace('\t', " ").contains(text));
-            let refusal = refusal.filter(|text| of.property == "recovers" && !is_logged(text));
-            found.map(|found| found.message).or(refusal.map(|text| error_line::read(&[text], 0).message))
-        } else {
-            Some(error_line::read(&lines, 0).message)
-        };
-        Some(Crash { life: number(start, "index"), time_ns, status: status.map(str::to_owned), error })
-    }
+    let at_step = past.last().copied().filter(|event| event.index == step.index);
+    let end = at_step.or_else(|| last_exit(&past, &witness.shape));
+    let daemon = end.and_then(|end| end.daemon.as_deref());
+    let start = start_before(&past, end.map_or(step.index, |end| end.index), daemon);
+    let time_ns = end.map_or(step.time, |end| end.time_ns);
+    let status = end.and_then(|end| end.status.clone());
 
-    /// What was added between two times to each log whose name has this prefix.
-    fn logs(&self, prefix: &str, (begin_ns, end_ns): (u64, u64)) -> Vec<String> {
-        let folder = self.run.join("nodes");
-
-        let part = |name: String| {
-            let growth = logs::growth(&folder, &name);
-            let after = |ns: u64| growth.partition_point(|(ms, _)| ms.unsigned_abs() <= ns / 1_000_000);
-            let begin = growth[..after(begin_ns)].last().map_or(0, |(_, length)| *length as u64);
-            let end = growth.get(after(end_ns)).map_or(u64::MAX, |(_, length)| *length as u64);
-            logs::part(&folder.join(name), begin..end)
+    let forbidden_lines = Vec::from_iter(end.iter().flat_map(|end| &end.lines).map(String::as_str));
+    let error = if forbidden_lines.is_empty() {
+        let prefix = match (daemon, at_step) {
+            (Some(daemon), _) => format!("{node}.{daemon}.log"),
+            (None, Some(_)) => format!("{node}.stderr"),
+            (None, None) => format!("{node}."),
         };
-        let is_wanted =
-            |name: &String| name.starts_with(prefix) && open_within(self.run, &format!("nodes/{name}")).is_ok();
-        logs::names(&folder).into_iter().filter(is_wanted).map(part).collect()
-    }
+        let logs = logs_between(run, &prefix, start.map_or(0, |start| start.time_ns), time_ns);
+        let found = logs.iter().filter_map(|log| reason(log, status.as_deref())).max_by_key(|found| found.severity);
+        match found {
+            Some(found) => Some(found.message),
+            None if property.property == "recovers" => refusal(events, node, &logs),
+            None => None,
+        }
+    } else {
+        Some(error_line::read(&forbidden_lines, 0).message)
+    };
+    Some(Crash { life: start.map_or(0, |start| start.index), time_ns, status, error })
+}
+
+/// The exit that ended the current life of a node with these events.
+fn last_exit<'e>(past: &[&'e NodeEvent], shape: &str) -> Option<&'e NodeEvent> {
+    let exit = past.iter().rfind(|event| matches!(event.change, Change::Exit | Change::DaemonExit))?;
+    let started = past.iter().rfind(|event| event.change == Change::Start).map_or(0, |start| start.index);
+    // The history has the end of an upgrade's SIGTERM only after the next start.
+    (shape == "crash" || exit.index > started).then_some(*exit)
+}
+
+/// The latest start of a node, or of this daemon of it, up to the op with this index.
+fn start_before<'e>(past: &[&'e NodeEvent], index: u64, daemon: Option<&str>) -> Option<&'e NodeEvent> {
+    let is_start = |event: &NodeEvent| match event.change {
+        Change::Start => true,
+        Change::DaemonStart => event.daemon.as_deref() == daemon,
+        _ => false,
+    };
+    past.iter().copied().rfind(|event| event.index <= index && is_start(event))
+}
+
+/// The error with which an adapter refused to open its store.
+fn refusal(events: &[Event], node: &str, logs: &[String]) -> Option<String> {
+    let error = events.iter().rev().find_map(|event| match event {
+        Event::Drained { errors, .. } => errors.get(node),
+        _ => None,
+    })?;
+    // What a server logs while it hangs is a matter of chance.
+    let is_from_server = logs.len() > 1 && logs.iter().any(|log| log.replace('\t', " ").contains(error));
+    (!is_from_server).then(|| error_line::read(&[error.as_str()], 0).message)
+}
+
+/// What was added between two times to each log of a run whose name has this prefix.
+fn logs_between(run: &Path, prefix: &str, begin_ns: u64, end_ns: u64) -> Vec<String> {
+    let folder = run.join("nodes");
+    let part = |name: String| {
+        let growth = logs::growth(&folder, &name);
+        let after = |ns: u64| growth.partition_point(|(ms, _)| ms.unsigned_abs() <= ns / 1_000_000);
+        let begin = growth[..after(begin_ns)].last().map_or(0, |(_, length)| *length as u64);
+        let end = growth.get(after(end_ns)).map_or(u64::MAX, |(_, length)| *length as u64);
+        logs::part(&folder.join(name), begin..end)
+    };
+    let is_wanted = |name: &String| name.starts_with(prefix) && open_within(run, &format!("nodes/{name}")).is_ok();
+    logs::names(&folder).into_iter().filter(is_wanted).map(part).collect()
 }
 
 /// The line that explains this end. A signal can come at any moment, so the last line says nothing about it.
@@ -115,18 +136,6 @@ fn reason(log: &str, status: Option<&str>) -> Option<ErrorLine> {
     let own = template(&found.line);
     let is_routine = || log.lines().filter(|line| template(line) == own).nth(ROUTINE - 1).is_some();
     (found.severity > Severity::Plain || !is_routine()).then_some(found)
-}
-
-fn read_ops(run: &Path) -> Option<Vec<Value>> {
-    let history = History::open(Some(run).filter(|run| run.join("nodes").is_dir())?).ok()?;
-    let names = OPS.map(|name| format!("\"f\":\"{name}\""));
-    let lines = BufReader::new(history.bytes().ok()?).lines().map_while(Result::ok);
-    let wanted = lines.filter(|line| names.iter().any(|name| line.contains(name)));
-    Some(wanted.filter_map(|line| serde_json::from_str(&line).ok()).collect())
-}
-
-fn number(op: &Value, key: &str) -> u64 {
-    op[key].as_u64().unwrap_or(0)
 }
 
 impl Crash {

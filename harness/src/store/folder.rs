@@ -29,6 +29,11 @@ pub struct RunFolder {
 }
 
 impl RunFolder {
+    /// The folder of a stored run. Nothing is created.
+    pub(crate) fn existing(path: &Path) -> Self {
+        Self { path: path.to_owned() }
+    }
+
     /// Creates a new folder in `results`, with the time, the system and the seed in its name. The name is unique, even for runs
     /// that start at the same moment.
     pub fn create(results: &Path, system: &str, seed: u64) -> Result<Self> {

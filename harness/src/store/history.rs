@@ -19,9 +19,9 @@ use temblor_checkers::table::{CHECKERS, COMMIT_ON_QUORUM};
 use temblor_checkers::verdict::{Verdict, Witness};
 use tempfile::TempDir;
 
-use crate::config::options::{Gaps, JudgeArgs};
+use crate::config::options::{Executor, Gaps, JudgeArgs};
 use crate::host::exit::usage;
-use crate::host::files::{is_there, open_regular, read_within};
+use crate::host::files::{is_there, open_regular};
 use crate::host::text::suggested;
 use crate::store::checker::Program;
 use crate::store::event_logs::files::{self, Source};
@@ -29,6 +29,7 @@ use crate::store::event_logs::quotes::{self, Quote};
 use crate::store::folder::{history_of, trace_of};
 use crate::store::manifest::{Manifest, SYSTEM};
 use crate::store::ranking::violations;
+use crate::store::record::facts::RunFile;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
 
@@ -60,7 +61,7 @@ pub struct History {
     folder: Option<PathBuf>,
     /// The unpacked archive, if it was one.
     _unpacked: Option<TempDir>,
-    /// Its latest verdict, for the typed steps.
+    /// Its latest verdict. The public renderers get only a plain witness, and look up its typed steps here.
     judged: Mutex<Option<TypedVerdict>>,
     roster: OnceLock<Roster>,
     /// What its `results.edn` says, if that differs from its latest verdict.
@@ -111,6 +112,11 @@ impl History {
 
     /// Judges it; it is read once or twice. If it names a checker program that the user trusts, this starts it.
     pub fn judge(&self, options: &Options) -> Result<Verdict> {
+        Ok(self.judge_typed(options)?.verdict)
+    }
+
+    /// Like [`History::judge`], with typed reasons and witnesses.
+    pub(crate) fn judge_typed(&self, options: &Options) -> Result<TypedVerdict> {
         if options.require.iter().flatten().any(|name| name == COMMIT_ON_QUORUM) && self.is_of_processes() {
             return Err(needs_virtual_time());
         }
@@ -127,15 +133,12 @@ impl History {
         let dissent =
             self.converted.as_ref().and_then(|converted| dissent::of(&self.file, converted, options, &typed.verdict));
         *self.dissent.lock().unwrap_or_else(PoisonError::into_inner) = dissent;
-        Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).verdict.clone())
+        Ok(self.judged.lock().unwrap_or_else(PoisonError::into_inner).insert(typed).clone())
     }
 
     /// Whether the record beside it says that it ran on real processes.
     fn is_of_processes(&self) -> bool {
-        let record = self.folder().and_then(|folder| read_within(folder, "run.json").ok());
-        record
-            .and_then(|text| serde_json::from_str::<serde_json::Value>(&text).ok())
-            .is_some_and(|record| record["executor"] == "processes")
+        self.folder().is_some_and(|run| RunFile::read(run).executor.as_deref() == Some(Executor::Processes.name()))
     }
 
     /// The verdict of the test that wrote it, in words, if that differs from its latest one.

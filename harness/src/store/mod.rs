@@ -16,6 +16,7 @@ pub(crate) mod load_failures;
 pub mod logs;
 pub(crate) mod manifest;
 pub mod ranking;
+pub(crate) mod record;
 pub(crate) mod roster;
 pub(crate) mod shrunk;
 pub(crate) mod sparse;

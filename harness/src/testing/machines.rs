@@ -9,44 +9,37 @@ use anyhow::{Context, Result, anyhow};
 use serde::de::DeserializeOwned;
 use temblor_checkers::verdict::{Outcome, Verdict};
 
-use super::{Check, Passed, Runs, role, violation};
+use super::seeds::{Attempt, Attempts};
+use super::{Check, Passed, role, violation};
 use crate::host::containment::end_with_parent;
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
 use crate::store::folder::create_group;
+use crate::store::record::facts::RunFile;
 use crate::systems::System;
 use crate::systems::daemons::Real;
-
-/// The most attempts at a run that had no time to prove anything.
-const RUNS: usize = 3;
 
 impl Check {
     /// Makes the runs, one after the other.
     pub(super) fn run_on_machines(&self) -> Result<Passed> {
-        let mut runs = Runs::new();
-        for seed in self.seeds.clone() {
-            for nth in 1..=RUNS {
-                // Each has a folder of its own, where other tests have their runs too.
-                let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
-                let verdict: Verdict = self.answer_of(self.command_line(seed), &group)?;
-                let run = group.join("latest").canonicalize().context("the run left no results directory")?;
-                if verdict.outcome == Outcome::Violation {
-                    return Err(violation(&verdict, &run, "")?);
-                }
-                let is_settled = verdict.outcome == Outcome::Clean || nth == RUNS;
-                if is_settled {
-                    runs.add(seed, &verdict);
-                }
-                if !is_settled || verdict.outcome == Outcome::Clean {
-                    std::fs::remove_dir_all(&group).context("failed to remove the run directory")?;
-                }
-                if is_settled {
-                    break;
-                }
-            }
-            if self.plan.is_some() {
-                break;
-            }
+        self.run_seeds(Attempts::ON_MACHINES, &|seed| self.attempt_on_machines(seed))
+    }
+
+    /// Runs the plan of a seed once. A violation is an error.
+    fn attempt_on_machines(&self, seed: u64) -> Result<Attempt> {
+        // Each has a folder of its own, where other tests have their runs too.
+        let group = create_group(&self.folder(), &self.system.algorithm, seed)?;
+        let verdict: Verdict = self.answer_of(self.command_line(seed), &group)?;
+        let run = group.join("latest").canonicalize().context("the run left no results directory")?;
+        if verdict.outcome == Outcome::Violation {
+            return Err(violation(&verdict, &run, "")?);
         }
-        runs.finish(&self.folder())
+        // Without its reasons, an inconclusive run may hide a violation.
+        let reasons = RunFile::read(&run).reasons;
+        let outcome = match verdict.outcome {
+            Outcome::Inconclusive(_) if reasons.is_empty() => RunOutcome::Undecided(Doubt::Harness),
+            _ => RunOutcome::new(&verdict, &reasons),
+        };
+        Ok(Attempt { outcome, verdict, folder: group })
     }
 
     /// Runs `temblor` with these words and the programs of this check, and returns the JSON that it prints.

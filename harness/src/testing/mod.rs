@@ -26,7 +26,10 @@ mod flaws;
 mod machines;
 #[cfg(test)]
 mod mutations;
+#[cfg(test)]
+mod reasons;
 mod role;
+mod seeds;
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -34,28 +37,28 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::options::Options;
-use temblor_checkers::verdict::{Outcome, Verdict};
+use temblor_checkers::verdict::Verdict;
 use temblor_node::layer::Layer;
 use temblor_workloads::draw::Wishes;
 use temblor_workloads::plan::Plan;
 
+use self::seeds::{Attempt, Attempts};
 use crate::config::node_command::NodeCommand;
 pub use crate::config::options::Executor;
 use crate::config::options::SystemArgs;
 use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
-use crate::host::terminal::{self, note};
 use crate::host::text::{counted, quoted_path};
 use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::violations;
 use crate::runner::engine::cause::main_cause;
-use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::shrink::{Limit, in_virtual_time};
-use crate::runner::engine::tally::{Tally, Tolerance};
-use crate::runner::execution::{Execution, INIT_TIMEOUT_US};
+use crate::runner::execution::{ExecutedRun, INIT_TIMEOUT_US};
 use crate::runner::sources::generator::draw_for;
 use crate::runner::trial::first_failure;
+use crate::store::record::RunRecord;
 use crate::systems::launch::Launch;
 use crate::systems::{Layers, System, upgrade};
 
@@ -63,8 +66,6 @@ pub use exploration::Explored;
 
 /// The most smaller plans to try in virtual time, where this is cheap.
 const TRIES: u64 = 2_000;
-/// The most attempts for a plan on real processes that had no time to prove anything.
-const RUNS: usize = 5;
 /// The main phase where nobody says how long it is, us.
 const LENGTH_US: u64 = 1_000_000;
 
@@ -276,26 +277,23 @@ impl Check {
             options: Options::default(),
         };
         let runner = &settings.runner()?;
-        let mut runs = Runs::new();
-        for seed in self.seeds.clone() {
-            let plan = self.drawn(&runner.settings.system, seed)?;
-            let mut execution = self.settled(runner, &plan)?;
-            if execution.exit() == Exit::Failed {
-                return Err(execution.failures.remove(0));
-            }
-            match execution.verdict.outcome {
-                Outcome::Violation => return Err(self.violated(runner, &plan, &execution)?),
-                Outcome::Clean => {
-                    std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
-                }
-                Outcome::Nothing(_) | Outcome::Inconclusive(_) => {}
-            }
-            runs.add(seed, &execution.verdict);
-            if self.plan.is_some() {
-                break;
-            }
+        let attempts = if self.executor == Executor::Processes { Attempts::ON_PROCESSES } else { Attempts::ONE };
+        self.run_seeds(attempts, &|seed| self.attempt(runner, seed))
+    }
+
+    /// Runs the plan of a seed once, in this process. A violation is an error.
+    fn attempt(&self, runner: &Runner, seed: u64) -> Result<Attempt> {
+        let plan = self.drawn(&runner.settings.system, seed)?;
+        let mut run = self.execute(runner, &plan)?;
+        match run.exit() {
+            Exit::Failed => Err(run.failures.remove(0)),
+            Exit::Violation => Err(self.violated(runner, &plan, &run.record)?),
+            _ => Ok(Attempt {
+                outcome: RunOutcome::of(&run.record.judged),
+                folder: run.record.path().to_owned(),
+                verdict: run.record.judged.verdict,
+            }),
         }
-        runs.finish(&self.folder())
     }
 
     fn launch(&self, system: &System) -> Result<Launch> {
@@ -324,49 +322,35 @@ impl Check {
         draw_for(self.executor, system, nodes, &Wishes { workload, nemesis, ..self.wishes.clone() }, seed)
     }
 
-    /// Runs a plan until it proves something, because real processes may get no time on a busy machine.
-    fn settled(&self, runner: &Runner, plan: &Plan) -> Result<Execution> {
-        let mut execution = self.execute(runner, plan)?;
-        for _ in 1..RUNS {
-            let is_undecided = matches!(execution.verdict.outcome, Outcome::Inconclusive(_));
-            if self.executor != Executor::Processes || !is_undecided || !execution.failures.is_empty() {
-                break;
-            }
-            std::fs::remove_dir_all(execution.folder.path()).context("failed to remove the run directory")?;
-            execution = self.execute(runner, plan)?;
-        }
-        Ok(execution)
-    }
-
-    fn execute(&self, runner: &Runner, plan: &Plan) -> Result<Execution> {
+    fn execute(&self, runner: &Runner, plan: &Plan) -> Result<ExecutedRun> {
         runner.run(plan, &self.folder(), &Interrupts::none()).execution
     }
 
     /// The explanation of a failed run: the witness of the smallest plan if virtual time makes it cheap to find, otherwise its
     /// own.
-    fn violated(&self, runner: &Runner, plan: &Plan, execution: &Execution) -> Result<anyhow::Error> {
+    fn violated(&self, runner: &Runner, plan: &Plan, run: &RunRecord) -> Result<anyhow::Error> {
         let smaller = match self.executor {
             Executor::Processes => None,
-            _ => self.smaller(runner, plan, execution)?,
+            _ => self.smaller(runner, plan, run)?,
         };
-        let shown = smaller.as_ref().unwrap_or(execution);
+        let shown = smaller.as_ref().unwrap_or(run);
         let shrunk = match &smaller {
-            Some(small) => format!("temblor shrank the plan of seed {}. ", plan.seed) + &size(small.folder.path()),
+            Some(small) => format!("temblor shrank the plan of seed {}. ", plan.seed) + &size(small.path()),
             None => String::new(),
         };
-        violation(&shown.verdict, shown.folder.path(), &shrunk)
+        violation(shown.verdict(), shown.path(), &shrunk)
     }
 
     /// The run of the smallest plan that fails in the same way.
-    fn smaller(&self, runner: &Runner, plan: &Plan, execution: &Execution) -> Result<Option<Execution>> {
-        let Some(cause) = main_cause(&execution.verdict, &runner.settings.system, execution.folder.path()) else {
+    fn smaller(&self, runner: &Runner, plan: &Plan, run: &RunRecord) -> Result<Option<RunRecord>> {
+        let Some(cause) = main_cause(run, &runner.settings.system) else {
             return Ok(None);
         };
         let scratch = tempfile::tempdir().context("failed to create a directory for the nodes")?;
         let trials = runner.settings.trials(scratch.path())?;
         let limit = Limit { plans: Some(TRIES), ..Limit::default() };
         let smallest = in_virtual_time(&trials, plan.clone(), &cause, &limit, &mut |_| {}).plan;
-        (smallest != *plan).then(|| self.execute(runner, &smallest)).transpose()
+        (smallest != *plan).then(|| self.execute(runner, &smallest).map(|run| run.record)).transpose()
     }
 
     /// The folder for runs: beside the build's files, if known.
@@ -377,54 +361,6 @@ impl Check {
             Some(built.join("temblor"))
         };
         self.results.clone().or_else(beside).unwrap_or_else(|| std::env::temp_dir().join("temblor"))
-    }
-}
-
-/// The result of several runs, none of which violated anything.
-#[derive(Debug)]
-struct Runs {
-    tally: Tally,
-    passed: Passed,
-    /// The seed and the reason of each run without a verdict, and of each that tested too little.
-    undecided: Vec<String>,
-    untested: Vec<String>,
-}
-
-impl Runs {
-    fn new() -> Self {
-        let tally = Tally::new(Tolerance::SEARCH);
-        Self { tally, passed: Passed::default(), undecided: Vec::new(), untested: Vec::new() }
-    }
-
-    fn add(&mut self, seed: u64, verdict: &Verdict) {
-        let outcome = RunOutcome::of(verdict);
-        self.tally.add(&outcome);
-        let why = format!("seed {seed}: {}", reason(verdict));
-        match outcome {
-            RunOutcome::Undecided(_) => self.undecided.push(why),
-            RunOutcome::Untested(_) => self.untested.push(why),
-            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => {
-                self.passed.runs += 1;
-                self.passed.acknowledged += verdict.counts.acknowledged;
-                self.passed.deliveries += verdict.counts.deliveries;
-            }
-        }
-    }
-
-    /// The sum, if no run was undecided and one has proved something.
-    fn finish(self, folder: &Path) -> Result<Passed> {
-        if self.tally.exit() == Exit::Clean {
-            if let Some(first) = self.untested.first() {
-                let runs = counted(self.tally.runs, "run", "runs");
-                note(&format!("temblor: {} of {runs} tested little or nothing; {first}", self.untested.len()));
-                terminal::flush();
-            }
-            return Ok(self.passed);
-        }
-        let reasons = if self.undecided.is_empty() { self.untested } else { self.undecided };
-        let first = reasons.first().context("the range of seeds is empty, so nothing was tested")?;
-        let count = counted(reasons.len(), "run was inconclusive", "runs were inconclusive");
-        Err(anyhow!("{count}; {first}\nfiles: {}", folder.display()))
     }
 }
 

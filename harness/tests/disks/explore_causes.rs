@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::explore::{counts, example};
 use super::{assert_says, trial};
 use crate::command::{Ended, Temblor};
@@ -22,7 +24,9 @@ pub fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });
-    let others: [(&str, fn()); 3] = [
+    let others: [(&str, fn()); 5] = [
+        ("exploring knows its failures on the next night, until they are fixed", nights),
+        ("exploring shares its failures with a search, within the same options", shared_with_a_search),
         ("exploring finds the same causes with and without shortcuts", shortcuts),
         ("exploring lets real kills refute missing mapped pages, and says what it did not try", refuted),
         ("exploring takes a load and a check in place of an adapter", commands),
@@ -71,6 +75,48 @@ fn shortcuts() {
         assert!(plans.contains("truncate-log.json") && plans.contains("not-synced.json"), "{plans}");
         temblor.nothing_is_left();
     }
+}
+
+/// Whether each failure of the latest campaign is new, and what became of each saved one.
+fn news(temblor: &Temblor) -> (Vec<bool>, Vec<String>) {
+    let summary: Value = serde_json::from_str(&temblor.read("results/latest/campaign.json")).unwrap();
+    let failures = summary["failures"].as_array().unwrap().iter().map(|failure| failure["is_new"] == true);
+    let saved =
+        summary["regressions"].as_array().unwrap().iter().map(|line| line["today"].as_str().unwrap().to_owned());
+    (failures.collect(), saved.collect())
+}
+
+fn nights() {
+    let flags = "--nemesis kill,power-failure --states 12";
+    let (temblor, _) = explore("unsynced truncates", flags, 1);
+    let night = |code| {
+        temblor.run_in_time(&format!("explore store.toml --jobs 1 --for 8m --seed 1 {flags}"), code);
+        news(&temblor)
+    };
+    let (found, saved) = news(&temblor);
+    assert!(found.len() > 1 && found.iter().all(|is_new| *is_new) && saved.is_empty(), "{found:?} {saved:?}");
+
+    let (found, saved) = night(1);
+    assert!(found.len() > 1 && !found.contains(&true), "{found:?}");
+    assert!(!saved.is_empty() && saved.iter().all(|today| today == "fails"), "{saved:?}");
+
+    let flawed = temblor.read("store.toml");
+    temblor.write("store.toml", flawed.replace("'unsynced', 'truncates'", "'sound'"));
+    let (found, saved) = night(0);
+    assert!(found.is_empty() && !saved.is_empty() && saved.iter().all(|today| today == "fixed"), "{saved:?}");
+
+    temblor.write("store.toml", flawed);
+    let (found, saved) = night(1);
+    assert!(!found.contains(&true) && saved.contains(&"fails".to_owned()), "{found:?} {saved:?}");
+}
+
+fn shared_with_a_search() {
+    let (temblor, _) = explore("unsynced", "--nemesis power-failure --states 12 --fail-fast", 1);
+    temblor.run_in_time("run store.toml --for 4m --fail-fast --nemesis power-failure --jobs 1", 1);
+    assert_eq!(news(&temblor), (vec![false], vec!["fails".to_owned()]));
+    // A kill keeps unsynced data, and nobody asked for a power failure.
+    temblor.run_in_time("explore store.toml --for 4m --nemesis kill --states 12 --jobs 1", 0);
+    assert_eq!(news(&temblor), (Vec::new(), vec!["not-run".to_owned()]));
 }
 
 fn refuted() {

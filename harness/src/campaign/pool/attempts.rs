@@ -8,7 +8,6 @@ use temblor_workloads::plan::Plan;
 
 use super::{WorkerPool, is_kept};
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
@@ -16,13 +15,14 @@ use crate::campaign::settings::search_settings::options;
 use crate::config::options::{Executor, Keep};
 use crate::executor::processes::Capture;
 use crate::executor::virtual_time::RunIo;
-use crate::run::coverage::behaviours::{OBSERVED, Observed, Sequences};
+use crate::run::coverage::behaviours::{Observed, Sequences};
 use crate::run::phases::awaited::Awaited;
-use crate::runner::execution::Execution;
+use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
 use crate::runner::pace::was_late;
 use crate::runner::sources::feedback::observed_in;
-use crate::runner::trial::Trials;
+use crate::runner::trial::{Trials, TypedTrial};
 use crate::store::free_space::DiskFull;
 use crate::store::history::History;
 use crate::systems::Subject;
@@ -34,8 +34,6 @@ const RETRIES: u32 = 2;
 pub(super) struct Attempt {
     pub line: RunLine,
     is_late: bool,
-    /// Whether it has no verdict only because it tested too little.
-    pub lacks_coverage: bool,
     /// What it has shown to a search, if the system has started.
     pub observed: Option<Observed>,
     /// What it waited for, if it was cut short.
@@ -56,7 +54,7 @@ impl WorkerPool<'_> {
             let begun = Instant::now();
             self.context.folder.remove(&CampaignFolder::run(k))?;
             let made = self.attempt(k, cell, plan, capture.as_deref_mut());
-            let Attempt { mut line, is_late: late, lacks_coverage, observed, awaited } = match made {
+            let Attempt { mut line, is_late: late, observed, awaited } = match made {
                 Ok(made) => made,
                 // Another attempt would only fill it again.
                 Err(error) if error.is::<DiskFull>() => {
@@ -68,7 +66,6 @@ impl WorkerPool<'_> {
                 Err(error) => Attempt {
                     line: RunLine::failed(k, cell, plan, &format!("{error:#}")),
                     is_late: false,
-                    lacks_coverage: false,
                     observed: None,
                     awaited: None,
                 },
@@ -94,7 +91,7 @@ impl WorkerPool<'_> {
             line.again = again;
             line.took_ms = begun.elapsed().as_millis() as u64;
             line.at_ms = self.begun.elapsed().as_millis() as u64;
-            return Ok(Some(Attempt { line, is_late: late, lacks_coverage, observed, awaited }));
+            return Ok(Some(Attempt { line, is_late: late, observed, awaited }));
         }
     }
 
@@ -104,50 +101,42 @@ impl WorkerPool<'_> {
         let expected = cell.system.expected_failures();
         if cell.executor == Executor::Sim && !keep_all {
             let (scratch, mut sequences) = (self.context.folder.path(), is_searched.then(Sequences::default));
-            let (trial, facts) =
+            let TypedTrial { report, judged, facts } =
                 Trials::new(Subject { system: &cell.system, launch: &cell.launch }, Executor::Sim, scratch)?
                     .judged_by(options(cell))
                     .run_observed(plan, RunIo::default(), &mut sequences)?;
-            let mut line = RunLine::judged(k, cell, plan, &trial.verdict, trial.facts.history.as_slice());
+            let mut line = RunLine::of_run(k, cell, plan, &judged, &facts, report.history.as_slice());
             if !is_kept(line.mark) {
-                line.reached = Reached::of_run(&facts);
-                line.expect(sort(&expected, &trial.verdict, scratch));
+                line.expect(sort(&expected, &judged.verdict, scratch));
                 return Ok(Attempt {
                     line,
                     is_late: false,
-                    lacks_coverage: false,
                     observed: sequences.map(|sequences| sequences.observed(0)),
                     awaited: None,
                 });
             }
         }
-        let mut execution = self.execute(k, cell, plan, capture)?;
-        let history = History::open(execution.folder.path())?;
-        let mut line = RunLine::judged(k, cell, plan, &execution.verdict, BufReader::new(history.bytes()?));
-        line.reached = Reached::of_run(&execution.ended.facts);
-        if !execution.failures.is_empty() && line.mark != RunMark::Violation {
-            return Err(execution.failures.remove(0));
+        let mut run = self.execute(k, cell, plan, capture)?;
+        let record = &run.record;
+        let history = History::open(record.path())?;
+        let mut line = RunLine::of_run(k, cell, plan, &record.judged, record.facts(), BufReader::new(history.bytes()?));
+        if !run.failures.is_empty() && line.mark != RunMark::Violation {
+            return Err(run.failures.remove(0));
         }
-        line.expect(sort(&expected, &execution.verdict, execution.folder.path()));
-        line.find_causes(cell, &execution);
-        let observed =
-            (is_searched && !execution.verdict.never_started()).then(|| observed_in(&execution, &plan.nodes));
+        line.expect(sort(&expected, record.verdict(), record.path()));
+        line.find_causes(cell, record);
+        let has_started = !RunOutcome::of(&record.judged).never_started();
+        let observed = (is_searched && has_started).then(|| observed_in(&run, &plan.nodes));
         if keep_all || is_kept(line.mark) && !self.repeats_expected(&line) {
             line.folder = Some(CampaignFolder::run(k));
         } else {
             self.context.folder.remove(&CampaignFolder::run(k))?;
         }
-        let awaited = (execution.ended.aborted && self.board().slots.of(k).interrupts.count() > 0).then(|| {
-            let said = serde_json::from_value(execution.ended.facts[OBSERVED]["awaited"].clone());
+        let awaited = (run.is_aborted && self.board().slots.of(k).interrupts.count() > 0).then(|| {
+            let said = run.observed.as_ref().and_then(|observed| observed.awaited.clone());
             said.unwrap_or(Awaited { what: "the end of the run".to_owned(), is_overdue: false })
         });
-        Ok(Attempt {
-            line,
-            awaited,
-            lacks_coverage: execution.verdict.only_lacks_coverage(),
-            is_late: was_late(&execution.ended, cell.system.bound_ms(plan)),
-            observed,
-        })
+        Ok(Attempt { line, awaited, is_late: was_late(record.facts(), cell.system.bound_ms(plan)), observed })
     }
 
     /// Whether a run has only expected failures, of which an example is kept already.
@@ -158,7 +147,7 @@ impl WorkerPool<'_> {
     }
 
     /// Makes a run with all its files.
-    fn execute(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<Execution> {
+    fn execute(&self, k: u64, cell: &Cell, plan: &Plan, capture: Option<&mut Capture>) -> Result<ExecutedRun> {
         let path = self.context.folder.below(&CampaignFolder::run(k));
         let interrupts = self.board().slots.of(k).interrupts.clone();
         cell.settings().runner()?.capture_at(plan, &path, &interrupts, capture)

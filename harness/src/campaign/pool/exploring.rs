@@ -10,13 +10,15 @@ use temblor_workloads::plan::Plan;
 use super::WorkerPool;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Symptom;
+use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::reached::Reached;
 use crate::campaign::records::record::{FailureLine, RunLine};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::settings::cells::Cell;
 use crate::executor::processes::Interrupts;
 use crate::runner::engine::cause::Cause;
-use crate::runner::sources::explore::{Explorer, Kept, Part};
+use crate::runner::engine::outcome::Doubt;
+use crate::runner::sources::explore::{Explorer, Kept, KeptFor, Part};
 
 /// A part ends after this time, or after so many states, so that other combinations get their turns.
 const PART_TIME: Duration = Duration::from_secs(10);
@@ -74,38 +76,57 @@ impl<'a> WorkerPool<'a> {
     }
 }
 
-fn line(k: u64, cell: &Cell, plan: &Plan, Part { mut counts, exercised, expected, kept }: Part) -> RunLine {
+/// The journal line for a part of an exploration. `plan` stands in if the part has kept no run.
+fn line(k: u64, cell: &Cell, plan: &Plan, Part { counts, exercised, expected, kept }: Part) -> RunLine {
     let mut line = RunLine::failed(k, cell, kept.as_ref().map_or(plan, |kept| &kept.plan), "");
-    let says_more = |name: &&String| !["survives", "recovers"].contains(&name.as_str());
-    let has_chances = exercised.iter().any(|(name, count)| says_more(&name) && *count > 0);
-    (line.mark, line.why) = match (counts.states, has_chances) {
-        (1.., true) => (RunMark::Held, format!("{} crash states", counts.states)),
-        (0, _) => (RunMark::Idle, "no crash state was tried".to_owned()),
-        _ => (RunMark::Idle, "no crash state had acknowledged data to check".to_owned()),
-    };
-    let mut causes = Vec::new();
-    if let Some(Kept { verdict, finding, .. }) = kept {
-        (line.ops, line.folder) = (verdict.counts.ops, Some(CampaignFolder::run(k)));
-        match finding {
-            Err(why) => (line.mark, line.why) = (RunMark::Undecided, why),
-            Ok(cause) => {
-                causes.extend(cause.violation.clone());
-                line.failure = cause.violation.map(|Cause { property, shape, sentence, .. }| {
-                    let symptoms = [Symptom { property: property.clone(), shape: shape.clone() }].into();
-                    FailureLine { property, shape, sentence, symptoms }
-                });
-                (line.mark, line.why, counts.cause) = (RunMark::Violation, cause.name.clone(), Some(cause.name));
-            }
-        }
-    }
-    let mut all: BTreeMap<_, _> = cell.system.expected_failures().iter().map(|of| (of.label(), 0)).collect();
-    all.extend(expected);
+    let mut all_expected: BTreeMap<_, _> =
+        cell.system.expected_failures().iter().map(|entry| (entry.label(), 0)).collect();
+    all_expected.extend(expected);
     let named = cell
         .faults
         .iter()
         .filter(|name| ["kill", "power-failure", "disk-full", "fsync-error"].contains(&name.as_str()));
     let faults = named.map(|name| (name.clone(), counts.faults.get(name).copied().unwrap_or(0))).collect();
-    (line.exercised, line.bites) = (exercised, [("io".to_owned(), counts.reopened)].into());
-    line.reached = Some(Reached { expected: all, faults, causes, explored: Some(counts), ..Reached::default() });
+    let states = counts.states;
+    // Survival alone proves nothing about the data.
+    let has_checked_data =
+        exercised.iter().any(|(name, count)| !["survives", "recovers"].contains(&name.as_str()) && *count > 0);
+    line.exercised = exercised;
+    line.bites = [("io".to_owned(), counts.reopened)].into();
+    line.reached = Some(Reached { expected: all_expected, faults, explored: Some(counts), ..Reached::default() });
+    match kept {
+        Some(kept) => add_kept_run(&mut line, kept),
+        None if states == 0 => line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state was tried"),
+        None if !has_checked_data => {
+            line.set_unproven(RunMark::Idle, MarkReason::Other, "no crash state had acknowledged data to check");
+        }
+        None => {
+            line.mark = RunMark::Held;
+            line.why = format!("{states} crash states");
+        }
+    }
     line
+}
+
+/// Gives a line the mark and the failure of the run that its part has kept.
+fn add_kept_run(line: &mut RunLine, Kept { verdict, reason, .. }: Kept) {
+    line.ops = verdict.counts.ops;
+    line.folder = Some(CampaignFolder::run(line.k));
+    match reason {
+        KeptFor::NoVerdict { doubt, why } => {
+            let reason = if doubt == Doubt::NeverStarted { MarkReason::NeverStarted } else { MarkReason::Other };
+            line.set_unproven(RunMark::Undecided, reason, why);
+        }
+        KeptFor::Failure(group) => {
+            line.mark = RunMark::Violation;
+            line.why.clone_from(&group.name);
+            let reached = line.reached.get_or_insert_default();
+            reached.causes.extend(group.violation.clone());
+            reached.explored.get_or_insert_default().cause = Some(group.name);
+            line.failure = group.violation.map(|Cause { property, shape, sentence, .. }| {
+                let symptoms = [Symptom { property: property.clone(), shape: shape.clone() }].into();
+                FailureLine { property, shape, sentence, symptoms }
+            });
+        }
+    }
 }

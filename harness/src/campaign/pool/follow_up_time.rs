@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::WorkerPool;
+use crate::campaign::records::entry::Entry;
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::split_error;
 use crate::campaign::records::reached::occasion;
@@ -49,7 +50,7 @@ impl WorkerPool<'_> {
             // The next session examines it.
             return Ok(());
         }
-        let Triaged { mut line, regression } = triaged?;
+        let (Triaged { mut line, regression }, mut state) = triaged?;
         let (mut board, folder) = (board.unwrap_or_else(|| self.board()), &self.context.definition.regressions);
         line.is_new = regression.keep(folder)?;
         if regression.is_real() && regression.found.is_none() {
@@ -61,10 +62,12 @@ impl WorkerPool<'_> {
         if regression.is_real() && (line.is_new || is_first) {
             let mut progress = RegressionState::read(folder, &name).reopened();
             progress.learn_idle_faults(&PastRun::open(&run)?.plan, &run);
+            progress.learn_signature(cause);
             progress.save(folder, &name)?;
         }
-        line.unshrunk.extend(is_first.then_some(situations::FIRST));
-        board.append(&Line::Triage(line.clone()))?;
+        state.is_first_in_situation = is_first;
+        line.unshrunk += state.situation_note();
+        board.append(&Entry::triage(line.clone(), state))?;
         drop(board);
         if line.is_new || is_followed() && self.searcher.is_none() {
             let TriageLine { shape, sentence, size: (operations, faults), .. } = &line;

@@ -19,6 +19,7 @@ use anyhow::{Result, anyhow};
 use self::disk_quota::Quota;
 use self::follow_up_time::{kept, kept_to_shrink};
 pub use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::entry::Entry;
 pub use crate::campaign::records::folder::SCRATCH;
 use crate::campaign::records::journal::Journal;
 use crate::campaign::records::record::{Line, RunLine};
@@ -34,7 +35,7 @@ use crate::host::info::available_memory;
 use crate::host::terminal::{is_followed, progress};
 use crate::runner::pace::{IDLE, Pace};
 use crate::runner::sources::explore::{Explored, Explorer};
-use searching::Tally;
+use searching::CellProgress;
 use slots::Slots;
 
 /// The number of seeds for a run in which nothing happened that could break a promise.
@@ -87,17 +88,17 @@ struct Board {
     status: Status,
     slots: Slots,
     /// By the positions of the combinations.
-    tallies: Vec<Tally>,
+    tallies: Vec<CellProgress>,
     /// The expected failures of which a run is kept.
     examples: BTreeSet<String>,
 }
 
 impl Board {
     /// Appends a line to the journal. If the campaign now keeps too much, files are removed.
-    fn append(&mut self, line: &Line) -> Result<()> {
-        self.journal.append(line)?;
+    fn append(&mut self, entry: &Entry) -> Result<()> {
+        self.journal.append_entry(entry)?;
         let Some(quota) = &mut self.quota else { return Ok(()) };
-        quota.take(line);
+        quota.take(&entry.line);
         quota.enforce(&mut self.journal).map(drop)
     }
 }
@@ -132,7 +133,7 @@ impl<'a> WorkerPool<'a> {
             }
         });
         let cells = &context.definition.cells;
-        let mut tallies = vec![Tally::default(); cells.len()];
+        let mut tallies = vec![CellProgress::default(); cells.len()];
         for (at, tally) in tallies.iter_mut().enumerate().filter(|(at, _)| cells[*at].system.search.is_some()) {
             tally.group = context.definition.workloads_beside(at, context.shard);
         }
@@ -336,7 +337,7 @@ impl<'a> WorkerPool<'a> {
     /// Records and reports the result of a run.
     fn book(&self, line: RunLine) -> Result<()> {
         let mut board = self.board();
-        board.append(&Line::Run(Box::new(line.clone())))?;
+        board.append(&Entry::plain(Line::Run(Box::new(line.clone()))))?;
         board.finished += 1;
         let (tally, took) = (
             &mut board.tallies[schedule::cell(line.k, self.context.definition.cells.len())],
@@ -407,12 +408,4 @@ fn is_kept(mark: RunMark) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    #[test]
-    fn new_failures_keep_as_much_time_as_they_need_and_no_more_than_a_quarter() {
-        let kept = |failures| super::kept(Duration::from_secs(100), Duration::from_secs(2), failures).as_secs();
-        assert_eq!([0, 1, 2, 9].map(kept), [0, 14, 25, 25]);
-    }
-}
+mod tests;

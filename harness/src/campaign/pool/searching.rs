@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::attempts::Attempt;
 use super::{Board, LOOK, PATIENCE, SCRATCH, SEEDS, WorkerPool};
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::notes::RECORDING;
+use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::RunLine;
 use crate::campaign::records::status::RunMark;
 use crate::campaign::search::{Chosen, Searcher, Turn};
@@ -29,7 +29,7 @@ const START_LINES: usize = 300;
 
 /// The runs of one combination in this session.
 #[derive(Clone, Default)]
-pub(super) struct Tally {
+pub(super) struct CellProgress {
     /// The combinations that differ from it only in their workloads, with itself.
     pub group: Vec<usize>,
     pub begun: u64,
@@ -50,7 +50,7 @@ impl Board {
 
     /// Whether its next run is the first of its system.
     pub(super) fn is_first(&self, at: usize) -> bool {
-        let Tally { group, begun, has_verdict, .. } = &self.tallies[at];
+        let CellProgress { group, begun, has_verdict, .. } = &self.tallies[at];
         *begun == 0 && !has_verdict && group.first().is_none_or(|first| *first == at)
     }
 }
@@ -116,7 +116,7 @@ impl WorkerPool<'_> {
             self.with_screener(searcher, k, |screener, site| chosen.check_goal(cell, screener, site))?;
             searcher.learn(&turn, &chosen, observed, &mut line)?;
             if chosen.items.is_some() && line.mark == RunMark::Held && line.bites.values().all(|count| *count == 0) {
-                (line.mark, line.why) = (RunMark::Idle, RECORDING.to_owned());
+                line.set_unproven(RunMark::Idle, MarkReason::Recording, "a recording without faults");
             }
             if let Some(idle) = last.take() {
                 line.again += 1 + idle.again;
@@ -156,28 +156,31 @@ impl WorkerPool<'_> {
                 searcher.give_up(turn, chosen, None);
                 return Ok(None);
             };
-            let Attempt { line, observed, awaited, lacks_coverage, .. } = &mut attempt;
+            let Attempt { line, observed, awaited, .. } = &mut attempt;
             line.again += u32::from(undecided.is_some());
             if let Some(awaited) = awaited.take().filter(|_| line.mark != RunMark::Violation) {
                 if chosen.was_cut {
                     // It has had all its time. Without a result, it would begin every search.
-                    line.mark = RunMark::Undecided;
-                    line.why = format!("it was stopped again while it was waiting for {}", awaited.what);
+                    let why = format!("it was stopped again while it was waiting for {}", awaited.what);
+                    line.set_unproven(RunMark::Undecided, MarkReason::Other, why);
                     return Ok(Some(attempt));
                 }
                 searcher.give_up(turn, chosen, Some(&awaited.what));
                 let hang = (awaited.is_overdue || turn.is_first && self.board().finished == 0)
                     .then(|| format!("the search ended while the run was waiting for {}", awaited.what));
                 match undecided.or(hang) {
-                    Some(why) => self.book(RunLine { mark: RunMark::Undecided, why, ..attempt.line })?,
+                    Some(why) => {
+                        line.set_unproven(RunMark::Undecided, MarkReason::Other, why);
+                        self.book(attempt.line)?;
+                    }
                     None => self.context.folder.remove(&CampaignFolder::run(k))?,
                 }
                 return Ok(None);
             }
             // These prove nothing, and the next plan may: a start that failed though others succeed, or that faults kept from
-            // ending, more requests than the system can serve, and too few to have each kind.
+            // ending, and more requests than the system can serve.
             let is_unstarted = observed.as_ref().map_or(searcher.has_started(), |observed| observed.is_unstarted);
-            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates || *lacks_coverage) {
+            if line.mark == RunMark::Undecided && (is_unstarted || chosen.saturates) {
                 (line.mark, line.folder) = (RunMark::Idle, None);
                 self.context.folder.remove(&CampaignFolder::run(k))?;
             }

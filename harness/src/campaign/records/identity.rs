@@ -137,8 +137,8 @@ impl Symptom {
         Cause {
             property: self.property.clone(),
             shape: shape.to_owned(),
-            sentence: String::new(),
             error: error.map(str::to_owned),
+            ..Cause::default()
         }
     }
 

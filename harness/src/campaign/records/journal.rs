@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
 use nix::fcntl::{Flock, FlockArg, OFlag};
+use serde::Serialize;
 
+use super::entry::Entry;
 use super::migration;
 use super::record::Line;
 use crate::host::exit::usage;
@@ -42,14 +44,14 @@ impl Journal {
         let mut file = Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
             usage(format!("another process is running this campaign and has {} open", path.display()))
         })?;
-        let (lines, whole) = read_from(&file, path)?;
+        let (entries, whole) = read_from(&file, path)?;
         let length = file.metadata().with_context(failed)?.len();
         if whole < length {
             file.set_len(whole)
                 .with_context(|| format!("failed to remove an incomplete line from {}", path.display()))?;
         }
         file.seek(SeekFrom::End(0)).with_context(failed)?;
-        Ok((Self { path: path.to_owned(), file }, lines))
+        Ok((Self { path: path.to_owned(), file }, into_lines(entries)))
     }
 
     /// Appends a line, and waits until it is on disk.
@@ -57,6 +59,15 @@ impl Journal {
     /// # Errors
     /// It is not. What was there before still is.
     pub fn append(&mut self, line: &Line) -> Result<()> {
+        self.write(line)
+    }
+
+    /// Like [`Journal::append`], with the state of the line.
+    pub(crate) fn append_entry(&mut self, entry: &Entry) -> Result<()> {
+        self.write(entry)
+    }
+
+    fn write(&mut self, line: &impl Serialize) -> Result<()> {
         let mut text = serde_json::to_vec(line).context("a line of a journal is plain data")?;
         text.push(b'\n');
         let before = self.file.metadata().map(|facts| facts.len());
@@ -77,12 +88,21 @@ impl Journal {
 /// # Errors
 /// It can't be read, or a line before its last is no line of a journal.
 pub fn read(path: &Path) -> Result<Vec<Line>> {
+    read_entries(path).map(into_lines)
+}
+
+/// Like [`read`], with the state of each line.
+pub(crate) fn read_entries(path: &Path) -> Result<Vec<Entry>> {
     let file = open_regular(path).with_context(|| format!("failed to open {}", path.display()))?;
     Ok(read_from(&file, path)?.0)
 }
 
+fn into_lines(entries: Vec<Entry>) -> Vec<Line> {
+    entries.into_iter().map(|entry| entry.line).collect()
+}
+
 /// The lines, and their total length; anything after that is an incomplete line.
-fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Line>, u64)> {
+fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Entry>, u64)> {
     let failed = || format!("failed to read {}", path.display());
     file.seek(SeekFrom::Start(0)).with_context(failed)?;
     let (mut reader, mut lines, mut whole) = (BufReader::new(file), Vec::new(), 0);
@@ -96,7 +116,7 @@ fn read_from(mut file: &File, path: &Path) -> Result<(Vec<Line>, u64)> {
             }
             Ok(_) if bytes.last() != Some(&b'\n') => return Ok((lines, whole)),
             Ok(count) => {
-                let line = migration::line(&bytes).map_err(|error| {
+                let line = migration::entry(&bytes).map_err(|error| {
                     anyhow!("{}, line {}: not a campaign record: {error}", path.display(), lines.len() + 1)
                 })?;
                 lines.push(line);

@@ -3,6 +3,8 @@
 //! Run k belongs to combination k mod n, so a campaign has to keep the combinations that it began with. Release 621c35f did not
 //! record them. They follow from its campaign file, read with the defaults of that release.
 
+mod sentences;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -11,6 +13,8 @@ use serde_json::{Value, json};
 use temblor_workloads::faults;
 use toml::Spanned;
 
+pub(crate) use self::sentences::{entries, read_note, signature, triage_state};
+use super::entry::Entry;
 use super::identity::{Identity, Symptom, Trouble};
 use super::record::{Line, RegressionLine, Today};
 use super::shape::trouble;
@@ -75,8 +79,21 @@ fn as_then(mut cell: Cell) -> Option<Cell> {
     Some(cell)
 }
 
-/// Parses a line of any release's journal.
-pub(crate) fn line(bytes: &[u8]) -> serde_json::Result<Line> {
+/// Parses a line of any release's journal, with its state.
+pub(crate) fn entry(bytes: &[u8]) -> serde_json::Result<Entry> {
+    let line = line(bytes)?;
+    let state = match line {
+        Line::Triage(_) | Line::Regression(_) => serde_json::from_slice::<Value>(bytes)?.get("state").cloned(),
+        _ => None,
+    };
+    Ok(match (line, state) {
+        (Line::Triage(line), Some(state)) => Entry::triage(line, serde_json::from_value(state)?),
+        (Line::Regression(line), Some(state)) => Entry::regression(line, serde_json::from_value(state)?),
+        (line, _) => sentences::entry(line),
+    })
+}
+
+fn line(bytes: &[u8]) -> serde_json::Result<Line> {
     match serde_json::from_slice(bytes) {
         Ok(Line::Triage(mut triage)) if serde_json::from_slice::<Value>(bytes)?.get("needs").is_none() => {
             triage.needs = needs(&triage.shape);

@@ -1,13 +1,14 @@
 //! What a campaign stores: its folder, and a line in `runs.jsonl` for each finished run.
 
 pub(crate) mod context;
+pub(crate) mod entry;
 pub(crate) mod failure_summary;
 pub mod folder;
 pub mod identity;
 pub mod journal;
 pub(crate) mod late_faults;
+pub(crate) mod line_state;
 pub(crate) mod migration;
-pub(crate) mod notes;
 pub mod outline;
 pub mod reached;
 pub mod record;

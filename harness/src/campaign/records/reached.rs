@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use temblor_workloads::draw::items::RemoteCall;
 
+use super::line_state::{MarkReason, TriageState};
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::sources::explore::{Explored, add_all};
 use crate::store::load_failures::LoadFailures;
+use crate::store::record::facts::{ReachedFacts, RunFacts};
 
 /// Why runs with assertions prove nothing.
 pub(crate) const UNEVALUATED: &str = "no run evaluated an `always` assertion";
@@ -71,6 +72,22 @@ pub struct Reached {
     /// Of a cell of the summary: a witness for each further wording of a failure.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) wordings: Vec<Wording>,
+    /// Of one run, or of a cell of the summary: why it proves nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<MarkReason>,
+    /// Of a cell of the summary: the failures that are not simply shrunk in virtual time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) triages: Vec<FailureTriage>,
+}
+
+/// How far the examination of a failure in the summary has got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FailureTriage {
+    /// The position of the failure in the summary.
+    pub failure: usize,
+    /// The run that shows it best.
+    pub run: u64,
+    pub state: TriageState,
 }
 
 /// A witness of a failure that is worded differently from its example, and so may be of another bug.
@@ -119,10 +136,22 @@ pub struct Unreached {
 }
 
 impl Reached {
-    /// From the part `run` of a `run.json`.
-    pub(crate) fn of_run(facts: &Value) -> Option<Self> {
-        let skipped_faults = facts["skipped_faults"].as_u64().unwrap_or(0);
-        Some(Self { skipped_faults, ..Self::deserialize(facts.get("reached")?).ok()? })
+    /// The counts of one run; `None` if it recorded none.
+    pub(crate) fn of_run(facts: &RunFacts) -> Option<Self> {
+        let ReachedFacts { restarts, actions, events, assertions, always_evaluated, load_failures, exits, elections } =
+            facts.reached.clone()?;
+        Some(Self {
+            elections,
+            restarts,
+            exits,
+            actions,
+            events,
+            assertions,
+            always_evaluated,
+            load_failures,
+            skipped_faults: facts.skipped_faults,
+            ..Self::default()
+        })
     }
 
     /// The sum; `None` if there is nothing to add. Earlier releases recorded no counts.

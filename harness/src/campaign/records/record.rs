@@ -4,23 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 
 use serde::{Deserialize, Serialize};
+use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 
 use super::identity::{Identity, Symptom, Trouble, split_error};
 use super::late_faults::came_too_late;
-use super::notes;
+use super::line_state::MarkReason;
+use super::migration;
 use super::reached::{Reached, RunItem};
-use crate::campaign::records::status::{RunMark, of_run};
+use crate::campaign::records::status::{RunMark, of_outcome};
 use crate::campaign::settings::cells::Cell;
 pub use crate::campaign::settings::cells::in_scenario;
 use crate::runner::engine::cause::{Cause, causes_in, wording};
 use crate::runner::engine::outcome::{Doubt, Gap, RunOutcome};
-use crate::runner::execution::Execution;
 use crate::runner::expected::Sorted;
 use crate::runner::hunt::violates;
 use crate::runner::trial::{Failure, first_failure};
 use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::RunFacts;
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -210,7 +213,7 @@ pub struct TriageLine {
     #[serde(default)]
     pub percent: u32,
     /// Why no smaller plan was tried, and what is known instead.
-    #[serde(default, deserialize_with = "notes::read")]
+    #[serde(default, deserialize_with = "migration::read_note")]
     pub unshrunk: String,
     /// Whether the last campaign broke the same promise along with another failure.
     #[serde(default)]
@@ -221,22 +224,59 @@ fn is_zero(count: &u32) -> bool {
     *count == 0
 }
 
-impl RunLine {
-    /// The record of a judged run.
-    pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
+/// The mark of a run with its explanation.
+struct Marking {
+    mark: RunMark,
+    /// Only matters if the run proves nothing.
+    reason: MarkReason,
+    why: String,
+}
+
+impl Marking {
+    fn of(cell: &Cell, verdict: &Verdict, outcome: &RunOutcome, history: impl BufRead) -> Self {
         let (mark, why) = match cell.planted {
             Some(entry) if violates(verdict, entry.property) => {
                 (RunMark::Found, format!("{} violated {}", entry.name, entry.property))
             }
             Some(entry) => (RunMark::Missed, format!("{} did not violate {}", entry.name, entry.property)),
-            None => match of_run(&cell.classes(), verdict) {
-                (RunMark::Held, why) => match came_too_late(history) {
-                    true => (RunMark::Idle, notes::TOO_LATE.to_owned()),
-                    false => (RunMark::Held, why),
-                },
-                marked => marked,
-            },
+            None => of_outcome(&cell.classes(), verdict, outcome),
         };
+        if mark == RunMark::Held && came_too_late(history) {
+            let why = "clients sent no requests after the first fault".to_owned();
+            return Self { mark: RunMark::Idle, reason: MarkReason::TooLate, why };
+        }
+        let reason = if outcome.never_started() { MarkReason::NeverStarted } else { MarkReason::Other };
+        Self { mark, reason, why }
+    }
+}
+
+impl RunLine {
+    /// The record of a judged run.
+    pub fn judged(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, history: impl BufRead) -> Self {
+        let outcome = RunOutcome::new(verdict, &verdict.parse_reasons());
+        Self::marked(k, cell, plan, verdict, Marking::of(cell, verdict, &outcome, history))
+    }
+
+    /// Like [`RunLine::judged`], with what the run reached and the reason for its mark.
+    pub(crate) fn of_run(
+        k: u64,
+        cell: &Cell,
+        plan: &Plan,
+        judged: &TypedVerdict,
+        facts: &RunFacts,
+        history: impl BufRead,
+    ) -> Self {
+        let marking = Marking::of(cell, &judged.verdict, &RunOutcome::of(judged), history);
+        let reason = marking.reason;
+        let mut line =
+            Self { reached: Reached::of_run(facts), ..Self::marked(k, cell, plan, &judged.verdict, marking) };
+        if line.proves_nothing() {
+            line.reached.get_or_insert_default().reason = Some(reason);
+        }
+        line
+    }
+
+    fn marked(k: u64, cell: &Cell, plan: &Plan, verdict: &Verdict, Marking { mark, why, .. }: Marking) -> Self {
         let promised =
             verdict.properties.iter().filter(|property| crate::campaign::records::status::is_promised(property));
         let exercised = promised.map(|property| (property.property.clone(), property.exercised)).collect();
@@ -281,6 +321,23 @@ impl RunLine {
         }
     }
 
+    /// Marks the run as hardly tested or undecided.
+    pub(crate) fn set_unproven(&mut self, mark: RunMark, reason: MarkReason, why: impl Into<String>) {
+        self.mark = mark;
+        self.why = why.into();
+        self.reached.get_or_insert_default().reason = Some(reason);
+    }
+
+    /// Whether the run is hardly tested or undecided.
+    pub(crate) fn proves_nothing(&self) -> bool {
+        matches!(self.mark, RunMark::Idle | RunMark::Undecided)
+    }
+
+    /// Why the run proves nothing, if it does.
+    pub(crate) fn reason(&self) -> Option<MarkReason> {
+        self.reached.as_ref()?.reason
+    }
+
     /// Sets the expected failures aside, so that its own failure is the first other one.
     pub(crate) fn expect(&mut self, sorted: Sorted<'_>) {
         if sorted.met.values().any(|count| *count > 0) {
@@ -293,7 +350,7 @@ impl RunLine {
             });
         }
         if let Some(why) = sorted.undecided.filter(|_| sorted.are_all_expected()) {
-            (self.mark, self.why) = (RunMark::Undecided, why.to_owned());
+            self.set_unproven(RunMark::Undecided, MarkReason::Other, why);
         }
         if let Some(failure) = &self.failure {
             let mut seen = BTreeSet::from([wording(&failure.sentence)]);
@@ -310,13 +367,13 @@ impl RunLine {
     }
 
     /// Records its distinct failures, unless its nodes are temblor's own.
-    pub(crate) fn find_causes(&mut self, cell: &Cell, execution: &Execution) {
+    pub(crate) fn find_causes(&mut self, cell: &Cell, run: &RunRecord) {
         if self.failure.is_some() && has_causes(cell) {
-            self.reached.get_or_insert_default().causes = causes_in(execution, &cell.system);
+            self.reached.get_or_insert_default().causes = causes_in(run, &cell.system);
         }
     }
 
-    /// Those that were recorded.
+    /// The distinct failures that [`RunLine::find_causes`] has recorded.
     pub(crate) fn recorded_causes(&self) -> &[Cause] {
         self.reached.as_ref().map_or(&[], |reached| &reached.causes)
     }
@@ -346,7 +403,7 @@ impl RunLine {
             RunMark::Violation if self.is_expected() => RunOutcome::Expected,
             RunMark::Violation => RunOutcome::Failed,
             RunMark::Held | RunMark::Found | RunMark::Missed => RunOutcome::Held,
-            RunMark::Idle => RunOutcome::Untested(Gap::Everything),
+            RunMark::Idle => RunOutcome::untested(Gap::Everything),
             RunMark::Undecided => RunOutcome::Undecided(Doubt::Unchecked),
             RunMark::Failed => RunOutcome::Undecided(Doubt::Harness),
         }
@@ -354,7 +411,7 @@ impl RunLine {
 
     /// Whether a search only ran it to record steps or calls, and it held.
     pub(crate) fn is_recording(&self) -> bool {
-        self.mark == RunMark::Idle && self.why == notes::RECORDING
+        self.reason() == Some(MarkReason::Recording)
     }
 
     /// The cause of its failure, if it is the example of an exploration.
@@ -384,7 +441,7 @@ impl FailureLine {
     /// Its cause, as far as that is known without the logs.
     pub(crate) fn cause(&self) -> Cause {
         let Self { property, shape, sentence, .. } = self.clone();
-        Cause { property, shape, sentence, error: None }
+        Cause { property, shape, sentence, ..Cause::default() }
     }
 
     /// The failure of a run according to its verdict.

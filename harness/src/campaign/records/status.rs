@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use temblor_checkers::verdict::{PropertyVerdict, Standing, Verdict};
 
 use crate::host::text::counted;
-use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
+use crate::runner::engine::outcome::{RunOutcome, reason};
 use crate::store::ranking::names;
 
 /// One word for a run.
@@ -60,17 +60,22 @@ pub fn combine(one: RunMark, other: RunMark) -> RunMark {
 
 /// The mark of a run, and the reason. It is green only if these fault classes took effect and a promise could have been broken.
 pub fn of_run(classes: &[&str], verdict: &Verdict) -> (RunMark, String) {
+    of_outcome(classes, verdict, &RunOutcome::new(verdict, &verdict.parse_reasons()))
+}
+
+/// Like [`of_run`], for a run whose outcome is known.
+pub(crate) fn of_outcome(classes: &[&str], verdict: &Verdict, outcome: &RunOutcome) -> (RunMark, String) {
     let bit = |class: &&&str| verdict.counts.bites.get(**class).is_some_and(|bites| *bites > 0);
     // Survival alone proves nothing about a node's actions.
     let says_more =
         |property: &&PropertyVerdict| is_promised(property) && !["survives", "recovers"].contains(&&*property.property);
     let chances: u64 = verdict.properties.iter().filter(says_more).map(|p| p.exercised).sum();
     let idle = classes.iter().find(|class| !bit(class));
-    match (RunOutcome::of(verdict), idle) {
+    match (outcome, idle) {
         (RunOutcome::Failed | RunOutcome::Expected, _) => (RunMark::Violation, format!("violated {}", names(verdict))),
-        (RunOutcome::Undecided(Doubt::NeverStarted), _) => (RunMark::Undecided, reason(verdict)),
+        _ if outcome.never_started() => (RunMark::Undecided, reason(verdict)),
         (_, Some(class)) => (RunMark::Idle, format!("{class} had no effect")),
-        (RunOutcome::Untested(_), _) => (RunMark::Idle, reason(verdict)),
+        (RunOutcome::Untested { .. }, _) => (RunMark::Idle, reason(verdict)),
         (RunOutcome::Undecided(_), _) => (RunMark::Undecided, reason(verdict)),
         (RunOutcome::Held, _) if chances == 0 => {
             (RunMark::Idle, "nothing happened that could violate a property".to_owned())

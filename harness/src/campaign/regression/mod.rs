@@ -11,3 +11,4 @@ pub(crate) mod saved_settings;
 pub(crate) mod situations;
 pub(crate) mod state;
 pub(super) mod try_result;
+pub(crate) mod verifier;

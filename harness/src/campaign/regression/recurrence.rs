@@ -82,7 +82,9 @@ impl Regression {
                 TryResult::Returned(now) => now.cause.sentence,
                 TryResult::Hidden(other) if other.property == self.property => other.sentence,
                 _ => {
-                    others.extend(violations(&run.verdict).into_iter().map(|(broken, _)| broken.property.clone()));
+                    others.extend(
+                        violations(run.record.verdict()).into_iter().map(|(broken, _)| broken.property.clone()),
+                    );
                     continue;
                 }
             };
@@ -121,7 +123,9 @@ impl Regression {
             Some(real) => real.description.model.patience.saturating_mul(PATIENCES).max(LENGTH_MIN_US),
             None => LENGTH_MIN_US,
         };
-        let length_us = if self.is_real() { plan.length_us.max(shortest_us) } else { system.length_us() };
+        // The length of an explored plan is only a bound of several minutes: its run ends with the last operation.
+        let own_us = if self.is_explored() && !plan.operations.is_empty() { 0 } else { plan.length_us };
+        let length_us = if self.is_real() { own_us.max(shortest_us) } else { system.length_us() };
         let rate = (plan.operations.len() as u64 * 1_000_000 / length_us).min(100_000) as u32;
         let usual = temblor_workloads::draw::Wishes::default();
         let wishes = WishArgs {

@@ -170,6 +170,11 @@ impl Regression {
         self.executor == Executor::Processes.name()
     }
 
+    /// Whether an exploration has found it. Only those make plans with a closed loop.
+    pub(crate) fn is_explored(&self) -> bool {
+        self.plan.surroundings.closed_loop
+    }
+
     /// How many of a hundred tries would fail, as far as that is known. In virtual time, all do.
     pub fn percent(&self) -> u32 {
         let of_real = || self.found.map_or(0, |tries| tries.failed * 100 / tries.of.max(1));

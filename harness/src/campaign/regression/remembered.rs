@@ -1,11 +1,11 @@
-//! The failures that `run --for` remembers: a folder of regressions beside the file with its behaviours.
+//! The failures that `run --for` and `explore` remember between nights: one folder of regressions for each system, among the results.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use temblor_checkers::options::Options;
 use temblor_workloads::faults::{FAULTS, name_of};
-use temblor_workloads::plan::{Aim, Crash, Fault, Kind};
+use temblor_workloads::plan::{Aim, Crash, Disk, Fault, Kind};
 
 use super::recurrence::nemesis_entry;
 use super::regressions::{self, Regression};
@@ -16,15 +16,17 @@ use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::search_settings::options;
 use crate::runner::expected::describes;
 
-/// That folder for the search with this folder and name.
-pub(crate) fn folder(search: &Path, name: &str) -> PathBuf {
+/// That folder for the campaign with this folder and name.
+pub(crate) fn folder(campaign: &Path, name: &str) -> PathBuf {
+    // Both commands name their campaigns VERB-SYSTEM. What one of them has found is known to the other.
+    let name = name.strip_prefix("explore-").map_or(name.to_owned(), |system| format!("search-{system}"));
     let name = String::from_iter(name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).take(100));
-    search.with_file_name(format!("{name}.regressions"))
+    campaign.with_file_name(format!("{name}.regressions"))
 }
 
 /// Whether the regressions of a campaign are such a folder.
 pub(crate) fn is_used(CampaignContext { definition, folder: own, .. }: &CampaignContext<'_>) -> bool {
-    definition.cells.iter().all(|cell| cell.system.search.is_some())
+    definition.cells.iter().all(Cell::chooses_its_plans)
         && definition.regressions.file_name() == folder(own.path(), &definition.name).file_name()
 }
 
@@ -34,7 +36,7 @@ pub(crate) enum Scope {
     Within,
     /// It was found under other faults. A run under these may still have the same failure.
     OtherFaults,
-    /// It was found with another workload or `--require`.
+    /// It was found with another workload, `--require` or `--disk`, or on a cluster that `explore` does not run.
     OtherOptions,
     Expected,
 }
@@ -57,6 +59,7 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     };
     if sorted(regression.judged_by.clone()) != sorted(options(cell))
         || !cell.workloads.contains(&&*regression.plan.workload)
+        || has_other_setup(regression, cell)
     {
         return Some(Scope::OtherOptions);
     }
@@ -67,11 +70,32 @@ pub(crate) fn scope(context: &CampaignContext<'_>, regression: &Regression, cell
     Some(if is_asked && is_allowed { Scope::Within } else { Scope::OtherFaults })
 }
 
+/// Whether an exploration was not asked for the nodes of a saved failure, or a combination for the disk of an explored one.
+fn has_other_setup(regression: &Regression, cell: &Cell) -> bool {
+    let plan = &regression.plan;
+    let chosen_profile = match &cell.system.explore {
+        Some(_) if plan.nodes.len() > cell.system.node_names(1).len() => return true,
+        Some(table) => table.disk,
+        None if regression.is_explored() => cell.system.search.as_ref().and_then(|search| search.table.disk),
+        None => return false,
+    };
+    let profile = chosen_profile.unwrap_or(cell.system.described_disk(Disk::default()).profile);
+    plan.surroundings.disk.is_some_and(|disk| disk.profile != profile)
+}
+
 /// Whether a search with the faults of a combination could have this one.
 fn could_draw(cell: &Cell, fault: &Fault) -> bool {
     let asks = |name: &str| asks_for(cell, &nemesis_entry(fault, name));
-    // A search aims its kills at calls on the disk.
-    asks(name_of(&fault.fault)) || matches!(fault.fault, Kind::CrashAtIo { crash: Crash::Kill, .. }) && asks("kill")
+    let is_explored = cell.system.explore.is_some();
+    let is_implied = match fault.fault {
+        // A search aims its kills at calls on the disk, and an exploration its power failures too.
+        Kind::CrashAtIo { crash: Crash::Kill, .. } => asks("kill"),
+        Kind::CrashAtIo { .. } => is_explored && asks("power-failure"),
+        // Any exploration closes the store.
+        Kind::Shutdown { .. } => is_explored,
+        _ => false,
+    };
+    is_implied || asks(name_of(&fault.fault))
 }
 
 /// Whether the faults of a combination include this entry of `--nemesis`.

@@ -183,7 +183,7 @@ impl Regression {
             let evidence = execution.map(|run| {
                 let evidence = probe.evidence(&run);
                 // Whatever stays goes with the scratch folder.
-                let _ = std::fs::remove_dir_all(run.folder.path());
+                let _ = std::fs::remove_dir_all(run.record.path());
                 evidence
             });
             (!is_stopped).then_some(evidence)

@@ -19,6 +19,7 @@ use super::rerun::calm;
 use super::situations;
 use super::state::{RegressionState, key};
 use super::try_result::{NeededFaults, Return, TryResult};
+use crate::campaign::records::migration;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::effects::described;
 use crate::runner::engine::settings::{RunSettings, Runner};
@@ -130,6 +131,8 @@ pub(crate) struct RetryPolicy {
     pub beside: Vec<Cause>,
     /// Whether a try was stopped before its verdict. Failing runs wait longest, so the others prove nothing then.
     pub(super) was_cut: bool,
+    /// Whether the system failed to start in one of the tries.
+    pub has_failed_to_start: bool,
     /// The folder of the run that shows its violation.
     pub run: Option<PathBuf>,
 }
@@ -146,8 +149,10 @@ impl RetryPolicy {
         let mut plans = vec![(None, Ok(regression.plan.clone()))];
         let others = folder.into_iter().flat_map(|folder| situations::others(folder, &regression));
         plans.extend(others.map(|(file, plan)| (Some(file), plan)));
+        let signature =
+            earlier.signature.clone().or_else(|| migration::signature(&regression.property, &regression.sentence));
         let mut policy = Self {
-            cause: regression.cause(),
+            cause: Cause { signature, ..regression.cause() },
             regression,
             effort,
             earlier,
@@ -161,6 +166,7 @@ impl RetryPolicy {
             hidden_by: None,
             beside: Vec::new(),
             was_cut: false,
+            has_failed_to_start: false,
             run: None,
         };
         let mut runners: BTreeMap<String, Arc<Runner>> = BTreeMap::new();

@@ -17,6 +17,7 @@ use crate::executor::processes::Interrupts;
 use crate::host::exit::Exit;
 use crate::host::terminal::progress;
 use crate::host::text::harmless;
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::pool::{self, Job, Source};
 use crate::runner::engine::settings::{Finished, Runner, patience};
 use crate::runner::pace::Pace;
@@ -189,10 +190,11 @@ impl<'a> Source<'a> for Tries<'a> {
         let is_shown = policy.take(tried, evidence);
         self.is_over |= self.retries.fails_fast && policy.today() == Today::Fails && !policy.is_expected();
         let Ok(mut run) = finished.execution else { return };
+        policy.has_failed_to_start |= RunOutcome::of(&run.record.judged).never_started();
         if run.exit() == Exit::Failed {
             self.error = run.failures.drain(..).next();
         }
-        let folder = run.folder.path().to_owned();
+        let folder = run.record.path().to_owned();
         if let Some(unneeded) = if is_shown { policy.run.replace(folder) } else { Some(folder) } {
             // Whatever stays goes with the scratch folder.
             let _ = fs::remove_dir_all(unneeded);

@@ -13,9 +13,6 @@ use crate::campaign::records::reached::FailedItems;
 use crate::campaign::records::reached::occasion;
 use crate::host::files::{PLAN_MAX, read_text, replace};
 
-/// Ends what a triage says if its failure had no plan for the situation of its run.
-pub(crate) const FIRST: &str = "; the first in its situation";
-
 /// Starts the file name of the plan in which a failure was seen last.
 const LATEST: &str = "latest-";
 

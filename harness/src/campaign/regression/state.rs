@@ -16,7 +16,10 @@ use crate::campaign::records::record::hash;
 use crate::host::files::{RECORD_MAX, read_text, replace};
 use crate::host::terminal::note;
 use crate::host::text::wrap;
+use crate::runner::engine::cause::{Cause, Signature};
 use crate::runner::engine::effects::Effects;
+use crate::systems::daemons::ASSERTIONS_HOLD;
+use crate::systems::daemons::test_commands::TESTS_PASS;
 
 /// The content of that file. Without one, a failure is open and has had no clean try.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +35,9 @@ pub(crate) struct RegressionState {
     pub clean_new_plans: u32,
     /// By the seed of a plan: the faults that had no effect when it failed. A try does not need them.
     pub idle_faults: BTreeMap<u64, BTreeSet<u32>>,
+    /// The signature of a failed test or assertion. The type of the regression's own file is closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Signature>,
 }
 
 /// Identifies a plan, wherever its description is.
@@ -40,7 +46,7 @@ pub(super) fn key(plan: &Plan) -> String {
 }
 
 impl RegressionState {
-    /// That of the regression with this name. A damaged file only costs the clean tries in it.
+    /// Reads the state of the regression with this name. A damaged file only costs the clean tries in it.
     pub fn read(regressions: &Path, name: &str) -> Self {
         let Some((_, path)) = files(regressions, name).pop() else { return Self::default() };
         let read = || anyhow::Ok(serde_json::from_str(read_text(&path, RECORD_MAX)?.trim_start_matches('\u{feff}'))?);
@@ -50,9 +56,16 @@ impl RegressionState {
         })
     }
 
-    /// What is left of it when the failure is seen again.
+    /// What is left of the state when the failure is seen again.
     pub fn reopened(&self) -> Self {
-        Self { idle_faults: self.idle_faults.clone(), ..Self::default() }
+        Self { idle_faults: self.idle_faults.clone(), signature: self.signature.clone(), ..Self::default() }
+    }
+
+    /// Records the signature of the failure, unless it is known. A crash needs none, because its error identifies it.
+    pub fn learn_signature(&mut self, cause: &Cause) {
+        if self.signature.is_none() && [TESTS_PASS, ASSERTIONS_HOLD].contains(&&*cause.property) {
+            self.signature.clone_from(&cause.signature);
+        }
     }
 
     /// Records which faults had no effect in the failed run of a plan.
@@ -67,12 +80,12 @@ impl RegressionState {
         }
     }
 
-    /// Writes it, unless nothing has changed.
+    /// Writes the state, unless nothing has changed.
     pub fn save(&self, regressions: &Path, name: &str) -> Result<()> {
         if *self == Self::read(regressions, name) { Ok(()) } else { self.write(regressions, name) }
     }
 
-    /// Writes it as the next update, and deletes the earlier ones.
+    /// Writes the state as the next update, and deletes the earlier ones.
     pub fn write(&self, regressions: &Path, name: &str) -> Result<()> {
         let earlier = files(regressions, name);
         let number = earlier.last().map_or(1, |(number, _)| number.saturating_add(1));

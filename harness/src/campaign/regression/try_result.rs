@@ -12,12 +12,12 @@ use crate::config::options::Executor;
 use crate::run::coverage::behaviours::Observed;
 use crate::runner::engine::cause::{Cause, causes, without_suite};
 use crate::runner::engine::effects::{Effects, miss_in_words};
-use crate::runner::engine::outcome::{RunOutcome, reason};
+use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
 use crate::runner::engine::settings::RunSettings;
-use crate::runner::execution::Execution;
+use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::{OF_SERVICE, describes, sort};
 use crate::runner::sources::feedback::observed_in;
-use crate::store::load_failures::{LoadFailure, LoadFailures};
+use crate::store::load_failures::LoadFailure;
 use crate::store::ranking::violations;
 use crate::systems::daemons::ASSERTIONS_HOLD;
 use crate::systems::daemons::test_commands::TESTS_PASS;
@@ -74,23 +74,23 @@ pub(in crate::campaign) struct Probe<'a> {
 }
 
 impl Probe<'_> {
-    pub fn evidence(&self, run: &Execution) -> TryResult {
-        let folder = run.folder.path();
+    pub fn evidence(&self, run: &ExecutedRun) -> TryResult {
+        let record = &run.record;
         let mut expected = self.settings.system.expected_failures();
-        let unexpected = sort(&expected, &run.verdict, folder).others;
+        let unexpected = sort(&expected, record.verdict(), record.path()).others;
         // A violation that the user expects is this failure only if the entry is about this failure.
         expected.retain(|entry| !describes(entry, self.saved));
-        let candidates = [(&unexpected, false), (&sort(&expected, &run.verdict, folder).others, true)];
+        let candidates = [(&unexpected, false), (&sort(&expected, record.verdict(), record.path()).others, true)];
         for (candidates, is_expected) in candidates {
-            if let Some((cause, _)) = self.saved.find_in(candidates, folder) {
-                let symptoms = violations(&run.verdict).into_iter().map(Symptom::of).collect();
+            if let Some((cause, _)) = self.saved.find_in(candidates, record) {
+                let symptoms = violations(record.verdict()).into_iter().map(Symptom::of).collect();
                 if !is_expected || unexpected.is_empty() {
                     return TryResult::Returned(Return { cause, symptoms, is_expected });
                 }
             }
         }
         let absence = self.absence(run).unwrap_or_else(|error| TryResult::Undecided(format!("{error:#}")));
-        let Some(other) = causes(&unexpected, folder).into_iter().next() else { return absence };
+        let Some(other) = causes(&unexpected, record).into_iter().next() else { return absence };
         // After a crash or an outage, the run may not have reached the failure.
         let hides =
             |property: &str| [&self.saved.property, "survives"].contains(&property) || OF_SERVICE.contains(&property);
@@ -103,21 +103,21 @@ impl Probe<'_> {
     }
 
     /// What it means that a run does not have the failure.
-    fn absence(&self, run: &Execution) -> Result<TryResult> {
-        let verdict = &run.verdict;
+    fn absence(&self, run: &ExecutedRun) -> Result<TryResult> {
+        let verdict = run.record.verdict();
         let property = &self.saved.property;
         let judged = verdict.properties.iter().find(|judged| judged.property == *property);
         let Some(judged) = judged.filter(|judged| judged.standing != Standing::NotPromised) else {
             return Ok(TryResult::Undecided(format!("the system does not promise {property}")));
         };
-        let outcome = RunOutcome::with_exit(verdict, run.exit());
+        let outcome = RunOutcome::with_exit(&run.record.judged, run.exit());
         // In virtual time a small plan leaves the same other properties undecided in every run.
         let is_of_others = self.settings.executor != Executor::Processes && judged.judgement == Judgement::Valid;
-        let is_small = verdict.only_lacks_coverage() || is_of_others && !verdict.never_started();
-        if run.ended.aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_small {
+        let is_excused = is_of_others && !outcome.never_started();
+        if run.is_aborted || matches!(outcome, RunOutcome::Undecided(_)) && !is_excused {
             return Ok(TryResult::Undecided(reason(verdict)));
         }
-        let effects = Effects::read(run.folder.path())?;
+        let effects = Effects::of(&run.record)?;
         let mut missed = effects.missed(self.plan);
         match self.needed {
             NeededFaults::AllBut(idle) => missed.retain(|fault| !idle.contains(&fault.id)),
@@ -135,7 +135,7 @@ impl Probe<'_> {
         let has_served = match outcome {
             RunOutcome::Held => true,
             RunOutcome::Failed => verdict.counts.acknowledged > 0 || verdict.counts.invoked == 0,
-            _ => verdict.only_lacks_effects(),
+            _ => outcome.gap().is_some_and(Gap::is_of_faults),
         };
         Ok(match missed.first() {
             _ if !has_served && outcome == RunOutcome::Failed => TryResult::Untested("no request succeeded".to_owned()),
@@ -146,13 +146,13 @@ impl Probe<'_> {
     }
 
     /// Why the test that failed can't show the failure any more. No other plan could make up for that.
-    fn changed_test(&self, run: &Execution) -> Option<String> {
+    fn changed_test(&self, run: &ExecutedRun) -> Option<String> {
         let Cause { property, shape, error, .. } = self.saved;
         if property != TESTS_PASS {
             return None;
         }
-        let of_load: LoadFailures =
-            serde_json::from_value(run.ended.facts["reached"]["load_failures"].clone()).unwrap_or_default();
+        let of_load =
+            run.record.facts().reached.as_ref().map(|reached| reached.load_failures.clone()).unwrap_or_default();
         let is_own = |failure: &&LoadFailure| has_run(shape, &failure.test, &[failure.case.clone()].into());
         // Among many faults, the case may also fail in ways that have always been tolerated.
         let is_alike = |failure: &&LoadFailure| {
@@ -169,7 +169,7 @@ impl Probe<'_> {
         is_gone.then(|| format!("`{shape}` was skipped or did not run; if it was renamed, drop this failure"))
     }
 
-    fn clean(&self, run: &Execution) -> TryResult {
+    fn clean(&self, run: &ExecutedRun) -> TryResult {
         let mut similar = Vec::new();
         if self.plan.surroundings.proxy_calls {
             let observed = observed_in(run, &self.plan.nodes);
@@ -181,8 +181,8 @@ impl Probe<'_> {
     }
 
     /// Why a run did not exercise the property in the way that failed; `None` if it did.
-    fn unexercised(&self, judged: &PropertyVerdict, run: &Execution) -> Option<String> {
-        let Cause { property, shape, sentence, .. } = self.saved;
+    fn unexercised(&self, judged: &PropertyVerdict, run: &ExecutedRun) -> Option<String> {
+        let Cause { property, shape, signature, .. } = self.saved;
         let observed = || observed_in(run, &self.plan.nodes);
         let is_exercised = match property.as_str() {
             _ if judged.standing != Standing::Promised || judged.judgement == Judgement::Unknown => false,
@@ -190,7 +190,8 @@ impl Probe<'_> {
                 let has_run = observed().tests.iter().any(|(test, cases)| has_run(shape, test, cases));
                 return (!has_run).then(|| format!("`{shape}` was skipped or did not run"));
             }
-            ASSERTIONS_HOLD if sentence.contains("\", which must be unreachable") => true,
+            // A correct run never evaluates such an assertion.
+            ASSERTIONS_HOLD if signature.as_ref().is_some_and(|signature| signature.is_unreachable) => true,
             ASSERTIONS_HOLD => {
                 let is_checked = observed().assertions.iter().any(|message| is_shape_of(shape, message));
                 return (!is_checked).then(|| format!("the assertion \"{shape}\" was never evaluated"));
@@ -198,7 +199,7 @@ impl Probe<'_> {
             // Every restart exercises it, but its count only has requests.
             "recovers" => true,
             // The checkers of broadcasts count only the deliveries that a fault disturbed.
-            _ => judged.exercised > 0 || self.plan.faults.is_empty() && run.verdict.counts.deliveries > 0,
+            _ => judged.exercised > 0 || self.plan.faults.is_empty() && run.record.verdict().counts.deliveries > 0,
         };
         (!is_exercised).then(|| format!("nothing happened that could violate {property} in this way"))
     }

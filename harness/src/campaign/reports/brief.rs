@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::report::{closing_in, commands, details, headline, items, next_steps};
+use super::report::{closing_in, commands_in, details, headline, items, next_steps};
 use super::summary::Summary;
 use super::{coverage, explored, wordings};
 use crate::campaign::records::record::Today;
@@ -64,6 +64,6 @@ fn failure(summary: &Summary, at: usize, folder: &Path) -> String {
     for line in [details].into_iter().chain(items(summary, at, 1).take(usize::from(is_alone))) {
         let _ = writeln!(text, "  {}", wrap(&harmless(&line), 2));
     }
-    text.extend(commands(failure, folder).first().map(|explain| format!("  {explain}\n")));
+    text.extend(commands_in(summary, failure, folder).first().map(|explain| format!("  {explain}\n")));
     text
 }

@@ -35,7 +35,8 @@ pub fn junit(summary: &Summary, folder: &Path) -> String {
         failed += 1;
         let first = failure.runs.first().map_or(String::new(), |run| format!("seed {}, run {run}\n", failure.seed));
         let data = super::report::data_directory(failure, folder).map(|data| format!("data directory: {data}"));
-        let command = Vec::from_iter(super::report::commands(failure, folder).into_iter().chain(data)).join("\n");
+        let command =
+            Vec::from_iter(super::report::commands_in(summary, failure, folder).into_iter().chain(data)).join("\n");
         let text = format!("{}\n{}\n{first}{command}", headline(failure), details(failure));
         // The name of its regression stays the same from night to night.
         let name = failure.regression.clone().unwrap_or_else(|| format!("{} ({})", failure.property, failure.shape));

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
-use super::report::{closing_in, commands, details, headline, items, kept_as};
+use super::report::{closing_in, commands_in, details, headline, items, kept_as};
 use super::summary::{CellSummary, Summary};
 use super::wordings;
 use crate::campaign::pool::disk_quota;
@@ -81,7 +81,7 @@ fn failures(summary: &Summary, folder: &Path) -> Markup {
                             @if let Some(below) = &failure.folder {
                                 @if folder.join(below).join("report.html").exists() { p { a href=(format!("./{below}/report.html")) { "Why it is wrong" } } }
                             }
-                            @for command in commands(failure, folder) { p { code { (safe_text(&command)) } } }
+                            @for command in commands_in(summary, failure, folder) { p { code { (safe_text(&command)) } } }
                             (wordings::markup(summary, at, folder))
                         }
                     }

@@ -3,18 +3,18 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use temblor_checkers::verdict::NEVER_STARTED;
-
 use super::coverage;
 use super::explored;
 use super::matrix::Matrix;
 use super::summary::{CellSummary, FailureSummary, Summary};
 use super::wordings;
 use crate::campaign::pool::disk_quota;
+use crate::campaign::records::entry::Entries;
 use crate::campaign::records::folder::regressions_of;
-use crate::campaign::records::record::{Line, Today};
+use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
+use crate::campaign::records::record::{Line, RegressionLine, Today};
 use crate::campaign::records::status::RunMark;
-use crate::campaign::records::{journal, notes, reached};
+use crate::campaign::records::{journal, migration, reached};
 use crate::campaign::regression::earlier;
 use crate::campaign::regression::regressions::NEEDS_FAULTS;
 use crate::campaign::search::report::Exploration;
@@ -55,10 +55,8 @@ pub fn text(summary: &Summary, folder: &Path) -> String {
         text.push_str(&in_brief(failure));
         text.extend(items(summary, at, ITEMS).map(|line| format!("  {}\n", wrap(&harmless(&line), 4))));
         text.extend(kept_as(failure).map(|name| format!("  {name}\n")));
-        let needs_replay = [notes::UNTRIED, notes::UNREPRODUCED].iter().any(|note| failure.unshrunk.starts_with(note));
-        for command in
-            commands(failure, folder).iter().filter(|command| needs_replay || !command.starts_with("temblor replay "))
-        {
+        let triage = summary.triage_of(failure);
+        for command in suggested_commands(failure, folder, &triage, triage.needs_replay()) {
             let _ = writeln!(text, "  {command}");
         }
         text.extend(data_directory(failure, folder).map(|data| format!("  data directory: {data}\n")));
@@ -132,29 +130,30 @@ pub(super) fn next_steps(summary: &Summary, folder: &Path) -> String {
     if !summary.failures.is_empty() || is_interrupted {
         return text;
     }
+    let is_open = |line: &&RegressionLine| matches!(line.today, Today::Unclear | Today::Untried);
+    let has_undecided = summary.runs.contains_key(RunMark::Undecided.name());
+    if !has_undecided && !summary.regressions.iter().any(|line| is_open(&line)) {
+        return text;
+    }
+    let entries = Entries::from_iter(journal::read_entries(&folder.join("runs.jsonl")).unwrap_or_default());
     // A broken build makes no regression obsolete.
-    let mut started = summary.regressions.iter().filter(|line| !line.why.contains(NEVER_STARTED));
-    if let Some(open) = started.find(|line| matches!(line.today, Today::Unclear | Today::Untried)) {
+    let never_started =
+        |name: &str| entries.regressions().any(|(line, state)| line.name == name && state == RetryState::NeverStarted);
+    if let Some(open) = summary.regressions.iter().filter(is_open).find(|line| !never_started(&line.name)) {
         let name = quoted(&open.name);
         let _ = writeln!(text, "to drop a regression that is obsolete:");
         let _ = writeln!(text, "  temblor regressions verify {name} --close --force{}", regressions_option(folder));
     }
-    if summary.runs.contains_key(RunMark::Undecided.name()) {
-        let lines = journal::read(&folder.join("runs.jsonl")).unwrap_or_default();
-        let undecided = lines.into_iter().filter_map(|line| match line {
-            Line::Run(run) if run.mark == RunMark::Undecided => Some((run.folder?, run.why)),
-            _ => None,
-        });
-        if let Some((first, why)) = undecided.min() {
-            if why.starts_with(NEVER_STARTED) {
-                text += &violations::notes_of(&folder.join(&first));
-            }
-            let _ = writeln!(
-                text,
-                "to see why a run could not be checked:\n  temblor check {}",
-                quoted_path(&folder.join(first))
-            );
+    let undecided = entries.lines().iter().filter_map(|line| match line {
+        Line::Run(run) if run.mark == RunMark::Undecided => Some((run.folder.as_ref()?, run.reason())),
+        _ => None,
+    });
+    if let Some((first, reason)) = undecided.min_by_key(|(run, _)| *run) {
+        let run = folder.join(first);
+        if reason == Some(MarkReason::NeverStarted) {
+            text += &violations::notes_of(&run);
         }
+        let _ = writeln!(text, "to see why a run could not be checked:\n  temblor check {}", quoted_path(&run));
     }
     text
 }
@@ -272,20 +271,23 @@ pub fn kept_as(failure: &FailureSummary) -> Option<String> {
 
 /// The commands that show and repeat a failure, for the folder where the campaign began; `folder` is that of the campaign.
 pub fn commands(failure: &FailureSummary, folder: &Path) -> Vec<String> {
-    let Some(below) = &failure.folder else { return Vec::new() };
-    let path = quoted(&folder.join(below).display().to_string());
-    let shrink = shrink_flags(failure).map(|flags| format!("temblor shrink {path}{flags}"));
-    ["explain", "replay"].into_iter().map(|verb| format!("temblor {verb} {path}")).chain(shrink).collect()
+    suggested_commands(failure, folder, &migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()), true)
 }
 
-/// The flags that `temblor shrink` needs for a failure; `None` if it is fully shrunk, or too rare to shrink.
-fn shrink_flags(failure: &FailureSummary) -> Option<&'static str> {
-    let has = |note: &str| failure.unshrunk.contains(note);
-    let has_started = failure.reproduced.is_some() || has(notes::SHRUNK_TO) || has(notes::SMALLEST);
-    if has_started && !has(notes::UNFINISHED) || has(notes::UNREPRODUCED) {
-        return None;
+/// Like [`commands`], for a failure of this summary.
+pub(crate) fn commands_in(summary: &Summary, failure: &FailureSummary, folder: &Path) -> Vec<String> {
+    suggested_commands(failure, folder, &summary.triage_of(failure), true)
+}
+
+fn suggested_commands(failure: &FailureSummary, folder: &Path, triage: &TriageState, with_replay: bool) -> Vec<String> {
+    let Some(below) = &failure.folder else { return Vec::new() };
+    let path = quoted(&folder.join(below).display().to_string());
+    let mut commands = vec![format!("temblor explain {path}")];
+    if with_replay {
+        commands.push(format!("temblor replay {path}"));
     }
-    Some(if has(notes::CLOCKLESS) || has(notes::ONLY_REAL) { " --executor processes" } else { "" })
+    commands.extend(triage.shrink_flags().map(|flags| format!("temblor shrink {path}{flags}")));
+    commands
 }
 
 /// The matrix as text.
@@ -381,7 +383,7 @@ pub fn failures(summary: &Summary, folder: &Path) -> String {
             );
         }
         text.extend(items(summary, at, usize::MAX).map(|line| format!("- {}\n\n", plain(&line))));
-        let commands = commands(failure, folder);
+        let commands = commands_in(summary, failure, folder);
         if !commands.is_empty() {
             let commands = commands.join("\n");
             let _ = writeln!(text, "``{0}sh\n{commands}\n``{0}\n", backticks(&commands));

@@ -10,9 +10,11 @@ use temblor_workloads::chance::{mix, of_bytes};
 
 use super::coverage::unreached;
 use crate::campaign::pool::disk_quota::DroppedLine;
+use crate::campaign::records::entry::Entries;
 pub use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::folder::CampaignFolder;
-use crate::campaign::records::notes::OTHER_SHARD;
+use crate::campaign::records::line_state::{MarkReason, RetryState, TriageState};
+use crate::campaign::records::migration;
 use crate::campaign::records::outline::Outline;
 use crate::campaign::records::reached::{Reached, Unreached};
 use crate::campaign::records::record::dropped;
@@ -21,7 +23,7 @@ use crate::campaign::records::status::{RunMark, combine};
 pub use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::schedule;
 use crate::campaign::settings::shard::Shard;
-use crate::campaign::triage::causes::with_items;
+use crate::campaign::triage::causes::{DistinctFailures, distinct_failures};
 use crate::host::exit::Exit;
 use crate::host::sort::SortCold;
 
@@ -143,6 +145,11 @@ impl CellSummary {
         }
     }
 
+    /// Why the cell proves nothing, if that has a reason of its own.
+    pub(crate) fn reason(&self) -> Option<MarkReason> {
+        self.reached.as_ref()?.reason
+    }
+
     pub(crate) fn is_green(&self) -> bool {
         matches!(self.mark, RunMark::Held | RunMark::Found)
     }
@@ -151,6 +158,12 @@ impl CellSummary {
 impl Summary {
     /// Computes the summary from the lines of a campaign's shards.
     pub fn new(outline: &Outline, seed: u64, lines: &[Line], shards: &[Shard]) -> Self {
+        Self::of_entries(outline, seed, &migration::entries(lines), shards)
+    }
+
+    /// Like [`Summary::new`], for lines that have their state.
+    pub(crate) fn of_entries(outline: &Outline, seed: u64, entries: &Entries, shards: &[Shard]) -> Self {
+        let lines = entries.lines();
         let mut runs: Vec<&RunLine> = lines
             .iter()
             .filter_map(|line| match line {
@@ -161,14 +174,8 @@ impl Summary {
         runs.sort_cold_by_key(|run| run.k);
         runs.dedup_by_key(|run| run.k);
         let asked = outline.runs.map(|runs| shards.iter().map(|shard| shard.share(runs)).sum());
-        let mut regressions = regressions(lines);
-        if shards.len() > 1 && shards.len() as u64 == shards[0].of {
-            for line in regressions.iter_mut().filter(|line| line.why == OTHER_SHARD) {
-                line.today = Today::Untried;
-                line.why = "no shard ran it; all shards need the same regressions".to_owned();
-            }
-        }
-        let (failures, items, wordings) = with_items(&runs, lines, &regressions);
+        let regressions = regressions(entries, shards);
+        let DistinctFailures { failures, items, wordings, triages } = distinct_failures(&runs, entries, &regressions);
         let mut summary = Self {
             format: FORMAT,
             name: outline.name.clone(),
@@ -204,6 +211,11 @@ impl Summary {
                 reached.wordings.push(wording);
             }
         }
+        for triage in triages {
+            if let Some(reached) = summary.reached_at(place_of(triage.run)) {
+                reached.triages.push(triage);
+            }
+        }
         let exit = summary.decide(&runs);
         summary.exit = exit.code();
         summary.outcome = word(exit).to_owned();
@@ -213,6 +225,17 @@ impl Summary {
     fn reached_at(&mut self, place: Option<(&str, &str)>) -> Option<&mut Reached> {
         let cell = self.matrix.iter_mut().find(|cell| place == Some((&cell.system, &cell.under)))?;
         Some(cell.reached.get_or_insert_default())
+    }
+
+    /// How far the examination of one of its failures has got.
+    pub(crate) fn triage_of(&self, failure: &FailureSummary) -> TriageState {
+        let position = self.failures.iter().position(|known| known == failure);
+        let mut triages = self.matrix.iter().flat_map(|cell| &cell.reached).flat_map(|reached| &reached.triages);
+        match triages.find(|triage| Some(triage.failure) == position) {
+            Some(triage) => triage.state.clone(),
+            // The failure has no note, or the summary comes from an earlier release.
+            None => migration::triage_state(&failure.unshrunk, failure.reproduced.is_some()),
+        }
     }
 
     /// Gives each failure that only a saved plan showed the folder of that run, if the campaign has it.
@@ -259,15 +282,19 @@ fn plans(runs: &[&RunLine]) -> String {
 }
 
 /// What became of earlier failures, by name. One shard runs a plan, the others don't.
-fn regressions(lines: &[Line]) -> Vec<RegressionLine> {
-    let of = |ran: bool| {
-        lines.iter().filter_map(move |line| match line {
-            Line::Regression(line) if (line.today != Today::NotRun) == ran => Some((line.name.clone(), line.clone())),
-            _ => None,
-        })
-    };
-    let (of_other_shards, skipped): (Vec<_>, Vec<_>) = of(false).partition(|(_, line)| line.why == OTHER_SHARD);
-    once(of_other_shards.into_iter().chain(skipped).chain(of(true)))
+fn regressions(entries: &Entries, shards: &[Shard]) -> Vec<RegressionLine> {
+    // Of the lines about one failure, the last one that says the most counts.
+    let mut all = Vec::from_iter(entries.regressions());
+    all.sort_cold_by_key(|(line, state)| (line.today != Today::NotRun, *state != RetryState::OtherShard));
+    let has_all_shards = shards.len() > 1 && shards.len() as u64 == shards[0].of;
+    once(all.into_iter().map(|(line, state)| {
+        let mut line = line.clone();
+        if state == RetryState::OtherShard && has_all_shards {
+            line.today = Today::Untried;
+            line.why = "no shard ran it; all shards need the same regressions".to_owned();
+        }
+        (line.name.clone(), line)
+    }))
 }
 
 /// The last line for each name, in the order of names.
@@ -352,7 +379,10 @@ fn matrix(outline: &Outline, runs: &[&RunLine], shards: &[Shard]) -> Vec<CellSum
         let example = here.iter().filter(|run| run.mark == mark && !proves).min_by_key(|run| run.is_recording());
         let why = example.map_or(String::new(), |run| run.why.clone());
         let (system, under) = (place.0.to_owned(), place.1.to_owned());
-        let reached = Reached::sum(here.iter().map(|run| &run.reached));
+        let mut reached = Reached::sum(here.iter().map(|run| &run.reached));
+        if let Some(reached) = &mut reached {
+            reached.reason = example.and_then(|run| run.reason()).filter(|reason| *reason != MarkReason::Other);
+        }
         matrix.push(CellSummary { system, under, mark, why, runs: counts(&here), bites, exercised, reached });
     }
     matrix

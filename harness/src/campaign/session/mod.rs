@@ -11,12 +11,14 @@ use anyhow::{Context, Result};
 
 use self::saved_failures::{deadlines, tidy, try_regressions};
 use crate::campaign::canary;
+use crate::campaign::cells::Cell;
 use crate::campaign::definition::{Budget, Definition};
 use crate::campaign::folder::SAVED;
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::pool::{CampaignContext, SCRATCH, WorkerPool, done};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Began, Ended, Line};
+use crate::campaign::records::entry::Entries;
 use crate::campaign::regression::retry_runner::RetryRunner;
 use crate::campaign::search::Searcher;
 use crate::campaign::summary::cell_of;
@@ -38,10 +40,7 @@ const SEARCHES_MAX: usize = 128;
 /// Runs the rest of a campaign, within its budget, and saves what a search has learned.
 ///
 /// The outer error means that nothing ran. The inner one ended a session whose finished runs are in the journal.
-pub(crate) fn run(
-    context: &CampaignContext<'_>,
-    announce: impl FnOnce(),
-) -> Result<(Vec<Line>, Option<anyhow::Error>)> {
+pub(crate) fn run(context: &CampaignContext<'_>, announce: impl FnOnce()) -> Result<(Entries, Option<anyhow::Error>)> {
     let CampaignContext { definition, folder, shard, .. } = context;
     // If another process holds the journal, nothing in the folder may be touched.
     let (journal, lines) = Journal::open(&folder.journal())?;
@@ -49,10 +48,10 @@ pub(crate) fn run(
     announce();
     let failed = run_steps(context, searcher.as_ref(), journal, &lines).err();
     let _ = folder.remove(SCRATCH);
-    let lines = journal::read(&folder.journal())?;
-    let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, &lines));
+    let entries = Entries::from_iter(journal::read_entries(&folder.journal())?);
+    let save = |searcher: Searcher| searcher.save().and_then(|()| searcher.report(definition, folder, entries.lines()));
     let unsaved = searcher.and_then(|searcher| save(searcher).err());
-    Ok((lines, failed.or(unsaved)))
+    Ok((entries, failed.or(unsaved)))
 }
 
 fn run_steps(
@@ -125,8 +124,7 @@ fn run_steps(
 fn width(definition: &Definition) -> (usize, usize) {
     let real = definition.cells.iter().any(|cell| cell.executor == Executor::Processes);
     let own = if real { pace::on_processes() } else { pace::in_virtual_time() };
-    let grows =
-        real && definition.cells.iter().any(|cell| cell.system.search.is_some() || cell.system.explore.is_some());
+    let grows = real && definition.cells.iter().any(Cell::chooses_its_plans);
     let chosen = definition.jobs.map(|jobs| jobs.max(1));
     (chosen.unwrap_or(own), chosen.unwrap_or(if grows { own.max((GROWTH * own).min(SEARCHES_MAX)) } else { own }))
 }

@@ -14,7 +14,8 @@ use crate::campaign::journal::{self, Journal};
 use crate::campaign::outline::Outline;
 use crate::campaign::pool::CampaignContext;
 use crate::campaign::record::{Line, RegressionLine, Today};
-use crate::campaign::records::notes;
+use crate::campaign::records::entry::{Entries, Entry};
+use crate::campaign::records::line_state::RetryState;
 use crate::campaign::regression::remembered::{self, Scope};
 use crate::campaign::regression::retry_policy::{Effort, RetryPolicy};
 use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
@@ -29,6 +30,8 @@ use crate::host::terminal::note;
 use crate::report::html::run::{self as page, REPORT};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
+use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
 
 /// Why an earlier failure was not tried again.
 const INTERRUPTED: &str = "the campaign was interrupted";
@@ -42,8 +45,9 @@ fn required_percent(definition: &Definition) -> u32 {
     if is_search(definition) { (share * REQUIRED_SHARES).min(100) } else { share }
 }
 
+/// Whether the campaign searches or explores.
 fn is_search(definition: &Definition) -> bool {
-    definition.cells.iter().any(|cell| cell.system.search.is_some())
+    definition.cells.iter().any(Cell::chooses_its_plans)
 }
 
 /// The deadlines for retries in a campaign with this much time.
@@ -94,7 +98,8 @@ pub(super) fn try_regressions(
             line.identity.system = cell.what();
         }
         let is_violation = matches!(line.today, Today::Fails | Today::FailsOtherwise);
-        journal.append(&Line::Regression(line))?;
+        let state = if policy.has_failed_to_start { RetryState::NeverStarted } else { RetryState::Other };
+        journal.append_entry(&Entry::regression(line, state))?;
         // The regressions may be read-only, and the verdict stands without these files.
         let saved = policy.save(&context.definition.regressions);
         let kept = if is_violation { keep_run(context, policy) } else { Ok(()) };
@@ -143,7 +148,9 @@ fn due<'a>(
             }
             _ => {}
         }
-        journal.append(&Line::Regression(line))?;
+        let state =
+            if matches!(nearest, Some((Scope::Within, _))) { RetryState::OtherShard } else { RetryState::Other };
+        journal.append_entry(&Entry::regression(line, state))?;
     }
     let before = folder::before(context.folder.path(), name);
     due.sort_cold_by_key(|(regression, _)| Reverse(earlier::waited(&regression.name(), &before)));
@@ -163,11 +170,9 @@ fn is_settled(name: &str, lines: &[Line]) -> bool {
 
 fn why_not(scope: Scope) -> &'static str {
     match scope {
-        Scope::Within => notes::OTHER_SHARD,
+        Scope::Within => "another shard runs it",
         Scope::OtherFaults => "found under other faults; `temblor regressions verify` runs it",
-        Scope::OtherOptions => {
-            "found with another program, workload or --require; `temblor regressions verify` runs it"
-        }
+        Scope::OtherOptions => "found with another program, workload or option; `temblor regressions verify` runs it",
         Scope::Expected => "an `expected` entry matches it",
     }
 }
@@ -221,10 +226,10 @@ fn without(regression: &Regression, today: Today, why: &str) -> RegressionLine {
 
 /// One failure has one regression: the others that this session wrote for it go. Its lines in the journal begin after this many others.
 pub(super) fn tidy(context: &CampaignContext<'_>, others: usize) -> Result<()> {
-    let lines = journal::read(&context.folder.journal())?;
-    let summary = Summary::new(&Outline::of(context.definition), context.seed, &lines, &[context.shard]);
+    let entries = Entries::from_iter(journal::read_entries(&context.folder.journal())?);
+    let summary = Summary::of_entries(&Outline::of(context.definition), context.seed, &entries, &[context.shard]);
     let kept: BTreeSet<&String> = summary.failures.iter().filter_map(|failure| failure.regression.as_ref()).collect();
-    let written = lines[others..].iter().filter_map(|line| match line {
+    let written = entries.lines()[others..].iter().filter_map(|line| match line {
         Line::Triage(triage) if triage.is_new => triage.regression.as_ref(),
         _ => None,
     });
@@ -296,6 +301,11 @@ fn save_from_retry(
     }
     let mut progress = RegressionState::read(folder, &name).reopened();
     progress.learn_idle_faults(&regression.plan, &run);
+    if let Ok(record) = RunRecord::open(&run, &regression.judged_by)
+        && let Some((cause, _)) = regression.cause().find_in(&violations(record.verdict()), &record)
+    {
+        progress.learn_signature(&cause);
+    }
     progress.save(folder, &name)?;
     Ok(Some(name))
 }

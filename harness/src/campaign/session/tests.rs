@@ -27,16 +27,16 @@ use crate::campaign::record::{Ended, Line, RunLine};
 use crate::campaign::regression::remembered;
 use crate::campaign::regression::retry_runner::{Deadlines, RetryRunner};
 use crate::campaign::regression::state::RegressionState;
+use crate::campaign::regression::verifier::Verifier;
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::shard::Shard;
 use crate::campaign::status::RunMark;
 use crate::campaign::summary::Summary;
-use crate::cli::commands::regressions::Verifier;
 use crate::config::options::{Executor, Keep};
-use crate::executor::processes::{Interrupts, RunEnd, Stopper};
+use crate::executor::processes::{Ending, Interrupts, Stopper};
 use crate::host::exit::Exit;
 use crate::runner::engine::settings::{Finished, Runner};
-use crate::runner::execution::{Execution, header};
+use crate::runner::execution::{ExecutedRun, header};
 use crate::runner::trial::Failure;
 use crate::store::folder::RunFolder;
 use crate::store::history::History;
@@ -239,10 +239,9 @@ impl Project {
         let header = json!(header(&runner.spec(plan, scratch)).unwrap().with_checksum());
         fs::write(folder.file("history.jsonl"), history(build, header)).unwrap();
         fs::write(folder.file("plan.json"), json!(plan).to_string()).unwrap();
-        let verdict = History::open(folder.path()).unwrap().judge(&runner.settings.options).unwrap();
+        let judged = History::open(folder.path()).unwrap().judge_typed(&runner.settings.options).unwrap();
         let is_stopped = build == Build::Hanging;
-        let ended = RunEnd { aborted: is_stopped, notes: Vec::new(), facts: json!({}), failure: None };
-        let execution = Ok(Execution { folder, ended, verdict, failures: Vec::new() });
+        let execution = Ok(ExecutedRun::new(folder, judged, Ending { is_aborted: is_stopped, ..Ending::default() }));
         Finished { execution, took: Duration::ZERO, is_stopped, is_late: false }
     }
 }

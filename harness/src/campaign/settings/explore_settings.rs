@@ -9,6 +9,11 @@ use crate::config::search::ExploreTable;
 use crate::runner::sources::explore::Store;
 
 impl Cell {
+    /// Whether the combination is searched or explored, and so picks each plan by what earlier runs have shown.
+    pub(crate) fn chooses_its_plans(&self) -> bool {
+        self.system.search.is_some() || self.system.explore.is_some()
+    }
+
     /// What is explored, if it is.
     pub(crate) fn store(&self) -> Option<Store<'_>> {
         let table = self.system.explore.as_ref()?;

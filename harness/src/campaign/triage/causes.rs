@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::campaign::records::entry::Entries;
 use crate::campaign::records::failure_summary::FailureSummary;
 use crate::campaign::records::identity::{Identity, Symptom, Trouble, split_error};
-use crate::campaign::records::migration::UNRECORDED;
-use crate::campaign::records::reached::{FailedItems, Wording};
+use crate::campaign::records::line_state::TriageState;
+use crate::campaign::records::migration::{self, UNRECORDED};
+use crate::campaign::records::reached::{FailedItems, FailureTriage, Wording};
 use crate::campaign::records::record::dropped;
 use crate::campaign::records::record::{FailureLine, Line, RegressionLine, RunLine, Today, TriageLine};
-use crate::campaign::regression::situations;
 use crate::host::sort::SortCold;
 use crate::runner::engine::cause::{Cause, Likeness, wording};
 use crate::store::crashes::FIRST_START;
@@ -24,6 +25,8 @@ struct Case<'a> {
     /// The one of its failures that is meant.
     cause: Cause,
     triage: Option<&'a TriageLine>,
+    /// The state of that triage.
+    state: Option<&'a TriageState>,
     /// Whether its folder was removed.
     is_dropped: bool,
 }
@@ -44,45 +47,72 @@ struct Group<'a> {
 
 /// The distinct failures: new ones first, then those that are back, each in the order of their runs. Those that only their old plan shows come last.
 pub fn failures(runs: &[&RunLine], lines: &[Line], regressions: &[RegressionLine]) -> Vec<FailureSummary> {
-    with_items(runs, lines, regressions).0
+    distinct_failures(runs, &migration::entries(lines), regressions).failures
 }
 
-/// The distinct failures, the items that showed them, and their further wordings.
-pub(crate) fn with_items(
+/// The distinct failures of a campaign, and further facts that refer to them by their positions.
+#[derive(Default)]
+pub(crate) struct DistinctFailures {
+    pub failures: Vec<FailureSummary>,
+    pub items: Vec<FailedItems>,
+    pub wordings: Vec<Wording>,
+    pub triages: Vec<FailureTriage>,
+}
+
+/// The run that shows a distinct failure best.
+pub(crate) struct Example<'a> {
+    pub run: &'a RunLine,
+    pub cause: Cause,
+    pub line: &'a TriageLine,
+    pub state: &'a TriageState,
+}
+
+/// Like [`failures`], with the items that showed them, their further wordings, and how far their examination has got.
+pub(crate) fn distinct_failures(
     runs: &[&RunLine],
-    lines: &[Line],
+    entries: &Entries,
     regressions: &[RegressionLine],
-) -> (Vec<FailureSummary>, Vec<FailedItems>, Vec<Wording>) {
-    let groups = groups(runs, lines, regressions);
+) -> DistinctFailures {
+    let groups = groups(runs, entries, regressions);
     let mut all = Vec::from_iter(groups.iter().map(|group| (group.summary(regressions), group)));
     all.sort_cold_by_key(|(failure, _)| {
         (!failure.is_new, failure.back.is_none(), failure.count == 0, failure.runs.iter().min().copied())
     });
-    let items = all.iter().enumerate().flat_map(|(at, (failure, group))| group.items(at, !failure.is_new)).collect();
-    let wordings =
-        all.iter().enumerate().flat_map(|(at, (failure, group))| group.wordings(at, &failure.sentence)).collect();
-    (all.into_iter().map(|(failure, _)| failure).collect(), items, wordings)
+    let mut distinct = DistinctFailures::default();
+    for (at, (failure, group)) in all.into_iter().enumerate() {
+        distinct.items.extend(group.items(at, !failure.is_new));
+        distinct.wordings.extend(group.wordings(at, &failure.sentence));
+        if !failure.unshrunk.is_empty()
+            && let Some(Case { run, state: Some(state), .. }) = group.cases.first()
+        {
+            distinct.triages.push(FailureTriage { failure: at, run: run.k, state: (*state).clone() });
+        }
+        distinct.failures.push(failure);
+    }
+    distinct
 }
 
-/// The run that shows each distinct failure best, with its cause and its triage.
-pub(crate) fn examples(lines: &[Line]) -> Vec<(&RunLine, Cause, &TriageLine)> {
-    let runs =
-        Vec::from_iter(lines.iter().filter_map(|line| if let Line::Run(run) = line { Some(&**run) } else { None }));
-    let first = groups(&runs, lines, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
-    first.filter_map(|case| Some((case.run, case.cause, case.triage?))).collect()
+/// The example of each distinct failure that has been examined.
+pub(crate) fn examples(entries: &Entries) -> Vec<Example<'_>> {
+    let runs = entries.lines().iter().filter_map(|line| if let Line::Run(run) = line { Some(&**run) } else { None });
+    let first =
+        groups(&Vec::from_iter(runs), entries, &[]).into_iter().filter_map(|group| group.cases.into_iter().next());
+    first
+        .filter_map(|case| Some(Example { run: case.run, cause: case.cause, line: case.triage?, state: case.state? }))
+        .collect()
 }
 
-fn groups<'a>(runs: &[&'a RunLine], lines: &'a [Line], regressions: &'a [RegressionLine]) -> Vec<Group<'a>> {
-    let triages = lines.iter().filter_map(|line| match line {
-        Line::Triage(triage) => Some(((triage.k, split_error(&triage.shape).1.map(str::to_owned)), triage)),
-        _ => None,
-    });
-    let triages: BTreeMap<_, &TriageLine> = triages.collect();
-    let dropped: BTreeSet<u64> = dropped(lines).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
+fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [RegressionLine]) -> Vec<Group<'a>> {
+    // A later line about the same failure of a run replaces the earlier one.
+    let key = |triage: &TriageLine| (triage.k, split_error(&triage.shape).1.map(str::to_owned));
+    let triages: BTreeMap<_, _> = entries.triages().map(|(triage, state)| (key(triage), (triage, state))).collect();
+    let dropped: BTreeSet<u64> =
+        dropped(entries.lines()).iter().filter(|line| line.is_whole).map(|line| line.k).collect();
     let causes = runs.iter().flat_map(|run| run.causes().into_iter().map(move |cause| (*run, cause)));
     let cases = causes.filter_map(|(run, cause)| {
-        let (failure, triage) = (run.failure.as_ref()?, triages.get(&(run.k, cause.error.clone())).copied());
-        Some(Sight::Run(Case { run, failure, cause, triage, is_dropped: dropped.contains(&run.k) }))
+        let failure = run.failure.as_ref()?;
+        let (triage, state) = triages.get(&(run.k, cause.error.clone())).copied().unzip();
+        Some(Sight::Run(Case { run, failure, cause, triage, state, is_dropped: dropped.contains(&run.k) }))
     });
     let fails = |line: &&RegressionLine| matches!(line.today, Today::Fails | Today::FailsOtherwise);
     // If the journal lacks the shape of an earlier failure, a run that led to the same file has it.
@@ -206,7 +236,7 @@ impl Group<'_> {
                 run,
                 items: BTreeSet::new(),
             });
-            entry.is_new |= is_known && case.triage.is_some_and(|triage| triage.unshrunk.ends_with(situations::FIRST));
+            entry.is_new |= is_known && case.state.is_some_and(|state| state.is_first_in_situation);
             entry.items.insert(item.text.clone());
         }
         all.into_values().collect()
@@ -231,7 +261,7 @@ impl Group<'_> {
 
     fn summary(&self, regressions: &[RegressionLine]) -> FailureSummary {
         let known = self.known(regressions);
-        let Some(Case { run, cause: failure, triage, is_dropped, .. }) = self.cases.first() else {
+        let Some(Case { run, cause: failure, triage, state, is_dropped, .. }) = self.cases.first() else {
             return of_regression(self.regressions[0], known.is_none());
         };
         let mut others: Vec<u64> = self.cases[1..].iter().map(|case| case.run.k).collect();
@@ -259,8 +289,10 @@ impl Group<'_> {
             runs: std::iter::once(run.k).chain(others).take(NAMED).collect(),
             seed: run.seed,
             reproduced: triage.and_then(|triage| triage.reproduced.clone()),
-            unshrunk: triage
-                .map_or_else(String::new, |triage| triage.unshrunk.trim_end_matches(situations::FIRST).to_owned()),
+            // The reports list the situations separately.
+            unshrunk: triage.zip(*state).map_or_else(String::new, |(triage, state)| {
+                triage.unshrunk.strip_suffix(state.situation_note()).unwrap_or(&triage.unshrunk).to_owned()
+            }),
             size: triage.map(|triage| triage.size),
             folder: triage
                 .and_then(|triage| triage.folder.clone())
@@ -284,7 +316,14 @@ impl Group<'_> {
                 (None, by_cause) => is_open && is_same(&line.identity, &self.identity, by_cause) && resembles(),
             }
         };
-        fails.or_else(|| regressions.iter().find(is_open))
+        // Several causes of an exploration can share a regression, whose retry has joined only one of their groups.
+        let is_shared = |line: &&RegressionLine| {
+            let is_kept_as_it =
+                |case: &Case<'_>| case.triage.is_some_and(|triage| triage.regression.as_ref() == Some(&line.name));
+            line.today == Today::Fails
+                && self.cases.iter().any(|case| case.explored_cause().is_some() && is_kept_as_it(case))
+        };
+        fails.or_else(|| regressions.iter().find(is_shared)).or_else(|| regressions.iter().find(is_open))
     }
 }
 

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::causes::examples;
+use super::causes::{Example, examples};
 use super::longer_wait::{LongerWait, depends_on_wait};
-use super::{is_shrunk_later, often, shrunk_folder};
+use super::{UNFINISHED, UNSHRUNK, is_shrunk_later, often, replays, shrunk_folder};
 use crate::campaign::records::context::CampaignContext;
+use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::records::folder::CampaignFolder;
 use crate::campaign::records::identity::Tries;
 use crate::campaign::records::journal::{self, Journal};
-use crate::campaign::records::notes::{SHRUNK_TO, SMALLEST, UNFINISHED, UNSHRUNK, UNTRIED};
-use crate::campaign::records::record::{Line, RunLine, TriageLine};
+use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
+use crate::campaign::records::record::{RunLine, TriageLine};
 use crate::campaign::regression::regressions::{self, Regression};
 use crate::campaign::regression::rerun::TimeLeft;
-use crate::campaign::regression::situations::FIRST;
 use crate::campaign::settings::definition::cell_of;
 use crate::campaign::settings::search_settings::options;
 use crate::config::options::Executor;
@@ -32,6 +32,7 @@ use crate::runner::engine::shrink::{Smallest, on_processes};
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
 use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
 use crate::store::shrunk::Shrunk;
 
 /// The time to stop the last runs and to write the reports.
@@ -43,47 +44,47 @@ struct Open<'a> {
     run: &'a RunLine,
     cause: Cause,
     line: TriageLine,
-    /// What became of shrinking it, in words, and whether it is the first in its situation.
-    shrinking: String,
-    is_first: bool,
+    state: TriageState,
     /// What a longer wait has shown, in words.
     longer_wait: String,
     regression: Regression,
 }
 
-/// Does that until this time, with so many runs at once.
+/// Replays and shrinks the new failures of a campaign until this time, with `width` runs in parallel.
 pub(crate) fn follow_up(
     context: &CampaignContext<'_>,
     journal: &mut Journal,
     until: Option<Instant>,
     width: usize,
 ) -> Result<()> {
-    let (lines, folder) = (journal::read(&context.folder.journal())?, &context.definition.regressions);
+    let entries = Entries::from_iter(journal::read_entries(&context.folder.journal())?);
+    let folder = &context.definition.regressions;
     let kept = regressions::load_for(&context.definition.cells, folder)?;
-    let mut all = Vec::from_iter(examples(&lines).into_iter().filter_map(|(run, cause, line)| {
-        let regression = kept.iter().find(|regression| line.regression == Some(regression.name()))?.clone();
-        let note = line.unshrunk.strip_prefix(UNTRIED)?;
-        let shrinking = note.trim_end_matches(FIRST).to_owned();
-        Some(Open {
-            context,
-            run,
-            cause,
-            line: line.clone(),
-            shrinking,
-            longer_wait: String::new(),
-            is_first: note.ends_with(FIRST),
-            regression,
-        })
-    }));
+    let mut all = Vec::new();
+    for Example { run, cause, line, state } in examples(&entries) {
+        let regression = kept.iter().find(|regression| line.regression == Some(regression.name()));
+        if let (Replays::Pending, Some(regression)) = (state.replays, regression) {
+            all.push(Open {
+                context,
+                run,
+                cause,
+                line: line.clone(),
+                state: state.clone(),
+                longer_wait: String::new(),
+                regression: regression.clone(),
+            });
+        }
+    }
     let until = until.map(|until| until.checked_sub(CLOSING).unwrap_or(until));
     let journal = Mutex::new(journal);
     let save = |open: &mut Open<'_>| {
         let mut journal = journal.lock().expect("a panic ends the process");
         open.regression.write(folder)?;
         open.line.learn(&open.regression);
+        open.state.replays = replays(&open.regression);
         open.line.unshrunk =
-            often(&open.regression) + &open.longer_wait + &open.shrinking + if open.is_first { FIRST } else { "" };
-        journal.append(&Line::Triage(open.line.clone()))
+            often(&open.regression) + &open.longer_wait + &open.state.shrinking_note + open.state.situation_note();
+        journal.append_entry(&Entry::triage(open.line.clone(), open.state.clone()))
     };
     // Each failure is tried before any is shrunk.
     in_turns(&mut all, width, &|open, width, _| if open.try_again(until, width)? { save(open) } else { Ok(()) })?;
@@ -94,7 +95,9 @@ pub(crate) fn follow_up(
     });
     in_turns(&mut all, width, &|open, width, turns| {
         let budget = Budget::new(Instant::now(), until.saturating_duration_since(Instant::now()) / turns);
-        open.shrinking = open.shrink(budget, width).unwrap_or_else(|error| format!("not shrunk: {error:#}"));
+        let (shrinking, note) =
+            open.shrink(budget, width).unwrap_or_else(|error| (Shrinking::Skipped, format!("not shrunk: {error:#}")));
+        open.state.set_shrinking(shrinking, note);
         save(open)
     })
 }
@@ -167,10 +170,10 @@ impl Open<'_> {
         Ok(true)
     }
 
-    /// Looks for a smaller plan, and returns the result in words.
-    fn shrink(&mut self, budget: Budget, width: usize) -> Result<String> {
+    /// Looks for a smaller plan, and returns the result with a note for the reports.
+    fn shrink(&mut self, budget: Budget, width: usize) -> Result<(Shrinking, String)> {
         if self.context.is_interrupted() || budget.left() < Duration::from_millis(self.run.took_ms / 2) {
-            return Ok(UNSHRUNK.to_owned());
+            return Ok((Shrinking::Pending, UNSHRUNK.to_owned()));
         }
         progress(&format!("run {}: shrinking its plan", self.run.k));
         let (cell, past, scratch) =
@@ -180,21 +183,26 @@ impl Open<'_> {
         let mut search = search.beside_others(width);
         let has_returned = self.regression.percent() > 0;
         let Some(first) = (if has_returned { Some(past.plan.clone()) } else { search.failing_neighbour(&past) }) else {
-            return Ok(match search.tried {
+            let note = match search.tried {
                 0 => "so it was not shrunk".to_owned(),
                 runs => format!("nor in {} of its scene alone, so it was not shrunk", counted(runs, "run", "runs")),
-            });
+            };
+            return Ok((Shrinking::Skipped, note));
         };
         let Smallest { plan, lacked_time, evidence, .. } = on_processes(&mut search, first);
         let is_done = !lacked_time && search.error.is_none() && !self.context.is_interrupted();
         let Some((evidence, again)) = evidence else {
-            return search.error.take().map_or(Ok(if is_done { SMALLEST } else { UNSHRUNK }.to_owned()), Err);
+            return match search.error.take() {
+                Some(error) => Err(error),
+                None if is_done => Ok((Shrinking::Finished, "no smaller plan failed".to_owned())),
+                None => Ok((Shrinking::Pending, UNSHRUNK.to_owned())),
+            };
         };
         Shrunk::write(&evidence, &plan, &self.cause.property, is_done).context("failed to write the smallest plan")?;
         self.show(&evidence)?;
         let tries = Tries { failed: 1 + again.failed as u32, of: 1 + again.judged as u32 };
         let said = format!(
-            "{SHRUNK_TO}{} and {}, which failed in {} of {}",
+            "shrunk to {} and {}, which failed in {} of {}",
             counted(plan.operations.len() + plan.rules.len(), "operation", "operations"),
             counted(plan.faults.len(), "fault", "faults"),
             tries.failed,
@@ -208,7 +216,7 @@ impl Open<'_> {
                 self.regression.found.filter(|_| !has_returned && again.failed == 0).map_or(0, |found| found.of);
             self.regression.found = Some(Tries { of: tries.of + passed, ..tries });
         }
-        Ok(if is_done { said } else { format!("{said}; {UNFINISHED}") })
+        Ok(if is_done { (Shrinking::Finished, said) } else { (Shrinking::Unfinished, format!("{said}; {UNFINISHED}")) })
     }
 
     /// Makes the run in this folder the one that the reports show.
@@ -218,10 +226,10 @@ impl Open<'_> {
         std::fs::rename(run, &path).with_context(|| format!("failed to create {}", path.display()))?;
         self.line.folder = Some(below);
         let history = History::open(&path)?;
-        let verdict = history.judge(&self.regression.judged_by)?;
-        if let Some((own, _)) = self.cause.find_in(&violations(&verdict), &path) {
+        let record = RunRecord::judge(&path, &history, &self.regression.judged_by)?;
+        if let Some((own, _)) = self.cause.find_in(&violations(record.verdict()), &record) {
             self.line.sentence = own.sentence;
         }
-        page::write(&history, &verdict, &path, &path.join(REPORT))
+        page::write(&history, record.verdict(), &path, &path.join(REPORT))
     }
 }

@@ -1,13 +1,10 @@
 //! Slow or stuck? Repeats a failure of liveness with a much longer wait. That changes no verdict.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use serde_json::Value;
-use temblor_checkers::outage::Outage;
 use temblor_checkers::table::{PropertyKind, find};
 use temblor_workloads::plan::Plan;
 
@@ -16,9 +13,10 @@ use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
 use crate::runner::engine::pool;
 use crate::runner::engine::settings::RunSettings;
-use crate::runner::execution::Execution;
+use crate::runner::execution::ExecutedRun;
 use crate::runner::replay::PastRun;
 use crate::store::history::History;
+use crate::store::record::events::{self, Event, Stage};
 
 /// The wait is so many times as long as it was, or at least the second number if time is short.
 const TIMES: u32 = 6;
@@ -53,7 +51,7 @@ pub(super) fn depends_on_wait(cause: &Cause) -> bool {
 impl LongerWait<'_> {
     /// Repeats a run, and returns the result in words.
     pub fn run(mut self, past: &PastRun) -> Result<String> {
-        let (before, waited) = wait_in(&past.folder, self.cause)?;
+        let (before, waited) = wait_in(&events::read(&History::open(&past.folder)?)?, self.cause)?;
         let left = self.until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
         let times = (TIMES_MIN..=TIMES).rfind(|times| before + waited * *times < left).context("there was no time")?;
         let settle = Duration::from_millis(self.settings.system.bound_ms(&past.plan));
@@ -89,41 +87,47 @@ impl LongerWait<'_> {
 }
 
 /// The course of a run that had the time `longer` in place of `bound`; `None` if it shows nothing.
-fn course(probe: &Probe<'_>, run: &Execution, bound: Duration, longer: Duration) -> Option<Course> {
-    let (heal, waited) = wait_in(run.folder.path(), probe.saved).ok()?;
+fn course(probe: &Probe<'_>, run: &ExecutedRun, bound: Duration, longer: Duration) -> Option<Course> {
+    let (heal, waited) = wait_in(run.record.events().ok()?, probe.saved).ok()?;
     match probe.evidence(run) {
         TryResult::Returned(_) => return Some(Course::Stuck(waited)),
         TryResult::Hidden(_) | TryResult::Undecided(_) => return None,
         _ => {}
     }
-    let outages: Vec<Outage> = serde_json::from_value(run.ended.facts["outages"].clone()).unwrap_or_default();
-    let served = outages.iter().map(|of| Duration::from_micros(of.from_us + of.length_us).saturating_sub(heal)).max();
+    let outages = run.record.facts().outages.iter().flatten();
+    let served =
+        outages.map(|outage| Duration::from_micros(outage.from_us + outage.length_us).saturating_sub(heal)).max();
     // A run ends once nothing is owed. If nothing shows that moment, it takes all its time.
     let back = served.filter(|time| *time > bound).unwrap_or(waited);
     Some(if back > bound && waited < longer || served > Some(bound) { Course::Slow(back) } else { Course::InTime })
 }
 
 /// When a run began to wait for the system, and for how long: after its heal or, for this cause, during its longest restart.
-fn wait_in(run: &Path, cause: &Cause) -> Result<(Duration, Duration)> {
-    let history = History::open(run)?;
-    let awaited = if cause.shape == NEVER_READY { "restart" } else { "heal" };
+fn wait_in(events: &[Event], cause: &Cause) -> Result<(Duration, Duration)> {
+    let awaits_restart = cause.shape == NEVER_READY;
+    let wait = |begun_ns: u64, ended_ns: u64| {
+        (Duration::from_nanos(begun_ns), Duration::from_nanos(ended_ns.saturating_sub(begun_ns)))
+    };
+    // When each open wait began, by the node that restarts and the fault that stopped it. The heal has neither.
     let mut open = BTreeMap::new();
     let mut waits = Vec::new();
-    for line in BufReader::new(history.bytes()?).lines() {
-        let line = line.with_context(|| history.failed())?;
-        if !line.contains(r#""process":"nemesis""#) {
-            continue;
-        }
-        let op: Value = serde_json::from_str(&line)?;
-        let time = Duration::from_nanos(op["time"].as_u64().unwrap_or(0));
-        let key = format!("{} {}", op["value"]["node"], op["value"]["of"]);
-        if op["f"] == "drained" {
-            waits.extend(open.values().map(|begun| (*begun, time.saturating_sub(*begun))));
-        } else if op["f"] == awaited && (op["type"] == "invoke" || awaited == "heal") {
-            open.insert(key, time);
-        } else if op["f"] == awaited {
-            waits.extend(open.remove(&key).map(|begun| (begun, time.saturating_sub(begun))));
+    for event in events {
+        match event {
+            Event::Heal { time_ns } if !awaits_restart => {
+                open.insert((None, None), *time_ns);
+            }
+            Event::Fault(restart) if awaits_restart && restart.name == "restart" => {
+                let key = (restart.node.as_deref(), restart.undoes);
+                if restart.stage == Stage::Began {
+                    open.insert(key, restart.time_ns);
+                } else if let Some(begun_ns) = open.remove(&key) {
+                    waits.push(wait(begun_ns, restart.time_ns));
+                }
+            }
+            Event::Drained { time_ns, .. } => waits.extend(open.values().map(|begun_ns| wait(*begun_ns, *time_ns))),
+            _ => {}
         }
     }
+    let awaited = if awaits_restart { "restart" } else { "heal" };
     waits.into_iter().max_by_key(|(_, waited)| *waited).with_context(|| format!("the run has no {awaited}"))
 }

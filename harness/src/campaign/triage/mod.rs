@@ -8,6 +8,7 @@
 pub mod causes;
 pub(crate) mod follow_up;
 mod longer_wait;
+pub(crate) mod virtual_plan;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,11 +19,12 @@ use temblor_workloads::chance::of_bytes;
 use temblor_workloads::plan::Plan;
 
 use self::follow_up::follow_up;
+use self::virtual_plan::{Obstacle, VirtualPlan, smallest};
 use crate::campaign::records::context::CampaignContext;
 use crate::campaign::records::folder::{CampaignFolder, before};
 use crate::campaign::records::identity::{Identity, Symptom, Tries, is_same_system, with_error};
 use crate::campaign::records::journal::{self, Journal};
-use crate::campaign::records::notes::{CLOCKLESS, ONLY_REAL, UNFINISHED, UNREPRODUCED, UNSHRUNK, UNTRIED};
+use crate::campaign::records::line_state::{Replays, Shrinking, TriageState};
 use crate::campaign::records::record::{FailureLine, Line, Today, TriageLine, has_causes};
 use crate::campaign::records::shape::shape;
 use crate::campaign::regression::regressions::{self, Regression};
@@ -31,17 +33,18 @@ use crate::campaign::settings::cells::Cell;
 use crate::campaign::settings::definition::{Budget, Definition};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
-use crate::executor::virtual_time::is_clockless;
 use crate::host::text::counted;
 use crate::runner::engine::cause::Cause;
-use crate::runner::engine::shrink::{Limit, in_virtual_time, reproduce};
+use crate::runner::engine::shrink::Limit;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
 use crate::store::ranking::violations;
-use crate::systems::Subject;
 
 /// The folder for the smallest plan's run, inside that of the failed run.
 const SHRUNK: &str = "shrunk";
+/// The notes on shrinking that has not started or not finished. They name no cause, which may be the budget or an interrupt.
+const UNSHRUNK: &str = "not shrunk yet";
+const UNFINISHED: &str = "shrinking stopped early";
 
 /// The result of examining a failure.
 pub struct Triaged {
@@ -65,17 +68,17 @@ pub fn triage(
     failed: &FailureLine,
     earlier: &Earlier,
 ) -> Result<Triaged> {
-    of_cause(context, (k, cell), &failed.cause(), earlier, None)
+    of_cause(context, (k, cell), &failed.cause(), earlier, None).map(|(triaged, _)| triaged)
 }
 
-/// The same for one of its causes. No smaller plan is tried after the `bound`.
+/// Like [`triage`] for one cause of the run, with the state for the journal. No smaller plan is tried after the `bound`.
 pub(crate) fn of_cause(
     context: &CampaignContext<'_>,
     (k, cell): (u64, &Cell),
     failed: &Cause,
     earlier: &Earlier,
     bound: Option<Instant>,
-) -> Result<Triaged> {
+) -> Result<(Triaged, TriageState)> {
     let folder = context.folder.below(&CampaignFolder::run(k));
     let past = PastRun::open(&folder)?;
     let failure = Failure { property: failed.property.clone(), shape: failed.shape.clone() };
@@ -93,34 +96,36 @@ pub(crate) fn of_cause(
     };
     let has_time = || bound.is_none_or(|bound| Instant::now() < bound);
     let limit = Limit { plans: Some(context.definition.shrink), until: bound, interrupts: context.interrupts.clone() };
+    let mut state = TriageState::default();
     let mut regression = match smallest(&past, cell, failed, &limit, scratch.path())? {
-        Small::Plan(executor, plan) => {
+        VirtualPlan::Found(executor, plan) => {
             let below = shrunk_folder(context, k, failed);
             context.folder.remove(&below)?;
             let path = context.folder.below(&below);
             let runner = cell.settings().on(executor).runner()?;
-            let verdict = runner.run_at(&plan, &path, &Interrupts::none()).execution?.verdict;
+            let run = runner.run_at(&plan, &path, &Interrupts::none()).execution?.record;
             let mut regression = new(executor, *plan);
             regression.needs_faults = !regression.plan.faults.is_empty() && has_time();
-            regression.symptoms = violations(&verdict).into_iter().map(Symptom::of).collect();
-            if let Some((own, _)) = failed.find_in(&violations(&verdict), &path) {
+            regression.symptoms = violations(run.verdict()).into_iter().map(Symptom::of).collect();
+            if let Some((own, _)) = failed.find_in(&violations(run.verdict()), &run) {
                 (regression.sentence, line.folder) = (own.sentence, Some(below));
             }
             line.reproduced = Some(executor.name().to_owned());
             line.shape.clone_from(&regression.shape);
             line.sentence.clone_from(&regression.sentence);
-            line.unshrunk.extend((!has_time()).then_some(UNFINISHED));
+            if has_time() {
+                state.set_shrinking(Shrinking::Finished, "");
+            } else {
+                state.set_shrinking(Shrinking::Unfinished, UNFINISHED);
+            }
+            line.unshrunk.clone_from(&state.shrinking_note);
             regression
         }
-        Small::None(why) => {
+        VirtualPlan::None(obstacle) => {
             let regression = new(Executor::Processes, past.plan.clone());
             let regression = known(context, cell, &regression, earlier)?.unwrap_or(regression);
-            let rest = match (is_shrunk_later(context, cell), regression.found) {
-                (false, _) => format!("not shrunk automatically, because {why}"),
-                (true, None) => UNSHRUNK.to_owned(),
-                (true, Some(_)) => "only new failures are shrunk".to_owned(),
-            };
-            line.unshrunk = often(&regression) + &rest;
+            state = state_on_processes(&regression, &obstacle, is_shrunk_later(context, cell));
+            line.unshrunk = often(&regression) + &state.shrinking_note;
             regression
         }
     };
@@ -139,7 +144,34 @@ pub(crate) fn of_cause(
     }
     line.learn(&regression);
     line.was_hidden = was_hidden(context, cell, &failed.property);
-    Ok(Triaged { line, regression })
+    Ok((Triaged { line, regression }, state))
+}
+
+/// The state of a failure that this obstacle keeps from being shrunk in virtual time.
+fn state_on_processes(regression: &Regression, obstacle: &Obstacle, is_shrunk_later: bool) -> TriageState {
+    let mut state = TriageState { replays: replays(regression), ..TriageState::default() };
+    if !is_shrunk_later {
+        // For a real system or an upgrade, `temblor shrink` uses real processes anyway.
+        let shrinking = match obstacle {
+            Obstacle::RealSystem | Obstacle::Upgrade => Shrinking::Skipped,
+            Obstacle::NoVirtualClock { .. } | Obstacle::NotReproduced => Shrinking::NeedsProcesses,
+        };
+        state.set_shrinking(shrinking, format!("not shrunk automatically, because {obstacle}"));
+    } else if regression.found.is_none() {
+        state.set_shrinking(Shrinking::Pending, UNSHRUNK);
+    } else {
+        state.set_shrinking(Shrinking::Skipped, "only new failures are shrunk");
+    }
+    state
+}
+
+/// What the replays of a failure on real processes have shown so far.
+fn replays(regression: &Regression) -> Replays {
+    match regression.found {
+        None => Replays::Pending,
+        Some(Tries { failed: 0, .. }) => Replays::Unreproduced,
+        Some(_) => Replays::Reproduced,
+    }
 }
 
 /// Whether the new failures of a combination are shrunk on real processes, after the other runs.
@@ -179,11 +211,11 @@ impl TriageLine {
 
 /// How often a plan fails on real processes, for the beginning of a sentence.
 pub(crate) fn often(Regression { found, plan, .. }: &Regression) -> String {
-    let Some(Tries { failed, of }) = found else { return UNTRIED.to_owned() };
+    let Some(Tries { failed, of }) = found else { return "not replayed yet; ".to_owned() };
     let (runs, calm) =
         (counted(of, "replay", "replays"), if plan.faults.is_empty() { " without any fault" } else { "" });
     match failed {
-        0 => format!("{UNREPRODUCED}{runs} on real processes; "),
+        0 => format!("not reproduced in {runs} on real processes; "),
         _ => format!("fails in {failed} of {runs} on real processes{calm}; "),
     }
 }
@@ -264,35 +296,8 @@ pub fn small(
     scratch: &Path,
 ) -> Result<Small> {
     let limit = Limit { plans: Some(tries), until: None, interrupts: interrupts.clone() };
-    smallest(past, cell, &Cause::of_failure(failure), &limit, scratch)
-}
-
-/// The smallest plan with this cause, in the fastest virtual executor that reproduces it.
-pub(crate) fn smallest(past: &PastRun, cell: &Cell, cause: &Cause, limit: &Limit, scratch: &Path) -> Result<Small> {
-    let system = &cell.system;
-    let at_hand: &[Executor] = match (cell.executor, &cell.foreign) {
-        // Daemons know nothing of a virtual clock.
-        _ if system.real().is_some() => return Ok(Small::None("that takes minutes on a real system".to_owned())),
-        _ if cell.has_upgrade() => return Ok(Small::None("upgrades only run in real time".to_owned())),
-        (Executor::Sim, _) => &[Executor::Sim],
-        (_, None) => &[Executor::Sim, Executor::Lockstep],
-        (_, Some(_)) => &[Executor::Lockstep],
-    };
-    for executor in at_hand {
-        let settings = past.settings(Subject { system, launch: &cell.launch })?.on(*executor);
-        let trials = settings.trials(scratch)?;
-        match reproduce(&trials, past, cause) {
-            Ok(Some(plan)) => {
-                let smallest = in_virtual_time(&trials, plan, cause, limit, &mut |_| {});
-                return Ok(Small::Plan(*executor, Box::new(smallest.plan)));
-            }
-            Err(error) if is_clockless(&error) => {
-                let program = cell.program.clone().unwrap_or_else(|| system.name());
-                return Ok(Small::None(format!("{program} {CLOCKLESS}")));
-            }
-            // If the trace is incomplete, there are still other ways to reproduce the failure.
-            Ok(None) | Err(_) => {}
-        }
-    }
-    Ok(Small::None(ONLY_REAL.to_owned()))
+    Ok(match smallest(past, cell, &Cause::of_failure(failure), &limit, scratch)? {
+        VirtualPlan::Found(executor, plan) => Small::Plan(executor, plan),
+        VirtualPlan::None(obstacle) => Small::None(obstacle.to_string()),
+    })
 }

@@ -56,7 +56,7 @@ impl Prepared {
         self.with_regressions(&own)
     }
 
-    /// The same in a folder that later searches with its name use too.
+    /// Keeps the failures in the folder that all searches and explorations of the system share.
     pub(crate) fn with_remembered_failures(self) -> Result<Self> {
         let shared = remembered::folder(self.folder.path(), &self.definition.name);
         self.with_regressions(&shared)
@@ -107,9 +107,9 @@ pub fn conduct(
     die_of_panics();
     let interrupts = Interrupts::listen_urgently().context("failed to listen for signals")?;
     let context = CampaignContext { definition, seed: invocation.seed, folder, shard: invocation.shard, interrupts };
-    let (lines, failed) = session::run(&context, || announce(&context))?;
+    let (entries, failed) = session::run(&context, || announce(&context))?;
     failed.iter().for_each(complain);
-    let mut summary = Summary::new(&invocation.outline, invocation.seed, &lines, &[invocation.shard]);
+    let mut summary = Summary::of_entries(&invocation.outline, invocation.seed, &entries, &[invocation.shard]);
     summary.add_saved_runs(folder);
     let unpublished = publish(&summary, folder, args.json, detail);
     if !summary.regressions.is_empty() || summary.failures.iter().any(|failure| failure.regression.is_some()) {

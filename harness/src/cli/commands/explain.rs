@@ -15,6 +15,7 @@ use crate::report::diagram::text::{Charset, Colours, Style};
 use crate::report::roster;
 use crate::report::violations::{Violation, in_full, is_broken, notes_of, violations};
 use crate::report::{explanation, reading, summary};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::sources::explore::ACCOUNT;
 use crate::store::history::History;
 use crate::systems::trust::{Consent, admit_checker};
@@ -27,7 +28,9 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
     let options = args.foreign.options(&args.judge)?;
     let history = args.foreign.open(&args.path, &options)?;
     admit_checker(&history, Consent::of(args.trust));
-    let verdict = history.judge(&options)?;
+    let judged = history.judge_typed(&options)?;
+    let never_started = RunOutcome::of(&judged).never_started();
+    let verdict = judged.verdict;
     if args.judge.json {
         answer_json(&reading::json(&history, &verdict)?)?;
         return Ok(Exit::Clean);
@@ -44,7 +47,7 @@ pub fn explain(args: &ExplainArgs) -> Result<Exit> {
         let picture = scene::drawn(&history, &verdict, None, style)?;
         let picture = picture.map_or(String::new(), |picture| format!("\n{picture}"));
         show(&format!("{}\n{picture}", summary::closing(&verdict)), style)?;
-        if let Some(run) = history.folder().filter(|_| verdict.never_started()) {
+        if let Some(run) = history.folder().filter(|_| never_started) {
             answer(&style.charset.text(&notes_of(run)))?;
         }
         return Ok(Exit::Clean);

@@ -90,7 +90,7 @@ fn list(json: bool) -> Result<Exit> {
 fn play(scene: &Scene, args: &LecturesArgs) -> Result<Exit> {
     let run = run_of(scene, args)?;
     let mut ended = None;
-    let exit = repeat(&run, None, 1, |_, run| ended = Some((run.folder.clone(), run.verdict.clone())))?;
+    let exit = repeat(&run, None, 1, |_, run| ended = Some((run.record.folder.clone(), run.record.verdict().clone())))?;
     let (folder, verdict) = ended.context("the scene did not run")?;
     folder.make_latest()?;
     let style = style(args.ascii);

@@ -16,6 +16,7 @@ use crate::campaign::folder::{CampaignFolder, Invocation};
 use crate::campaign::journal::{self, Journal};
 use crate::campaign::quota::Quota;
 use crate::campaign::record::{Line, Today};
+use crate::campaign::records::entry::{Entries, Entry};
 use crate::campaign::regression::remembered;
 use crate::campaign::search;
 use crate::campaign::shard::Shard;
@@ -34,7 +35,7 @@ struct Part {
     folder: CampaignFolder,
     text: String,
     invocation: Invocation,
-    lines: Vec<Line>,
+    entries: Vec<Entry>,
     /// The runs that come from another attempt, and their folders there.
     adopted: BTreeMap<u64, PathBuf>,
 }
@@ -57,18 +58,19 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
     let whole = Invocation { shard: Shard::default(), ..first.invocation.clone() };
     let folder = CampaignFolder::create(&args.out, &first.text, &whole)?;
     let (mut journal, _) = Journal::open(&folder.journal())?;
-    let mut lines = Vec::new();
+    let mut entries = Entries::default();
     for part in &parts {
-        part.lines.iter().try_for_each(|line| journal.append(line))?;
-        lines.extend(part.lines.iter().cloned());
+        part.entries.iter().try_for_each(|entry| journal.append_entry(entry))?;
+        entries.extend(part.entries.iter().cloned());
         part.copy_runs(&folder)?;
         // A copy has no holes.
         punch_holes(&folder.below("runs"));
     }
-    lines.extend(Quota::open(&folder, &lines)?.enforce(&mut journal)?);
+    let dropped = Quota::open(&folder, entries.lines())?.enforce(&mut journal)?;
+    entries.extend(dropped.into_iter().map(Entry::plain));
     rewrite_pages(&folder.below("runs"));
     let shards: Vec<Shard> = (1..=of).map(|number| Shard { number, of }).collect();
-    let mut summary = Summary::new(&whole.outline, whole.seed, &lines, &shards);
+    let mut summary = Summary::of_entries(&whole.outline, whole.seed, &entries, &shards);
     summary.add_saved_runs(&folder);
     let mut exit = Exit::of_code(summary.exit);
     for shard in &shards {
@@ -94,7 +96,7 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
         &Vec::from_iter(parts.iter().map(|part| part.folder.path())),
         &folder,
         &whole.outline.name,
-        &lines,
+        entries.lines(),
     )
     .err();
     let kept = remembered::folder(folder.path(), &whole.outline.name);
@@ -110,20 +112,24 @@ pub fn merge(args: &MergeArgs, detail: Detail) -> Result<Exit> {
 impl Part {
     fn open(path: &Path) -> Result<Self> {
         let (folder, text, invocation) = CampaignFolder::open(path)?;
-        let lines = journal::read(&folder.journal())?;
-        Ok(Self { folder, text, invocation, lines, adopted: BTreeMap::new() })
+        let entries = journal::read_entries(&folder.journal())?;
+        Ok(Self { folder, text, invocation, entries, adopted: BTreeMap::new() })
+    }
+
+    fn lines(&self) -> impl DoubleEndedIterator<Item = &Line> {
+        self.entries.iter().map(|entry| &entry.line)
     }
 
     /// Whether its last session ended by itself.
     fn is_over(&self) -> bool {
-        let last = self.lines.iter().rfind(|line| !matches!(line, Line::Dropped(_)));
+        let last = self.lines().rfind(|line| !matches!(line, Line::Dropped(_)));
         matches!(last, Some(Line::Ended(ended)) if ended.interrupted.is_none())
     }
 
     /// Orders the attempts at a shard: by whether they finished, then by the runs that they could make, then by their date.
     fn rank(&self) -> (bool, usize, Option<String>) {
-        let made = self.lines.iter().filter(|line| matches!(line, Line::Run(run) if run.mark != RunMark::Failed));
-        let date = self.lines.iter().rev().find_map(|line| match line {
+        let made = self.lines().filter(|line| matches!(line, Line::Run(run) if run.mark != RunMark::Failed));
+        let date = self.lines().rev().find_map(|line| match line {
             Line::Began(began) => Some(began.date.clone()),
             _ => None,
         });
@@ -137,7 +143,7 @@ impl Part {
             Line::Regression(regression) => matches!(regression.today, Today::Fails | Today::FailsOtherwise),
             _ => false,
         };
-        self.lines.iter().filter(violates).filter_map(Subject::of).collect()
+        self.lines().filter(violates).filter_map(Subject::of).collect()
     }
 
     /// Takes over the violations that only another attempt at this shard found.
@@ -147,11 +153,11 @@ impl Part {
             (self.invocation.shard, self.folder.path().display(), other.folder.path().display());
         let more = counted(missed.len(), "more violation", "more violations");
         note(&wrap(&format!("shard {shard} was repeated: using {used}, and {more} from {repeated}"), 0));
-        let is_missed = |line: &Line| Subject::of(line).is_some_and(|subject| missed.contains(&subject));
-        self.lines.retain(|line| !is_missed(line));
+        let is_missed = |entry: &Entry| Subject::of(&entry.line).is_some_and(|subject| missed.contains(&subject));
+        self.entries.retain(|entry| !is_missed(entry));
         // The end of a session stays the last line.
-        let at = self.lines.len() - usize::from(matches!(self.lines.last(), Some(Line::Ended(_))));
-        self.lines.splice(at..at, other.lines.into_iter().filter(is_missed));
+        let at = self.entries.len() - usize::from(matches!(self.lines().next_back(), Some(Line::Ended(_))));
+        self.entries.splice(at..at, other.entries.into_iter().filter(is_missed));
         for subject in missed {
             if let Subject::Run(k) = subject {
                 self.adopted.insert(k, other.folder.below(&CampaignFolder::run(k)));

@@ -7,20 +7,18 @@ use std::path::{Path, absolute};
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use super::{answer, answer_json, complain, note};
+use super::{answer, answer_json, note};
 use crate::campaign::cells::Cell;
-use crate::campaign::earlier;
 use crate::campaign::folder::regressions_of;
 use crate::campaign::identity::{split_error, with_error};
-use crate::campaign::record::{Today, has_causes};
-use crate::campaign::regression::retry_policy::{Effort, RetryPolicy};
+use crate::campaign::record::has_causes;
 use crate::campaign::regression::retry_runner::RetryRunner;
-use crate::campaign::regression::saved_settings::results_near;
 use crate::campaign::regression::state::RegressionState;
+use crate::campaign::regression::verifier::{Verified, Verifier};
 use crate::campaign::regressions::{self, Regression};
 use crate::campaign::rerun::TimeLeft;
 use crate::campaign::shape::shape;
-use crate::campaign::triage::{self, Small};
+use crate::campaign::triage::virtual_plan::{VirtualPlan, smallest};
 use crate::cli::{Flags, RegressionsArgs, RegressionsVerb};
 use crate::config::options::Executor;
 use crate::executor::processes::Interrupts;
@@ -34,6 +32,7 @@ use crate::runner::execution::die_of_panics;
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Failure;
 use crate::store::history::History;
+use crate::store::record::RunRecord;
 use crate::systems::trust::{Consent, admit, admit_checker};
 
 /// The number of smaller plans to try.
@@ -58,8 +57,8 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let history = History::open(&past.folder)?;
     admit_checker(&history, consent);
     let options = history.options()?;
-    let verdict = history.judge(&options)?;
-    let Some(mut cause) = main_cause(&verdict, &past.system()?, &past.folder) else {
+    let record = RunRecord::judge(&past.folder, &history, &options)?;
+    let Some(mut cause) = main_cause(&record, &past.system()?) else {
         return Err(usage(format!("{}: the run has no violation to save", run.display())));
     };
     let mut cell = Cell::of(&past, consent)?;
@@ -73,9 +72,9 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     }
     let failure = Failure { property: cause.property.clone(), shape: cause.shape.clone() };
     let limit = Limit { plans: Some(TRIES), ..Limit::default() };
-    let (executor, plan) = match triage::smallest(&past, &cell, &cause, &limit, scratch.path())? {
-        Small::Plan(executor, plan) => (executor, *plan),
-        Small::None(_) => (past.executor, past.plan.clone()),
+    let (executor, plan) = match smallest(&past, &cell, &cause, &limit, scratch.path())? {
+        VirtualPlan::Found(executor, plan) => (executor, *plan),
+        VirtualPlan::None(_) => (past.executor, past.plan.clone()),
     };
     let full_shape = if executor == Executor::Processes { failure.shape.clone() } else { shape(&failure, &plan) };
     let full_shape = with_error(&full_shape, cause.error.as_deref());
@@ -87,6 +86,7 @@ fn add(run: &Path, folder: &Path, consent: Consent) -> Result<Exit> {
     let mut progress = RegressionState::read(folder, &name).reopened();
     if regression.is_real() {
         progress.learn_idle_faults(&regression.plan, &past.folder);
+        progress.learn_signature(&cause);
     }
     progress.save(folder, &name)?;
     let news = if fresh { "saved" } else { "already saved" };
@@ -203,68 +203,4 @@ fn verify(names: &[String], folder: &Path, consent: Consent, new_plans: Option<u
     let counts: Vec<String> = counts.into_iter().map(|(word, count)| format!("{count} {word}")).collect();
     answer(&format!("\n{}\n", counts.join(", ")))?;
     Ok(exit)
-}
-
-/// Verifies the regressions in a folder.
-pub(crate) struct Verifier<'a> {
-    pub folder: &'a Path,
-    pub retries: &'a RetryRunner<'a>,
-    pub new_plans: Option<u64>,
-    pub closes: bool,
-}
-
-/// What became of one.
-pub(crate) struct Verified {
-    name: String,
-    pub exit: Exit,
-    word: &'static str,
-    why: String,
-    /// The command for a new plan that shows it.
-    command: Option<String>,
-}
-
-impl Verifier<'_> {
-    pub fn verify(&self, mut regression: Regression) -> Verified {
-        let name = regression.name();
-        regression.recover_settings(&results_near(self.folder), None);
-        let mut effort = Effort { new_plans: self.new_plans.unwrap_or(regression.new_plans()), ..regression.effort() };
-        effort.substitutes = effort.substitutes.min(effort.new_plans.try_into().unwrap_or(u32::MAX));
-        if effort.passes > 1 {
-            (self.retries.progress)(&format!("{name}: each plan has to pass {} runs on real processes", effort.passes));
-        }
-        let base = regression.base(self.folder);
-        // The clean tries of earlier searches were made with other builds.
-        let earlier = RegressionState::read(self.folder, &name).reopened();
-        let mut policies =
-            [RetryPolicy::new(regression, Some(self.folder), &|saved| saved.settings_from(&base), earlier, effort)];
-        let mut done = self.retries.make(&mut policies).map(drop);
-        let [policy] = policies;
-        let line = policy.line();
-        let (word, why) = earlier::words(&line);
-        let mut verified =
-            Verified { name, exit: Exit::Violation, word, why: why.to_owned(), command: policy.command() };
-        match line.today {
-            Today::Fails => done = done.and(policy.save(self.folder)),
-            Today::FailsOtherwise => verified.why += &format!(": {}", line.why),
-            Today::Fixed if done.is_ok() => {
-                verified.exit = Exit::Clean;
-                if self.closes {
-                    done = regressions::forget(self.folder, &verified.name);
-                    verified.word = if done.is_ok() { "fixed and closed" } else { word };
-                }
-            }
-            _ => {
-                verified.exit = Exit::Inconclusive;
-                verified.word = "unclear";
-                if self.retries.interrupts.count() > 0 {
-                    verified.why = format!("interrupted by {}", self.retries.interrupts.name());
-                }
-            }
-        }
-        if let Err(error) = done {
-            complain(&error);
-            verified.exit = verified.exit.worst(Exit::Failed);
-        }
-        verified
-    }
 }

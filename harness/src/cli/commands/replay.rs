@@ -3,9 +3,7 @@
 
 mod output;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
-use std::path::Path;
 use std::slice;
 
 use anyhow::{Context, Result};
@@ -25,16 +23,16 @@ use crate::host::files::replace;
 use crate::host::text::{counted, quoted, quoted_path, wrap};
 use crate::report::bug_report::REPLAYS;
 use crate::report::summary;
-use crate::runner::engine::cause::{Cause, Likeness, main_cause};
-use crate::runner::engine::effects::{Effects, miss_in_words};
+use crate::runner::engine::cause::Cause;
 use crate::runner::engine::settings::RunSettings;
 use crate::runner::execution::INIT_TIMEOUT_US;
-use crate::runner::expected::sort;
 use crate::runner::replay::PastRun;
+use crate::runner::replay::returns::Returns;
 use crate::runner::trial::{Failure, first_failure};
 use crate::store::diff::Difference;
 use crate::store::history::{History, as_then, options};
 use crate::store::ranking::names;
+use crate::store::record::RunRecord;
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, upgrade};
 
@@ -167,77 +165,56 @@ fn after_upgrade(then: Verdict, now: Verdict, difference: &Difference, output: &
 
 /// Counts how often the run's violation returns. Returns the exit code of the new runs, and that violation.
 fn count_returns(args: &ReplayArgs, past: &PastRun, output: &mut Output) -> Result<(Exit, Option<Cause>)> {
-    let verdict = History::open(&past.folder)?.judge(&options(&args.judge)?)?;
+    let record = RunRecord::open(&past.folder, &options(&args.judge)?)?;
     let system = past.system()?;
-    let failure = main_cause(&verdict, &system, &past.folder);
-    system.check_required(again(args, past).executor, failure.as_ref().map(|of| slice::from_ref(&of.property)))?;
-    let mut expected = system.expected_failures();
-    if sort(&expected, &verdict, &past.folder).are_all_expected() {
-        expected.clear();
-    }
-    let (mut back, mut alike, mut other, mut ran) = (0, 0, 0, 0);
-    let (mut first_back, mut first_alike, mut first_other) = (None, None, None);
+    let mut returns = Returns::new(past, &record, &system);
+    let property = returns.failure.as_ref().map(|failure| slice::from_ref(&failure.property));
+    system.check_required(again(args, past).executor, property)?;
     let mut made = Vec::new();
-    let mut missed: BTreeMap<String, u64> = BTreeMap::new();
     let exit = repeat(&again(args, past), past.script.as_ref(), args.times, |_, run| {
-        ran += 1;
-        output.verdict(&run.verdict);
-        made.push(json!({ "folder": run.folder.path().to_string_lossy(), "exit": run.exit.code() }));
-        note(&format!("  {}", result_in_words(&run.verdict, run.exit)));
-        let unexpected = sort(&expected, &run.verdict, run.folder.path()).others;
-        let closest = failure.as_ref().and_then(|then| then.find_in(&unexpected, run.folder.path()));
-        match (first_failure(&run.verdict), &failure) {
-            _ if matches!(closest, Some((_, Likeness::Same))) => {
-                back += 1;
-                first_back.get_or_insert_with(|| run.folder.path().to_owned());
-            }
-            (Some(now), Some(then)) if now.property == then.property => {
-                alike += 1;
-                first_alike.get_or_insert_with(|| run.folder.path().to_owned());
-            }
-            (Some(_), _) => {
-                other += 1;
-                first_other.get_or_insert_with(|| run.folder.path().to_owned());
-            }
-            (None, Some(_)) => {
-                for miss in missed_steps(past, run.folder.path()).unwrap_or_default() {
-                    *missed.entry(miss).or_default() += 1;
-                }
-            }
-            (None, None) => {}
-        }
+        output.verdict(run.record.verdict());
+        made.push(json!({ "folder": run.record.path().to_string_lossy(), "exit": run.exit.code() }));
+        note(&format!("  {}", result_in_words(run.record.verdict(), run.exit)));
+        returns.add(&run.record);
     })?;
     output.fact("runs", made);
-    output.fact("returned", back);
-    if failure.is_some() && ran > 0 {
-        keep_count(args, past, ran, back);
+    output.fact("returned", returns.same.count);
+    if returns.failure.is_some() && returns.runs > 0 {
+        keep_count(args, past, returns.runs, returns.same.count);
     }
-    let runs = counted(ran, "run", "runs");
-    let text = match &failure {
-        Some(failure) => returned(&failure.property, back, alike, &runs),
-        None if other > 0 => {
-            format!("VIOLATION in {other} of {runs} on real processes, though the original run had none:")
+    print_returns(&returns, exit, output)?;
+    Ok((if returns.is_untested() { exit.worst(Exit::Inconclusive) } else { exit }, returns.failure))
+}
+
+/// Prints the counts of the replays, which had this exit code, and the commands that explain their violations.
+fn print_returns(returns: &Returns<'_>, exit: Exit, output: &Output) -> Result<()> {
+    let Returns { failure, same, alike, other, missed, .. } = returns;
+    let runs = counted(returns.runs, "run", "runs");
+    let text = match failure {
+        Some(failure) => returned(&failure.property, same.count, alike.count, &runs),
+        None if other.count > 0 => {
+            format!("VIOLATION in {} of {runs} on real processes, though the original run had none:", other.count)
         }
         None => format!("no violation in the original run, and none in {runs} on real processes"),
     } + caveat(exit);
     output.text(&format!("{}\n", wrap(&text, 0)))?;
-    for (miss, count) in &missed {
+    for (miss, count) in missed {
         let text = format!("{miss} in {count} of {runs}; `temblor regressions verify` also tries it at other steps");
         output.text(&format!("{}\n", wrap(&text, 0)))?;
     }
-    if let Some(path) = first_alike {
+    if let Some(path) = &alike.first {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
-    if other > 0 && failure.is_some() {
-        output.text(&format!("another property was violated first in {other} of {runs}\n"))?;
+    if other.count > 0 && failure.is_some() {
+        output.text(&format!("another property was violated first in {} of {runs}\n", other.count))?;
     }
-    if let Some(path) = first_other {
+    if let Some(path) = &other.first {
         output.text(&format!("  temblor explain {}\n", quoted(&path.display().to_string())))?;
     }
-    first_back.iter().for_each(|path| note(&format!("why:   temblor explain {}", quoted_path(path))));
-    // Then no run could have shown the violation.
-    let is_untested = missed.values().any(|count| *count == ran);
-    Ok((if is_untested { exit.worst(Exit::Inconclusive) } else { exit }, failure))
+    if let Some(path) = &same.first {
+        note(&format!("why:   temblor explain {}", quoted_path(path)));
+    }
+    Ok(())
 }
 
 fn result_in_words(verdict: &Verdict, exit: Exit) -> String {
@@ -246,13 +223,6 @@ fn result_in_words(verdict: &Verdict, exit: Exit) -> String {
         None if exit == Exit::Clean => "no violation".to_owned(),
         None => summary::closing(verdict),
     }
-}
-
-/// A sentence for each aimed fault that hit its step in the past run, but not in the one in this folder.
-fn missed_steps(past: &PastRun, run: &Path) -> Result<BTreeSet<String>> {
-    let then = Effects::read(&past.folder)?;
-    let missed = Effects::read(run)?.missed(&past.plan).into_iter();
-    Ok(missed.filter(|fault| fault.step().is_some() && then.has(fault)).map(miss_in_words).collect())
 }
 
 /// Keeps a count without violations from reading like a pass.

@@ -9,8 +9,6 @@ pub(super) mod up;
 
 use anyhow::{Context, Result, anyhow};
 use temblor_checkers::isolation::is_level;
-use temblor_checkers::outage::Outage;
-use temblor_checkers::verdict::Verdict;
 use temblor_workloads::faults::class_of;
 use temblor_workloads::plan::{Ask, Kind, Plan};
 
@@ -19,17 +17,18 @@ use super::{complain, note};
 use crate::campaign::reached::Reached;
 use crate::cli::{RunArgs, SearchArgs};
 use crate::config::options::{Executor, WishArgs};
-use crate::executor::processes::{Interrupts, RunEnd};
+use crate::executor::processes::Interrupts;
 use crate::host::exit::{Exit, usage};
 use crate::host::terminal::follow_runs;
 use crate::host::text::counted;
 use crate::report::summary;
 use crate::runner::engine::settings::{RunSettings, Runner};
-use crate::runner::execution::{Execution, block_on, die_of_panics, open};
+use crate::runner::execution::{ExecutedRun, block_on, die_of_panics, open};
 use crate::runner::sources::generator;
 use crate::store::diff::Difference;
 use crate::store::folder::RunFolder;
 use crate::store::history::options;
+use crate::store::record::RunRecord;
 use crate::systems::daemons::test_commands::Script;
 use crate::systems::launch::Launch;
 use crate::systems::{System, upgrade};
@@ -205,17 +204,13 @@ pub fn repeat(
 
 /// A finished run.
 pub struct FinishedRun {
-    /// Its files.
-    pub folder: RunFolder,
-    /// Its verdict.
-    pub verdict: Verdict,
+    pub(crate) record: RunRecord,
     /// Its result.
     pub exit: Exit,
     /// Further notes.
     notes: Vec<String>,
     cost: Option<Cost>,
     reached: Option<Reached>,
-    outages: Option<Vec<Outage>>,
     /// The line of its own description that would promise what did not hold.
     promising: Option<String>,
     /// The promises that its system is known to break.
@@ -236,28 +231,29 @@ fn runner(args: &RunArgs, system: System, launch: Launch) -> Result<Runner> {
 }
 
 /// All that is reported of a run that has ended.
-fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: Execution) -> Result<FinishedRun> {
+fn finish(args: &RunArgs, settings: &RunSettings, plan: &Plan, execution: ExecutedRun) -> Result<FinishedRun> {
     let system = &settings.system;
-    let (mut exit, cost) = (execution.exit(), Cost::of(args, plan, &execution));
-    let Execution { folder, ended, verdict, failures } = execution;
-    let mut notes: Vec<String> = ended.notes.iter().map(|text| wrapped(text)).collect();
-    if plan.faults.iter().any(|fault| is_of_links(&fault.fault)) && frames(&ended) == Some(0) {
+    let (mut exit, cost) = (execution.exit(), Cost::of(args, plan, &execution.record));
+    let ExecutedRun { record, notes, failures, .. } = execution;
+    let mut notes: Vec<String> = notes.iter().map(|text| wrapped(text)).collect();
+    let is_silent = record.facts().traffic().is_some_and(|traffic| traffic.frames == 0);
+    if is_silent && plan.faults.iter().any(|fault| is_of_links(&fault.fault)) {
         notes.push("the nodes exchanged no messages, so no network fault could have an effect".to_owned());
     }
     failures.iter().for_each(complain);
     if args.verify
-        && let Some(unlike) = second(settings, plan, &folder)?
+        && let Some(unlike) = second(settings, plan, &record.folder)?
     {
         complain(&unlike);
         exit = exit.worst(Exit::Failed);
     }
     let breaks = system.real().map(|real| real.description.breaks.clone()).unwrap_or_default();
     // A note has the skipped faults, with their reasons.
-    let reached = Reached::of_run(&ended.facts).map(|reached| Reached { skipped_faults: 0, ..reached });
-    let outages = serde_json::from_value(ended.facts["outages"].clone()).ok();
+    let reached = Reached::of_run(record.facts()).map(|reached| Reached { skipped_faults: 0, ..reached });
     let own = system.real().filter(|real| real.is_own() && args.judge.require.is_none());
-    let promising = own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(&verdict)));
-    Ok(FinishedRun { folder, verdict, exit, notes, cost, reached, outages, promising, breaks })
+    let promising =
+        own.map(|real| real.description.line_promising(&plan.workload, &summary::unpromised(record.verdict())));
+    Ok(FinishedRun { record, exit, notes, cost, reached, promising, breaks })
 }
 
 /// Runs the plan a second time, in memory. Returns the first difference to the history in the folder, if any.
@@ -280,10 +276,4 @@ fn second(settings: &RunSettings, plan: &Plan, folder: &RunFolder) -> Result<Opt
 /// Whether a fault affects messages between nodes.
 fn is_of_links(kind: &Kind) -> bool {
     matches!(class_of(kind), "partition" | "connection" | "link")
-}
-
-/// The number of frames between nodes, if known.
-fn frames(ended: &RunEnd) -> Option<u64> {
-    let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
-    ["frames_in", "frames"].iter().find_map(|name| totals.get(*name)?.as_u64())
 }

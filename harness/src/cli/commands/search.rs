@@ -18,7 +18,8 @@ use crate::runner::engine::outcome::{RunOutcome, reason};
 use crate::runner::engine::tally::{Objection, Tally, Tolerance};
 use crate::runner::execution::die_of_panics;
 use crate::runner::hunt::clock::SearchClock;
-use crate::runner::hunt::explore;
+use crate::runner::hunt::explore_typed;
+use crate::runner::trial::first_failure;
 use crate::systems::Subject;
 
 /// The most seeds of undecided runs to list.
@@ -37,14 +38,16 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
         (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
     let (mut runs, mut undecided, mut idle) = (0, Vec::new(), Vec::new());
     let mut tally = Tally::new(Tolerance::HUNT);
-    explore(&trials, args.seed, true, |plan, is_of_seed, trial| {
+    explore_typed(&trials, args.seed, true, &mut |plan, is_of_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
         runs += 1;
-        let outcome = RunOutcome::of(&trial.verdict);
+        let outcome = RunOutcome::of(&trial.judged);
+        let verdict = &trial.judged.verdict;
         tally.add(&outcome);
         match outcome {
             RunOutcome::Failed => {
-                let property = trial.failure().map_or_else(String::new, |failure| format!("{}, ", failure.property));
+                let property =
+                    first_failure(verdict).map_or_else(String::new, |failure| format!("{}, ", failure.property));
                 let of = format!("{} in {clock}", counted(runs, "plan", "plans"));
                 answer(&format!("VIOLATION: {}: {property}seed {seed}, {of}\n", system.name()))?;
                 // A description is named by its path.
@@ -52,8 +55,8 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
                 save_plan(args, &format!("{name}-{seed}"), plan, is_of_seed)?;
             }
             RunOutcome::Held | RunOutcome::Expected => {}
-            RunOutcome::Untested(_) => idle.push((seed, reason(&trial.verdict))),
-            RunOutcome::Undecided(_) => undecided.push((seed, reason(&trial.verdict))),
+            RunOutcome::Untested { .. } => idle.push((seed, reason(verdict))),
+            RunOutcome::Undecided(_) => undecided.push((seed, reason(verdict))),
         }
         Ok(tally.failed == 0 && clock.spent() < budget)
     })?;

@@ -27,6 +27,7 @@ use crate::runner::engine::shrink::{Limit, in_virtual_time, reproduce};
 use crate::runner::replay::PastRun;
 use crate::runner::trial::Trials;
 use crate::store::history::{History, as_then, options};
+use crate::store::record::RunRecord;
 use crate::store::shrunk::{SHRUNK, Shrunk};
 use crate::systems::trust::Consent;
 use crate::systems::{Subject, System, upgrade};
@@ -65,14 +66,14 @@ pub fn shrink(args: &ShrinkArgs) -> Result<Exit> {
     let args = &args;
     let (system, judge) = (past.system()?, as_then(&JudgeArgs::default(), &past.folder)?);
     let launch = past.launch(&system, Consent::of(args.trust))?;
-    let verdict = History::open(&past.folder)?.judge(&options(&judge)?)?;
-    let Some(failure) = main_cause(&verdict, &system, &past.folder) else {
+    let record = RunRecord::open(&past.folder, &options(&judge)?)?;
+    let Some(failure) = main_cause(&record, &system) else {
         note(&wrap(&format!("{}: the run has no violation to shrink", past.folder.display()), 0));
         if !past.plan.requests.is_empty() {
             // Its checker may have changed.
-            note(&summary::closing(&verdict));
+            note(&summary::closing(record.verdict()));
         }
-        return Ok(Exit::from(&verdict).worst(Exit::Nothing));
+        return Ok(Exit::from(record.verdict()).worst(Exit::Nothing));
     };
     let own = match past.foreign {
         _ if system.real().is_some() || past.has_upgrade() => Executor::Processes,
@@ -200,7 +201,7 @@ fn run_again(args: &ShrinkArgs, past: &PastRun, outcome: &Outcome<'_>, executor:
     let (plan, mut folder) = (past.folder.join(SHRUNK), None);
     keep(&plan, outcome.plan)?;
     let run = crate::cli::RunArgs { plan: Some(plan), ..again(&replay, past) };
-    let exit = repeat(&run, None, 1, |_, run| folder = Some(run.folder.path().to_owned()))?;
+    let exit = repeat(&run, None, 1, |_, run| folder = Some(run.record.path().to_owned()))?;
     folder.map_or(Ok(()), |folder| show(past, &folder, outcome))?;
     Ok(exit)
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use temblor_workloads::plan::{Kind, Plan};
 
 use crate::run::order::Event;
@@ -57,7 +57,7 @@ impl Clocks {
     }
 
     /// The names of the nodes whose logs may have wrong times, for `run.json`.
-    pub fn facts(&self, plan: &Plan) -> Option<Value> {
-        (!self.disturbed.is_empty()).then(|| self.disturbed.iter().map(|node| plan.nodes[*node].as_str()).collect())
+    pub fn disturbed_nodes(&self, plan: &Plan) -> Vec<String> {
+        self.disturbed.iter().map(|node| plan.nodes[*node].clone()).collect()
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::unistd::Pid;
-use serde_json::{Value, json};
 use temblor_workloads::plan::{Kind, Plan};
 use tokio::sync::{Notify, mpsc};
 
@@ -15,6 +14,7 @@ use super::events::ControllerEvent;
 use crate::host::containment::Family;
 use crate::run::inputs::Input;
 use crate::run::order::Event;
+use crate::store::record::facts::DiskFacts;
 use crate::testbed::disk::served::{DiskSettings, LIMIT, Notice, ServedDisk, seed_of};
 
 /// The disks of all nodes; none if the plan has none.
@@ -87,13 +87,9 @@ impl Disks {
     }
 
     /// The most memory of each disk, for `run.json`.
-    pub fn facts(&self, plan: &Plan) -> Option<Value> {
-        let each = plan
-            .nodes
-            .iter()
-            .zip(&self.all)
-            .map(|(name, disk)| (name.clone(), json!({ "peak_bytes": disk.peak_memory() })));
-        (!self.all.is_empty()).then(|| Value::Object(each.collect()))
+    pub fn facts(&self, plan: &Plan) -> BTreeMap<String, DiskFacts> {
+        let disks = plan.nodes.iter().zip(&self.all);
+        disks.map(|(name, disk)| (name.clone(), DiskFacts { peak_bytes: disk.peak_memory() })).collect()
     }
 }
 

@@ -69,7 +69,7 @@ use super::create;
 use crate::host::clock::RunClock;
 use crate::run::commands::Command;
 use crate::run::conductor::{Conductor, Task};
-use crate::run::coverage::behaviours::OBSERVED;
+use crate::run::coverage::behaviours::Observed;
 use crate::run::inputs::Input;
 use crate::run::order::Order;
 use crate::run::recorder::Recorder;
@@ -77,6 +77,7 @@ use crate::run::services::Calls;
 use crate::store::folder::RunFolder;
 use crate::store::free_space::FreeSpace;
 use crate::store::late_replies;
+use crate::store::record::facts::{NodeFacts, RunFacts};
 use crate::systems::daemons::test_commands::Test;
 use crate::systems::daemons::{Extent, Layout};
 use crate::systems::needs::can_give_clocks;
@@ -99,9 +100,6 @@ pub use crate::compat::nested::{Rehearsal, rehearse};
 const EVENTS_MAX: usize = 64;
 /// The longest time until killed processes have ended, in ns.
 const END_TIMEOUT_NS: u64 = 5_000_000_000;
-
-/// The key of the faults that scripts got, in the facts of a run.
-pub(crate) const SCRIPTED_FAULTS: &str = "scripted";
 
 /// The settings of a run.
 pub struct Setup<'a> {
@@ -132,6 +130,30 @@ pub struct RunEnd {
     pub facts: Value,
     /// Why writing the history or the trace failed, if it did.
     pub failure: Option<anyhow::Error>,
+}
+
+/// The end of a run with typed facts. [`RunEnd`] is its public form.
+#[derive(Debug, Default)]
+pub(crate) struct Ending {
+    pub is_aborted: bool,
+    pub notes: Vec<String>,
+    /// The one of those notes which says that most requests failed. The verdict may refute it.
+    pub error_note: Option<String>,
+    pub facts: RunFacts,
+    /// What a real system has shown to a search. It is too large for `run.json`.
+    pub observed: Option<Observed>,
+    /// Why writing the history or the trace failed, if it did.
+    pub failure: Option<anyhow::Error>,
+}
+
+impl From<Ending> for RunEnd {
+    fn from(Ending { is_aborted, notes, facts, observed, failure, error_note: _ }: Ending) -> Self {
+        let mut facts = json!(facts);
+        if let Some(observed) = observed {
+            facts["observed"] = json!(observed);
+        }
+        Self { aborted: is_aborted, notes, facts, failure }
+    }
 }
 
 /// Executes one run on real processes.
@@ -180,16 +202,16 @@ struct ProcessExecutor<'a> {
 /// # Errors
 /// The run could not be begun.
 pub async fn run(setup: &Setup<'_>) -> Result<RunEnd> {
-    run_in(setup, None, None, None).await
+    run_in(setup, None, None, None).await.map(RunEnd::from)
 }
 
-/// The same. With the setting of the system, its tests may ask for faults.
+/// Like [`run`]. With the setting of the system, its tests may ask for faults.
 pub(crate) async fn run_in(
     setup: &Setup<'_>,
     setting: Option<Setting>,
     continuation: Option<&mut Continuation<'_>>,
     capture: Option<&mut Capture>,
-) -> Result<RunEnd> {
+) -> Result<Ending> {
     provide_descriptors(setup.plan.nodes.len(), 1)?;
     let Setup { plan, launch, bound_ms, init_timeout_us, .. } = *setup;
     let tests = launch.real.as_ref().map_or(Ok(Vec::new()), |real| real.tests(plan.seed));
@@ -346,8 +368,9 @@ impl ProcessExecutor<'_> {
     }
 
     /// Ends all processes and waits for them. Returns the facts about the run.
-    async fn end(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<RunEnd> {
+    async fn end(mut self, continuation: Option<&mut Continuation<'_>>) -> Result<Ending> {
         let mut facts = self.facts();
+        let observed = self.setup.launch.real.is_some().then(|| self.conductor.observed());
         self.stop_programs().await;
         self.end_processes().await;
         let full = self.free_space.error();
@@ -365,6 +388,7 @@ impl ProcessExecutor<'_> {
             [self.describe_troubles(), self.network.shortcoming().into_iter().collect(), unkept].concat();
         troubles.extend(self.collects_assertions().then(|| self.conductor.notes_on_sdk()).flatten());
         self.check_replay(&mut facts)?;
+        let error_note = self.conductor.error_note();
         let (recorder, report) = self.conductor.into_parts();
         if let Some(failure) = report.failure {
             return Err(anyhow!(failure));
@@ -372,13 +396,12 @@ impl ProcessExecutor<'_> {
         if report.main_phase_ns > 0 {
             troubles.extend(unmatched);
         }
-        facts["ops"] = json!(recorder.ops());
-        // When the clock of the run showed 0, so that logs can be compared with the history.
+        facts.ops = Some(recorder.ops());
         let began = SystemTime::now().checked_sub(Duration::from_nanos(self.clock.now_ns()));
         let began = began.and_then(|began| began.duration_since(UNIX_EPOCH).ok());
-        facts["began_unix_ms"] = json!(began.map(|began| began.as_millis() as u64));
-        facts["main_phase_ns"] = json!(report.main_phase_ns);
-        facts["drain_worst_lateness_us"] = json!(report.lateness.worst_us());
+        facts.began_unix_ms = began.map(|began| began.as_millis() as i64);
+        facts.main_phase_ns = Some(report.main_phase_ns);
+        facts.drain_worst_lateness_us = Some(report.lateness.worst_us());
         let unwritten =
             |name: &str, error: String| anyhow!("failed to write {}: {error}", self.setup.folder.file(name).display());
         let has_late_replies = recorder.has_late_replies;
@@ -389,12 +412,13 @@ impl ProcessExecutor<'_> {
             self.collected.merge(self.setup)
         });
         if let Ok(Some(ops)) = merged {
-            facts["ops"] = ops.into();
+            facts.ops = Some(ops as u64);
         }
         let history = merged.err().map(|error| unwritten("history.jsonl", error.to_string()));
         let failure =
             full.map(anyhow::Error::new).or(history).or_else(|| traced.map(|error| unwritten("messages.jsonl", error)));
-        Ok(RunEnd { aborted: report.aborted, notes: [report.notes, troubles].concat(), facts, failure })
+        let notes = [report.notes, troubles].concat();
+        Ok(Ending { is_aborted: report.aborted, notes, error_note, facts, observed, failure })
     }
 
     async fn end_processes(&mut self) {
@@ -411,29 +435,22 @@ impl ProcessExecutor<'_> {
     }
 
     /// The details that differ from run to run.
-    fn facts(&self) -> Value {
-        let node_handles = self.setup.plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense());
-        let nodes: BTreeMap<&String, Value> = node_handles
-            .map(|((name, node_handle), nonsense)| {
-                let listen = node_handle.listen.map(|listen| listen.to_string());
-                (name, json!({ "pid": node_handle.pid, "listen": listen, "nonsense": nonsense }))
-            })
-            .collect();
-        let features = self.setup.launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
-        let mut facts = json!({ "nodes": nodes, "network": self.network.facts(), "served": self.services.served() });
-        if let Some(disks) = self.disks.facts(self.setup.plan) {
-            facts["disks"] = disks;
+    fn facts(&self) -> RunFacts {
+        let Setup { plan, launch, .. } = *self.setup;
+        let mut nodes = BTreeMap::new();
+        for ((name, handle), nonsense) in plan.nodes.iter().zip(&self.node_handles).zip(self.conductor.nonsense()) {
+            let listen = handle.listen.map(|listen| listen.to_string());
+            nodes.insert(name.clone(), NodeFacts { pid: handle.pid, listen, nonsense });
         }
-        if let Some(nodes) = self.clocks.facts(self.setup.plan) {
-            facts["wrong_clocks"] = nodes;
+        let features = launch.real.as_ref().map(|real| real.description.features()).unwrap_or_default();
+        RunFacts {
+            nodes: Some(nodes),
+            network: Some(self.network.facts()),
+            served: self.services.served(),
+            disks: self.disks.facts(plan),
+            wrong_clocks: self.clocks.disturbed_nodes(plan),
+            scripted: self.socket.is_some().then(|| self.conductor.scripted_facts()),
+            ..self.conductor.facts(&features)
         }
-        if self.socket.is_some() {
-            facts[SCRIPTED_FAULTS] = self.conductor.scripted_facts();
-        }
-        self.conductor.add_reached(&features, &mut facts);
-        if self.setup.launch.real.is_some() {
-            facts[OBSERVED] = self.conductor.observed();
-        }
-        facts
     }
 }

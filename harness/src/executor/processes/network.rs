@@ -7,7 +7,6 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 use temblor_workloads::plan::Kind;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
@@ -17,6 +16,7 @@ use crate::executor::create;
 use crate::host::clock::RunClock;
 use crate::host::exit::usage;
 use crate::host::text::counted;
+use crate::store::record::facts::NetworkFacts;
 use crate::testbed::machines::{self, address, examine};
 use crate::testbed::proxy::{Awaited, Bites, FrameFormat, Proxy, ProxySettings};
 
@@ -163,11 +163,12 @@ impl Network {
     }
 
     /// What went over the network, for `run.json`.
-    pub fn facts(&self) -> Value {
-        match self {
+    pub fn facts(&self) -> NetworkFacts {
+        let counters = match self {
             Network::Frames(proxy) => proxy.facts(),
             Network::Packets(network) => network.facts(),
-        }
+        };
+        serde_json::from_value(counters).expect("both networks count frames and bytes")
     }
 
     /// The frames or packets that temblor itself lost, if any.

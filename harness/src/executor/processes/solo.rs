@@ -30,6 +30,8 @@ const STEPS_MAX: usize = 400;
 /// More calls a second are work, such as copying a file, and not the ticks of a timer.
 const BUSY_CALLS: f64 = 100.0;
 const BUSY: &str = "is still busy";
+/// Starts the failure of a node that exits. Learned files store failures as these texts, so this is a part of their format.
+const EXITS_WITH: &str = "exits with";
 /// The least idle time of a node that has not got to its files yet. The start of a machine can sleep in the kernel.
 const START_QUIET: Duration = Duration::from_secs(1);
 
@@ -72,6 +74,11 @@ struct Watch {
 }
 
 impl Recovery {
+    /// Whether a failure is an exit with a code, by which a program refuses to start, and not a crash or a hang.
+    pub fn is_refusal(failure: &str) -> bool {
+        failure.strip_prefix(EXITS_WITH).is_some_and(|status| status.starts_with(" code"))
+    }
+
     pub fn is_endless(&self) -> bool {
         self.failure.as_deref() == Some(BUSY)
     }
@@ -165,7 +172,7 @@ impl<'a> Solo<'a> {
         };
         watch.note_progress();
         let error = last_error(&log, true).map_or(String::new(), |line| format!(" after \"{}\"", template(&line)));
-        watch.recovery.failure.get_or_insert(format!("exits with {status}{error}"));
+        watch.recovery.failure.get_or_insert(format!("{EXITS_WITH} {status}{error}"));
     }
 
     fn name(&self) -> &str {

@@ -19,7 +19,6 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use serde_json::{Value, json};
 use temblor_checkers::header::Header;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::setting::Features;
@@ -30,11 +29,12 @@ pub use network::LATENCY_MAX_NS;
 pub use simulated::{Build, Simulated};
 
 use super::create;
-use super::processes::{Interrupts, RunEnd, Setup};
+use super::processes::{Ending, Interrupts, RunEnd, Setup};
 use crate::host::exit::{UsageError, usage};
 use crate::run::conductor::{Conductor, Report, Task};
 use crate::run::coverage::behaviours::Sequences;
 use crate::run::recorder::Recorder;
+use crate::store::record::facts::RunFacts;
 use crate::testbed::proxy::trace::Trace;
 use world::World;
 
@@ -91,16 +91,26 @@ pub struct RunIo<'a> {
 /// # Errors
 /// The files can't be begun, or the nodes do not live by a virtual clock.
 pub fn carry_out<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<RunEnd> {
+    run_in(setup, cluster).map(RunEnd::from)
+}
+
+/// Like [`carry_out`], with typed facts.
+pub(crate) fn run_in<C: Cluster>(setup: &Setup<'_>, cluster: C) -> Result<Ending> {
     let (history, messages) = (setup.folder.file("history.jsonl"), setup.folder.file("messages.jsonl"));
     let trace = create(&messages).with_context(|| format!("failed to write {}", messages.display()))?;
     let files = RunIo { history: Some(&history), messages: Some(trace), interrupts: setup.interrupts.clone() };
-    let (report, mut facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files, &mut None)?;
+    let (report, facts) = run_with_facts(setup.plan, setup.header, setup.bound_ms, cluster, files, &mut None)?;
     let VirtualReport { notes, inputs, frames, bytes, length_ns, untraced, served, aborted, history: _ } = report;
     let failure = untraced.map(|error| anyhow!("failed to write {}: {error}", messages.display()));
-    let counts =
-        [("inputs", inputs), ("frames", frames), ("bytes", bytes), ("length_ns", length_ns), ("served", served)];
-    counts.into_iter().for_each(|(name, count)| facts[name] = json!(count));
-    Ok(RunEnd { aborted, notes, facts, failure })
+    let facts = RunFacts {
+        inputs: Some(inputs),
+        frames: Some(frames),
+        bytes: Some(bytes),
+        length_ns: Some(length_ns),
+        served,
+        ..facts
+    };
+    Ok(Ending { is_aborted: aborted, notes, facts, failure, ..Ending::default() })
 }
 
 /// Runs a plan on a cluster. `bound_ms` is the bound of the system's model.
@@ -117,7 +127,7 @@ pub fn run<C: Cluster>(
     Ok(run_with_facts(plan, header, bound_ms, cluster, files, &mut None)?.0)
 }
 
-/// The same, with what the run reached, as in `run.json`. If there are `sequences`, they get what the nodes met.
+/// Like [`run`], with what the run reached, as in `run.json`. If there are `sequences`, they get what the nodes met.
 pub(crate) fn run_with_facts<C: Cluster>(
     plan: &Plan,
     header: &Header,
@@ -125,7 +135,7 @@ pub(crate) fn run_with_facts<C: Cluster>(
     cluster: C,
     files: RunIo<'_>,
     sequences: &mut Option<Sequences>,
-) -> Result<(VirtualReport, Value)> {
+) -> Result<(VirtualReport, RunFacts)> {
     let unwritten = || files.history.map_or(String::new(), |path| format!("failed to write {}", path.display()));
     let file = files.history.map(create).transpose().with_context(unwritten)?;
     let recorder = Recorder::begin(file.map(|file| Box::new(file) as Box<dyn Write>), PIECE, header);
@@ -142,8 +152,7 @@ pub(crate) fn run_with_facts<C: Cluster>(
     *sequences = world.sequences.take();
     let (frames, bytes) = world.network.sent;
     let untraced = world.network.close_trace();
-    let mut facts = json!({});
-    world.conductor.add_reached(&Features::default(), &mut facts);
+    let facts = world.conductor.facts(&Features::default());
     let (recorder, Report { notes, aborted, failure, .. }) = world.conductor.into_parts();
     if let Some(failure) = failure {
         return Err(anyhow!(failure));

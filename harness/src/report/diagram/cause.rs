@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use temblor_workloads::faults::{self, FaultEntry};
-
+use super::row_kind::RowKind;
 use super::{Diagram, Fate, Lasts, Sort, Span};
 use crate::host::text::{and_listed, capitalised};
 
@@ -49,11 +48,12 @@ impl Diagram {
         let when =
             row.step.filter(|_| at + 1 < self.rows.len()).map_or(String::new(), |step| format!(" at step {step}"));
         let describe = |span: &Span| {
-            let note = &self.rows[span.from].note;
-            let parts = [" cuts ", " holds ", ": "].iter().find_map(|verb| note.split_once(verb));
-            let (name, place) = parts.unwrap_or((note, ""));
+            let (name, place) = match self.row_kind(span.from).into_owned() {
+                RowKind::Fault { name, place } => (name, place),
+                _ => (self.rows[span.from].note.clone(), String::new()),
+            };
             let place = if place.is_empty() { String::new() } else { format!(" ({place})") };
-            format!("{} was active{when}{place}", capitalised(name))
+            format!("{} was active{when}{place}", capitalised(&name))
         };
         during(at).map(describe).take(NAMED).collect()
     }
@@ -63,13 +63,12 @@ impl Diagram {
     fn restarts(&self) -> Vec<String> {
         // The latest kill first, each with its victims.
         let mut kills: Vec<(&str, BTreeSet<usize>)> = Vec::new();
-        for (at, row) in self
-            .rows
-            .iter()
-            .enumerate()
-            .rev()
-            .filter(|(_, row)| row.note.starts_with("killed") || row.note.starts_with("stopped by "))
-        {
+        for (at, row) in self.rows.iter().enumerate().rev() {
+            let RowKind::Kill { is_told_elsewhere } = *self.row_kind(at) else { continue };
+            // The crashes of disk faults have sentences of their own, which say what was lost.
+            if is_told_elsewhere && !self.obstacles.is_empty() {
+                continue;
+            }
             let marks = || self.rows[at..].iter().flat_map(|row| &row.marks);
             let returns = |lane: &usize| marks().any(|mark| mark.lane == *lane && mark.sort == Sort::Start);
             for lane in row.marks.iter().filter(|mark| mark.sort == Sort::End).map(|mark| mark.lane).filter(returns) {
@@ -79,9 +78,6 @@ impl Diagram {
                 }
             }
         }
-        // The crashes of disk faults have sentences of their own, which say what was lost.
-        let is_of_disk = |note: &str| note.split(' ').filter_map(faults::find).any(FaultEntry::is_of_machines);
-        kills.retain(|(note, _)| self.obstacles.is_empty() || note.contains(", which ") || !is_of_disk(note));
         kills
             .iter()
             .take(NAMED)
@@ -109,8 +105,10 @@ impl Diagram {
 
     /// The actions in the drawing, without their evidence.
     fn actions(&self) -> impl Iterator<Item = String> {
-        let notes = self.rows.iter().map(|row| row.note.as_str()).filter(|note| note.starts_with("action "));
-        notes.map(|note| format!("{} meanwhile", capitalised(note.split_once(" (").map_or(note, |(what, _)| what))))
+        (0..self.rows.len()).filter_map(|at| match &*self.row_kind(at) {
+            RowKind::Action { summary, .. } => Some(format!("{} meanwhile", capitalised(summary))),
+            _ => None,
+        })
     }
 
     /// What did not happen after a fault, though it would have helped.

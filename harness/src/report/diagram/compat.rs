@@ -1,8 +1,11 @@
-//! What earlier releases offered for a witness without typed steps. Nothing in this package uses it.
+//! For public functions that get a witness without typed steps, or a diagram without row kinds: they can only go by the text.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_checkers::verdict::Witness;
+use temblor_workloads::faults::{self, FaultEntry};
+
+use super::row_kind::RowKind;
 
 /// The messages in a witness, and the values that its clients wrote or added, as far as its text shows them.
 #[deprecated(note = "use `temblor_checkers::check::check_typed`, and the subjects of the typed steps")]
@@ -11,4 +14,40 @@ pub fn values_of(witness: &Witness) -> BTreeSet<u64> {
     let written = writes.filter_map(|bar| bar.what.rsplit(' ').next()?.parse().ok());
     let added = witness.steps.iter().filter_map(|step| step.what.split_once(" to add ")?.1.parse::<u64>().ok());
     witness.messages.iter().copied().chain(written).chain(added).collect()
+}
+
+/// The ids in the legend at the end of a witness's sentence: `(m1 is "a", m2 is "b")`.
+pub(super) fn message_ids(witness: &Witness) -> BTreeMap<u64, String> {
+    let legend = witness.sentence.strip_suffix("\")").unwrap_or_default();
+    let id = |message: &u64| {
+        let (_, rest) = legend.rsplit_once(&format!("m{message} is \""))?;
+        Some((*message, rest.split("\", m").next()?.to_owned()))
+    };
+    witness.messages.iter().filter_map(id).collect()
+}
+
+/// The kind of a row with this note.
+pub(super) fn row_kind(note: &str) -> RowKind {
+    if note.starts_with("killed") || note.starts_with("stopped by ") {
+        let is_of_disk = note.split(' ').filter_map(faults::find).any(FaultEntry::is_of_machines);
+        return RowKind::Kill { is_told_elsewhere: is_of_disk && !note.contains(", which ") };
+    }
+    if let Some(rest) = note.strip_prefix("action ") {
+        let (summary, result) = note.split_once(" (").unwrap_or((note, ""));
+        return RowKind::Action {
+            name: rest.split(' ').next().unwrap_or(rest).to_owned(),
+            summary: summary.to_owned(),
+            result: result.strip_suffix(')').unwrap_or(result).to_owned(),
+        };
+    }
+    if let Some(name) = note.strip_prefix("event: ") {
+        return RowKind::Event { name: name.to_owned() };
+    }
+    if let Some((_, what)) = note.strip_prefix("client ").and_then(|rest| rest.split_once(' ')) {
+        return RowKind::Client { what: what.to_owned(), server: None };
+    }
+    match [" cuts ", " holds ", ": "].iter().find_map(|verb| note.split_once(verb)) {
+        Some((name, place)) => RowKind::Fault { name: name.to_owned(), place: place.to_owned() },
+        None => RowKind::Other,
+    }
 }

@@ -134,7 +134,7 @@ pub(crate) fn read_with_ids(
     reading.seen.extend(reading.events.into_ops());
     reading.seen.sort_cold_by_key(|seen| seen.index);
     let (faults, kills) = reading.faults.into_all();
-    let ids = MessageIds::of(reader.names().clone(), witness);
+    let ids = MessageIds::new(steps.message_ids().clone(), reader.names().clone(), witness);
     Ok((Evidence { nodes, seen: reading.seen, faults, kills, tracks, tables, suspicion, steps }, ids))
 }
 

@@ -7,7 +7,8 @@ use regex_lite::{Captures, Regex};
 use temblor_checkers::op::Names;
 use temblor_checkers::verdict::Witness;
 
-use super::Diagram;
+use super::row_kind::RowKind;
+use super::{Diagram, compat};
 use crate::host::text::harmless;
 
 /// A message's number, or a quoted text, in which it would mean something else.
@@ -22,14 +23,13 @@ pub(crate) struct MessageIds {
 }
 
 impl MessageIds {
-    /// Empty if the ids would make the witness ambiguous.
-    pub fn of(names: Names, witness: &Witness) -> Self {
-        let legend = witness.sentence.strip_suffix("\")").unwrap_or_default();
-        let id = |message: &u64| {
-            let (_, rest) = legend.rsplit_once(&format!("m{message} is \""))?;
-            Some((*message, rest.split("\", m").next()?.to_owned()))
-        };
-        let of_witness: BTreeMap<u64, String> = witness.messages.iter().filter_map(id).collect();
+    /// The ids of a witness that came without its typed steps.
+    pub fn of_sentence(witness: &Witness) -> Self {
+        Self::new(compat::message_ids(witness), Names::default(), witness)
+    }
+
+    /// The ids of the messages in a witness, and the names in its history. Empty if the ids would make the witness ambiguous.
+    pub fn new(of_witness: BTreeMap<u64, String>, names: Names, witness: &Witness) -> Self {
         let ids: BTreeSet<&str> = of_witness.values().map(String::as_str).collect();
         let is_confusing = |node: &str| NUMBER.is_match(node) || ids.contains(node);
         let nodes: Vec<&str> =
@@ -84,6 +84,11 @@ impl Diagram {
         for row in &mut self.rows {
             ids.replace_in(&mut row.note);
             row.marks.iter_mut().for_each(|mark| ids.replace_in(&mut mark.label));
+        }
+        for kind in &mut self.cluster.row_kinds {
+            if let RowKind::Client { what, .. } = kind {
+                ids.replace_in(what);
+            }
         }
         let of_arrows = self.arrows.iter_mut().flat_map(|arrow| [&mut arrow.carries, &mut arrow.why]);
         of_arrows.chain(&mut self.obstacles).for_each(|text| ids.replace_in(text));

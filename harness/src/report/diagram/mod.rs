@@ -34,6 +34,7 @@ mod orders;
 mod passage;
 mod payments;
 mod probes;
+pub(crate) mod row_kind;
 pub(crate) mod served;
 mod silence;
 pub mod story;
@@ -105,6 +106,8 @@ pub struct Cluster {
     pub(crate) ids: message_ids::MessageIds,
     /// The log lines that steps were made from, each with the number of its step.
     pub(crate) quotes: Vec<(usize, Quote)>,
+    /// The kind of each row; read it with [`Diagram::row_kind`].
+    pub(crate) row_kinds: Vec<row_kind::RowKind>,
 }
 
 impl Cluster {

@@ -9,6 +9,7 @@ use temblor_checkers::steps::Actor;
 use temblor_checkers::verdict::Witness;
 
 use super::Diagram;
+use super::row_kind::RowKind;
 use crate::host::text::{clipped, harmless};
 
 /// The greatest width of a server's name, in columns.
@@ -32,9 +33,12 @@ struct Asked {
 /// Adds the server to the note of each such request: at its reply, or at the request if the reply is no step.
 pub(crate) fn add(diagram: &mut Diagram, witness: &Witness, history: impl BufRead) -> io::Result<()> {
     let servers = servers(witness, history)?;
-    for row in &mut diagram.rows {
+    for (at, row) in diagram.rows.iter_mut().enumerate() {
         if let Some(server) = row.step.and_then(|step| servers.get(&witness.steps.get(step - 1)?.index)) {
             row.note.push_str(&format!(" (served by {server})"));
+            if let Some(RowKind::Client { server: known, .. }) = diagram.cluster.row_kinds.get_mut(at) {
+                *known = Some(server.clone());
+            }
         }
     }
     Ok(())

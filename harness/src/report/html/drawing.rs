@@ -52,7 +52,7 @@ pub fn drawing(diagram: &Diagram, number: usize, about: &str) -> Markup {
             @for (at, row) in diagram.rows.iter().enumerate() {
                 @for mark in &row.marks {
                     (self::mark(mark, row.wrong, (layout.x(at), layout.y(mark.lane))))
-                    (words(&label(mark, row, &diagram.lanes), row.wrong, (layout.x(at), layout.y(mark.lane) + label_side(diagram, (mark.lane, at)))))
+                    (words(&label(mark, &diagram.row_kind(at), &diagram.lanes), row.wrong, (layout.x(at), layout.y(mark.lane) + label_side(diagram, (mark.lane, at)))))
                 }
             }
         }

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::Value;
 
 use crate::host::files::open_regular;
 use crate::host::info;
 use crate::host::text::{counted, quoted};
+use crate::store::record::facts::RunFile;
 
 const EXPLAINS: &str = "shows this report in the terminal";
 
@@ -61,34 +61,34 @@ impl Facts {
 
     /// The same, if the user has named the run in another way.
     pub(crate) fn with(folder: &Path, violated: bool, invocation: &Invocation) -> Self {
-        let run: Value = read(folder, "run.json").unwrap_or_default();
+        let run = RunFile::read_if_valid(folder);
+        let has_run_file = run.is_some();
+        let run = run.unwrap_or_default();
         let (plan, shrunk) = (read::<Size>(folder, "plan.json"), read::<Size>(folder, "shrunk.json"));
         let mut facts = Self::default();
-        let text =
-            |value: &Value| value.as_str().map(str::to_owned).or_else(|| (!value.is_null()).then(|| value.to_string()));
-        let machine = info::in_words(&run["machine"]);
+        let machine = info::in_words(&run.machine);
         let rows = [
             ("System", plan.as_ref().map(|plan| plan.algorithm.clone())),
-            ("Planted bug", text(&run["bug"])),
-            ("Executor", text(&run["executor"])),
-            ("Seed", text(&run["seed"])),
+            ("Planted bug", run.bug),
+            ("Executor", run.executor),
+            ("Seed", run.seed.map(|seed| seed.to_string())),
             ("Plan", plan.as_ref().map(|plan| format!("{} nodes, {plan}", plan.nodes.len()))),
-            ("Command", run["command"].as_array().map(|words| command(words))),
-            ("Nodes run", text(&run["node_command"])),
-            ("Program", text(&run["node"]["hash"]).map(|hash| format!("{hash} ({} bytes)", run["node"]["bytes"]))),
-            ("temblor", text(&run["temblor"])),
+            ("Command", run.command.as_deref().map(command)),
+            ("Nodes run", run.node_command),
+            ("Program", run.node.hash().map(|hash| format!("{hash} ({} bytes)", run.node.bytes()))),
+            ("temblor", run.temblor),
             ("Machine", (!machine.is_empty()).then_some(machine)),
         ];
         facts.rows = rows.into_iter().filter_map(|(title, value)| Some((title, value?))).collect();
         let is_own = plan.as_ref().is_some_and(|plan| plan.algorithm.ends_with(".toml"));
-        let has_programs = is_own || [&run["bin"], &run["script"], &run["upgrade"]].iter().any(|of| !of.is_null());
+        let has_programs = is_own || run.bin.is_some() || run.script.is_some() || run.upgrade.is_some();
         let trust = Vec::from_iter((invocation.is_packed && has_programs).then(|| "--trust".to_owned()));
         let is_in_folder = invocation.is_packed && invocation.path.as_deref() == Some(".");
         let replays =
             if is_in_folder { "repeats the run, from the directory of this report" } else { "repeats the run" };
-        let is_run = plan.is_some() && !run.is_null();
+        let is_run = plan.is_some() && has_run_file;
         // No plan stands for the faults of a script.
-        let shrinks = is_run && violated && shrunk.is_none() && run["script"].is_null();
+        let shrinks = is_run && violated && shrunk.is_none() && run.script.is_none();
         let commands = [
             (invocation.command("replay", &trust).filter(|_| is_run), replays),
             (invocation.command("explain", &[&invocation.flags[..], &trust].concat()), EXPLAINS),
@@ -136,8 +136,8 @@ fn read<T: DeserializeOwned>(folder: &Path, name: &str) -> Option<T> {
 }
 
 /// A command for a shell, with only the name of the program.
-fn command(words: &[Value]) -> String {
-    let mut words = words.iter().filter_map(Value::as_str);
+fn command(words: &[String]) -> String {
+    let mut words = words.iter().map(String::as_str);
     let program = words.next().map(|path| path.rsplit('/').next().unwrap_or(path));
     program.into_iter().chain(words).map(quoted).collect::<Vec<_>>().join(" ")
 }

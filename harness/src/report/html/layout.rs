@@ -4,7 +4,8 @@
 //! after the fault that caused it. The trace viewer below has time to scale, and two other axes.
 
 use crate::host::text::{clipped, columns, harmless};
-use crate::report::diagram::{Diagram, Lasts, Mark, Row, Sort, Span};
+use crate::report::diagram::row_kind::RowKind;
+use crate::report::diagram::{Diagram, Lasts, Mark, Sort, Span};
 
 /// The top of the lanes, below the numbers of the steps.
 pub const TOP: f64 = 40.0;
@@ -46,7 +47,7 @@ impl Layout {
         let mut columns = Vec::new();
         for (row, what) in diagram.rows.iter().enumerate() {
             at += diagram.gap_before(row).map_or(0.0, |_| GAP);
-            let label = |mark: &Mark| wide(&label(mark, what, &diagram.lanes)) + 16.0;
+            let label = |mark: &Mark| wide(&label(mark, &diagram.row_kind(row), &diagram.lanes)) + 16.0;
             let label = what.marks.iter().map(label).fold(COLUMN_MIN, f64::max);
             // The name of a frame and the reason for its loss are to the right of it.
             let why = diagram
@@ -132,14 +133,13 @@ impl Layout {
 }
 
 /// The words at a mark. Those of a client say what it did, without itself and the node.
-pub fn label(mark: &Mark, row: &Row, lanes: &[String]) -> String {
-    let name = row.note.strip_prefix("event: ").or_else(|| row.note.strip_prefix("action ")?.split(' ').next());
-    if let Some(name) = name.filter(|_| mark.sort == Sort::Other) {
-        return name.to_owned();
-    }
-    let deed = row.note.strip_prefix("client ").and_then(|rest| Some(rest.split_once(' ')?.1));
-    let Some(deed) = deed.filter(|_| mark.sort == Sort::Client && mark.label.is_empty()) else {
-        return mark.label.clone();
+pub fn label(mark: &Mark, kind: &RowKind, lanes: &[String]) -> String {
+    let deed = match kind {
+        RowKind::Event { name } | RowKind::Action { name, .. } if mark.sort == Sort::Other => return name.clone(),
+        RowKind::Client { what, server } if mark.sort == Sort::Client && mark.label.is_empty() => {
+            server.as_ref().map_or(what.clone(), |server| format!("{what} (served by {server})"))
+        }
+        _ => return mark.label.clone(),
     };
     let node = &lanes[mark.lane];
     let deed = deed.replacen(&format!("node {node}"), node, 1);

@@ -8,6 +8,7 @@ use temblor_checkers::verdict::Witness;
 use super::safe_text;
 use crate::host::text::{counted, listed, time_ms};
 use crate::report::diagram::message_ids::MessageIds;
+use crate::report::diagram::row_kind::RowKind;
 use crate::report::diagram::{Arrangement, Diagram, Holders, Item, NodeOrder, OrderOf, Row, Table};
 
 /// The numbered steps with their reasons, and between them, without numbers, the other events of the drawing.
@@ -28,7 +29,7 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
                         th scope="row" { (at + 1) }
                         td class="n" { (time_ms(step.time)) }
                         td { (safe_text(&step.process)) }
-                        td { (safe_text(&step.what)) (safe_text(evidence(diagram, at + 1))) }
+                        td { (safe_text(&step.what)) (safe_text(&evidence(diagram, at + 1))) }
                         td { @for (at, line) in step.fact.lines().enumerate() { @if at > 0 { br; } (safe_text(line)) } }
                         td class="n" { a href=(format!("#e={}", step.index + 1)) { (diagram.file_line(at, step)) } }
                     }
@@ -41,10 +42,13 @@ pub fn steps(witness: &Witness, diagram: &Diagram) -> Markup {
 }
 
 /// What the drawing adds to a step: the result of an action, or the node that served a request.
-fn evidence(diagram: &Diagram, step: usize) -> &str {
-    let note = diagram.rows.iter().find(|row| row.step == Some(step)).map_or("", |row| row.note.as_str());
-    let begin = note.find(if note.starts_with("action ") { " (" } else { " (served by " });
-    begin.map_or("", |at| &note[at..])
+fn evidence(diagram: &Diagram, step: usize) -> String {
+    let Some(row) = diagram.rows.iter().position(|row| row.step == Some(step)) else { return String::new() };
+    match &*diagram.row_kind(row) {
+        RowKind::Action { result, .. } if !result.is_empty() => format!(" ({result})"),
+        RowKind::Client { server: Some(server), .. } => format!(" (served by {server})"),
+        _ => String::new(),
+    }
 }
 
 /// The events of the drawing that are not steps.

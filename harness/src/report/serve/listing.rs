@@ -10,6 +10,7 @@ use super::paths::{Query, encoded};
 use crate::host::files::read_within;
 use crate::report::html::{document, safe_text, word};
 use crate::store::folder::history_of;
+use crate::store::record::facts::RunFile;
 
 /// The depth of a campaign's runs below the results folder: `campaign/runs/000017/shrunk`.
 const DEPTH_MAX: usize = 4;
@@ -78,11 +79,9 @@ fn walk(root: &Path, folder: &Path, depth: usize, runs: &mut Vec<Run>, campaigns
 
 impl Run {
     fn read(folder: &Path, path: String) -> Self {
-        let read = |name: &str| -> Value {
-            let text = read_within(folder, name).unwrap_or_default();
-            serde_json::from_str(&text).unwrap_or_default()
-        };
-        let (run, verdict) = (read("run.json"), read("verdict.json"));
+        let run = RunFile::read(folder);
+        let verdict = read_within(folder, "verdict.json").unwrap_or_default();
+        let verdict: Value = serde_json::from_str(&verdict).unwrap_or_default();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let outcome = match &verdict["outcome"] {
             Value::String(word) => word.clone(),
@@ -95,9 +94,9 @@ impl Run {
         Self {
             path,
             system: text(&verdict["system"]),
-            bug: run["bug"].as_str().map(str::to_owned),
-            executor: text(&run["executor"]),
-            seed: run["seed"].as_u64().unwrap_or(0),
+            bug: run.bug,
+            executor: run.executor.unwrap_or_default(),
+            seed: run.seed.unwrap_or(0),
             outcome,
             broken: broken.map(|property| text(&property["property"])).collect(),
             faults: verdict["counts"]["bites"].as_object().map_or(Vec::new(), |bites| bites.keys().cloned().collect()),

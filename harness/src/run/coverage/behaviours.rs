@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use temblor_workloads::draw::{Spot, Stage};
 use temblor_workloads::plan::{Behaviour, Call};
 
@@ -28,11 +27,8 @@ const LETTERS_MIN: usize = 4;
 const KINDS_MAX: usize = 200;
 const KIND_MAX: usize = 40;
 
-/// The key of [`Observed`] in the facts of a run. Only a search needs it, so `run.json` has none.
-pub(crate) const OBSERVED: &str = "observed";
-
 /// What a run has shown to a search.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Observed {
     pub sightings: Vec<Sighting>,
     /// The ids of the faults that had an effect.
@@ -200,8 +196,8 @@ impl Conductor<'_> {
         names
     }
 
-    /// What a real system has shown, for [`OBSERVED`].
-    pub(crate) fn observed(&self) -> serde_json::Value {
+    /// What a real system has shown to a search.
+    pub(crate) fn observed(&self) -> Observed {
         // Without the time of a start, a search puts no faults into it. Tests have to come before them.
         let is_prepared = self.layout.awaits_setup || self.layout.tests.iter().any(|test| test.when == When::Before);
         let is_calm = !self.task.plan.surroundings.from_first_start && self.report.main_phase_ns > 0 && !is_prepared;
@@ -220,7 +216,7 @@ impl Conductor<'_> {
             at_us: *at_us,
             times: u32::try_from(*times).unwrap_or(u32::MAX),
         };
-        json!(Observed {
+        Observed {
             sightings: sightings.into_values().collect(),
             effective: self
                 .recorder
@@ -241,7 +237,7 @@ impl Conductor<'_> {
             expired: self.sightings.expired.clone(),
             calls: self.nemesis.calls().recorded.clone(),
             awaited: self.sightings.awaited.clone(),
-        })
+        }
     }
 }
 

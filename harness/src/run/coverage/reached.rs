@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
 use temblor_workloads::setting::Features;
 
 use crate::host::text::clipped;
 use crate::run::conductor::Conductor;
+use crate::store::record::facts::{ReachedFacts, RunFacts};
 
 /// The most names of events to count; a user's node may report any.
 const EVENTS_MAX: usize = 100;
@@ -65,29 +65,26 @@ impl Reached {
 }
 
 impl Conductor<'_> {
-    /// Adds `reached`, `unsent_requests` and `skipped_faults` to the facts of `run.json`. What the system declares is listed even if it never happened.
-    pub(crate) fn add_reached(&self, declared: &Features, facts: &mut Value) {
+    /// The facts of `run.json` that the conductor knows. What the system declares is listed even if it never happened.
+    pub(crate) fn facts(&self, declared: &Features) -> RunFacts {
         let Reached { elections, restarts, actions, events } = &self.reached;
         let succeeded = |name: &String| actions.get(name).map_or(0, |attempts| attempts.succeeded);
-        let actions: BTreeMap<&String, u64> =
-            declared.actions.iter().map(|of| (&of.name, succeeded(&of.name))).collect();
-        let events: BTreeMap<&String, &u64> = declared.events.iter().map(|name| (name, &0)).chain(events).collect();
-        facts["reached"] = json!({ "restarts": restarts, "actions": actions, "events": events });
-        self.own_tests.add_reached(&mut facts["reached"]);
-        if let exits @ 1.. = self.exit_count() {
-            facts["reached"]["exits"] = json!(exits);
+        let mut reached = ReachedFacts {
+            restarts: *restarts,
+            actions: declared.actions.iter().map(|action| (action.name.clone(), succeeded(&action.name))).collect(),
+            events: declared.events.iter().map(|name| (name.clone(), 0)).chain(events.clone()).collect(),
+            exits: Some(self.exit_count()).filter(|exits| *exits > 0),
+            elections: (!self.leaders.is_empty()).then_some(*elections),
+            ..ReachedFacts::default()
+        };
+        self.own_tests.add_reached(&mut reached);
+        RunFacts {
+            reached: Some(reached),
+            off_target_faults: [&self.triggers.untriggered[..], &self.sightings.incomplete[..]].concat(),
+            leaders_at_faults: self.sightings.leaders.clone(),
+            unsent_requests: self.requests.waiting().shed as u64,
+            skipped_faults: self.nemesis.skipped_faults(),
+            ..RunFacts::default()
         }
-        if !self.leaders.is_empty() {
-            facts["reached"]["elections"] = json!(elections);
-        }
-        let off_target = Vec::from_iter(self.triggers.untriggered.iter().chain(&self.sightings.incomplete));
-        if !off_target.is_empty() {
-            facts["off_target_faults"] = json!(off_target);
-        }
-        if !self.sightings.leaders.is_empty() {
-            facts["leaders_at_faults"] = json!(self.sightings.leaders);
-        }
-        facts["unsent_requests"] = json!(self.requests.waiting().shed);
-        facts["skipped_faults"] = json!(self.nemesis.skipped_faults());
     }
 }

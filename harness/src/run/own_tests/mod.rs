@@ -8,7 +8,7 @@ mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use self::assertions::Assertions;
 use self::contact::Contact;
@@ -17,6 +17,7 @@ use self::turns::Turns;
 use super::commands::Outbox;
 use super::conductor::Conductor;
 use super::nemesis::Active;
+use crate::store::record::facts::ReachedFacts;
 use crate::systems::daemons::Layout;
 use crate::systems::daemons::test_commands::When;
 
@@ -118,16 +119,10 @@ impl OwnTests {
     }
 
     /// Adds assertions and failed load to `reached` in `run.json`.
-    pub fn add_reached(&self, reached: &mut Value) {
-        if !self.assertions.reached.is_empty() {
-            reached["assertions"] = json!(self.assertions.reached);
-        }
-        if let Some(evaluated) = self.assertions.evaluated() {
-            reached["always_evaluated"] = evaluated.into();
-        }
-        if !self.executions.results.load.is_empty() {
-            reached["load_failures"] = json!(self.executions.results.load);
-        }
+    pub fn add_reached(&self, reached: &mut ReachedFacts) {
+        reached.assertions.clone_from(&self.assertions.reached);
+        reached.always_evaluated = self.assertions.evaluated();
+        reached.load_failures.clone_from(&self.executions.results.load);
     }
 
     /// Adds the counts of assertions to the last line of the history.

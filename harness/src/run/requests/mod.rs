@@ -34,9 +34,6 @@ pub(super) const TIMEOUT_NS: u64 = 5_000_000_000;
 /// The pause of a client whose node is down, if clients are few, in ns. Without it, all waiting operations would fail at once.
 const REST_NS: u64 = 50_000_000;
 
-/// How the note about a run with many errors begins.
-pub(crate) const MOSTLY_FAILED: &str = "most requests were not acknowledged";
-
 /// The error of a node that doesn't know a kind of request.
 const NOT_SUPPORTED: &str = "code 10";
 /// The error for a key that does not exist.
@@ -58,6 +55,8 @@ pub(super) struct Requests {
     closed_loop: ClosedLoop,
     /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
     errors: BTreeMap<String, (u64, String)>,
+    /// The note about the most frequent of those errors.
+    error_note: Option<String>,
     /// By request: how many ended, how many of them as not supported, and the last such error.
     unsupported: BTreeMap<&'static str, (u64, u64, String)>,
 }
@@ -70,6 +69,7 @@ impl Requests {
             waiting: Waiting::default(),
             closed_loop: ClosedLoop::default(),
             errors: BTreeMap::new(),
+            error_note: None,
             unsupported: BTreeMap::new(),
         }
     }
@@ -318,8 +318,15 @@ impl Conductor<'_> {
         let most = self.requests.errors.values().max_by_key(|(count, _)| *count);
         let ended: u64 = self.requests.unsupported.values().map(|(ended, ..)| ended).sum();
         if let Some((_, error)) = most.filter(|_| 2 * failed > ended) {
-            self.report.notes.push(format!("{MOSTLY_FAILED}; the most frequent error was: {error}"));
+            let note = format!("most requests were not acknowledged; the most frequent error was: {error}");
+            self.requests.error_note = Some(note.clone());
+            self.report.notes.push(note);
         }
+    }
+
+    /// The note which says that most requests failed, if the report has one.
+    pub(crate) fn error_note(&self) -> Option<String> {
+        self.requests.error_note.clone()
     }
 
     fn complete(&mut self, client: u32, pending: Pending, kind: Type, error: Option<(&str, &str)>) {

@@ -23,6 +23,7 @@ use super::nodes::state::Stage;
 use super::phases::Phase;
 use super::schedule::ScheduleEntry;
 use crate::host::text::suggested;
+use crate::store::record::facts::ScriptedFaults;
 use crate::systems::daemons::Which;
 use crate::systems::daemons::test_commands::{self, Manner, TestLayout};
 use recording::{Completion, Invocation, Recording};
@@ -110,8 +111,9 @@ impl Conductor<'_> {
     }
 
     /// The same with the length of the main phase, for `run.json`.
-    pub(crate) fn scripted_facts(&self) -> Value {
-        json!({ "faults": self.scripted_faults(), "length_us": self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000 })
+    pub(crate) fn scripted_facts(&self) -> ScriptedFaults {
+        let length_us = self.own_tests.heal_begun_ns().saturating_sub(self.due_ns(0)) / 1_000;
+        ScriptedFaults { faults: self.scripted_faults().to_vec(), length_us }
     }
 
     pub(super) fn reply(&mut self, connection: u64, reply: Result<Value, String>) {

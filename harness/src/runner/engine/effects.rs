@@ -1,16 +1,16 @@
 //! Which faults of a plan happened in a run.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
-use anyhow::{Context, Result};
-use serde_json::Value;
+use anyhow::Result;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::{Fault, Plan};
 
-use crate::host::files::read_within;
 use crate::store::history::History;
+use crate::store::record::RunRecord;
+use crate::store::record::events::{self, Event, Stage};
+use crate::store::record::facts::{RunFacts, RunFile};
 
 /// What happened in a run.
 #[derive(Debug, Default)]
@@ -20,27 +20,23 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    /// Reads the run in this folder.
+    pub fn of(record: &RunRecord) -> Result<Self> {
+        Ok(Self::new(record.events()?, record.facts()))
+    }
+
+    /// Reads the run in this folder, without judging it.
     pub fn read(run: &Path) -> Result<Self> {
-        let history = History::open(run)?;
-        let mut effects = Self::default();
-        for line in BufReader::new(history.bytes()?).lines() {
-            let line = line.with_context(|| history.failed())?;
-            if !line.contains(r#""nemesis""#) {
-                continue;
-            }
-            let Ok(op) = serde_json::from_str::<Value>(&line) else { continue };
-            let value = &op["value"];
-            // A power failure that finds nothing unsynced has still happened. That is what a fix looks like.
-            if op["process"] == "nemesis" && (op["type"] == "ok" || value["kills"].as_u64() > Some(0)) {
-                effects.faults.extend(value["id"].as_u64());
-            }
+        Ok(Self::new(&events::read(&History::open(run)?)?, &RunFile::read(run).into_facts()))
+    }
+
+    fn new(events: &[Event], facts: &RunFacts) -> Self {
+        // A power failure that finds nothing unsynced has still happened. That is what a fix looks like.
+        let happened = events::faults(events).filter(|fault| fault.stage == Stage::TookEffect || fault.has_killed);
+        let mut faults = BTreeSet::from_iter(happened.filter_map(|fault| fault.id));
+        for id in &facts.off_target_faults {
+            faults.remove(&u64::from(*id));
         }
-        let record: Value = serde_json::from_str(&read_within(run, "run.json").unwrap_or_default()).unwrap_or_default();
-        for id in record["run"]["off_target_faults"].as_array().into_iter().flatten().filter_map(Value::as_u64) {
-            effects.faults.remove(&id);
-        }
-        Ok(effects)
+        Self { faults }
     }
 
     /// The faults of its plan that did not happen.

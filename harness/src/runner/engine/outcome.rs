@@ -1,6 +1,8 @@
-//! What one run proved.
+//! What one run proved. Every command classifies its runs here; [`super::tally::Tolerance`] has the ways in which commands differ.
 
-use temblor_checkers::verdict::{Outcome, Verdict};
+use temblor_checkers::reason::Reason;
+use temblor_checkers::steps::TypedVerdict;
+use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
 
 use crate::host::exit::Exit;
 
@@ -13,20 +15,30 @@ pub(crate) enum RunOutcome {
     /// It has violations, and the user expects all of them.
     Expected,
     /// Too little happened. Other plans can make up for that.
-    Untested(Gap),
+    Untested {
+        gap: Gap,
+        /// The requested faults that had no effect.
+        missed: Vec<String>,
+    },
     /// It may hide a violation. No other plan makes up for that.
     Undecided(Doubt),
 }
 
-/// What a run did not test.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What a run did not test, the largest gap last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Gap {
+    /// The system served, and some faults had an effect, but a requested one had none.
+    SomeFaults,
+    /// The system served, but no fault had an effect.
+    AllFaults,
+    /// Too few requests were answered, or faults took the answers that mattered.
+    Answers,
+    /// A promised property lacks the events that it is about.
+    Events,
+    /// The system recovered, but nothing happened that could break another promise.
+    AllButRecovery,
     /// Nothing happened that could break a promise.
     Everything,
-    /// Too few requests were answered, or no fault had an effect. These requested ones had none.
-    Most { missed: Vec<String> },
-    /// These requested faults had no effect, but others did.
-    Faults { missed: Vec<String> },
 }
 
 /// Why a run has no verdict.
@@ -41,28 +53,94 @@ pub(crate) enum Doubt {
 
 impl RunOutcome {
     /// The outcome of a run that temblor completed.
-    pub fn of(verdict: &Verdict) -> Self {
+    pub fn of(judged: &TypedVerdict) -> Self {
+        Self::new(&judged.verdict, judged.reasons())
+    }
+
+    /// Like [`RunOutcome::of`], for a verdict whose reasons were stored apart from it.
+    pub fn new(verdict: &Verdict, reasons: &[Reason]) -> Self {
         match &verdict.outcome {
             Outcome::Clean => Self::Held,
             Outcome::Violation => Self::Failed,
-            Outcome::Nothing(_) if verdict.never_started() => Self::Undecided(Doubt::NeverStarted),
-            Outcome::Nothing(_) => Self::Untested(Gap::Everything),
-            Outcome::Inconclusive(_) => {
-                let Some(missed) = verdict.only_misses() else { return Self::Undecided(Doubt::Unchecked) };
-                let missed = missed.into_iter().map(str::to_owned).collect();
-                Self::Untested(if verdict.tested_little() { Gap::Most { missed } } else { Gap::Faults { missed } })
+            Outcome::Nothing(_) if matches!(reasons, [Reason::NeverStarted { .. }]) => {
+                Self::Undecided(Doubt::NeverStarted)
             }
+            Outcome::Nothing(_) if has_recovered(verdict) => Self::untested(Gap::AllButRecovery),
+            Outcome::Nothing(_) => Self::untested(Gap::Everything),
+            Outcome::Inconclusive(_) => Self::inconclusive(verdict, reasons),
         }
     }
 
+    /// An inconclusive run is only untested if another plan could make up for each of its reasons.
+    fn inconclusive(verdict: &Verdict, reasons: &[Reason]) -> Self {
+        let mut largest = Gap::SomeFaults;
+        let mut missed = Vec::new();
+        for reason in reasons {
+            let gap = match reason {
+                Reason::NoEffect { fault, .. } => {
+                    missed.push(fault.clone());
+                    if verdict.counts.bites.is_empty() { Gap::AllFaults } else { Gap::SomeFaults }
+                }
+                Reason::NoFaultHadEffect { .. } => Gap::AllFaults,
+                Reason::TooFewAnswers { .. } | Reason::FaultsMissedTests { .. } | Reason::HiddenByFaults { .. } => {
+                    Gap::Answers
+                }
+                Reason::NoEvents { .. } => Gap::Events,
+                // That includes any reason that is added later.
+                _ => return Self::Undecided(Doubt::Unchecked),
+            };
+            largest = largest.max(gap);
+        }
+        Self::Untested { gap: largest, missed }
+    }
+
+    /// An untested run in which no particular fault was missed.
+    pub fn untested(gap: Gap) -> Self {
+        Self::Untested { gap, missed: Vec::new() }
+    }
+
     /// The outcome of a run with this exit code, which also says whether it was aborted or lost files.
-    pub fn with_exit(verdict: &Verdict, exit: Exit) -> Self {
-        match (Self::of(verdict), exit) {
+    pub fn with_exit(judged: &TypedVerdict, exit: Exit) -> Self {
+        match (Self::of(judged), exit) {
             (_, Exit::Failed) => Self::Undecided(Doubt::Harness),
             (Self::Held, Exit::Inconclusive) => Self::Undecided(Doubt::Unchecked),
             (outcome, _) => outcome,
         }
     }
+
+    /// What the run did not test, if it is untested.
+    pub fn gap(&self) -> Option<Gap> {
+        match self {
+            Self::Untested { gap, .. } => Some(*gap),
+            _ => None,
+        }
+    }
+
+    pub fn never_started(&self) -> bool {
+        *self == Self::Undecided(Doubt::NeverStarted)
+    }
+}
+
+impl Gap {
+    /// Whether the run had nothing to judge.
+    pub fn is_empty_run(self) -> bool {
+        self >= Self::AllButRecovery
+    }
+
+    /// Whether the system served its clients, so that only the faults are missing.
+    pub fn is_of_faults(self) -> bool {
+        self <= Self::AllFaults
+    }
+}
+
+/// Whether the run has shown that the system comes back after its faults.
+fn has_recovered(verdict: &Verdict) -> bool {
+    verdict.properties.iter().any(|judged| {
+        judged.property == "recovers"
+            && judged.standing == Standing::Promised
+            && judged.judgement == Judgement::Valid
+            && judged.exercised > 0
+    })
 }
 
 /// Why a run is untested or undecided, in the checker's words.

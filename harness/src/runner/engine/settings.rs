@@ -13,7 +13,7 @@ use crate::config::options::Executor;
 use crate::executor::processes::{Capture, Interrupts};
 use crate::host::exit::Exit;
 use crate::host::info;
-use crate::runner::execution::{Execution, RunSpec, block_on, execute, execute_capturing, open, open_as};
+use crate::runner::execution::{ExecutedRun, RunSpec, block_on, execute_capturing, open, open_as};
 use crate::runner::pace::was_late;
 use crate::runner::trial::Trials;
 use crate::store::folder::RunFolder;
@@ -43,7 +43,7 @@ pub(crate) struct Runner {
 
 /// The end of a run that may have been stopped.
 pub(crate) struct Finished {
-    pub execution: Result<Execution>,
+    pub execution: Result<ExecutedRun>,
     /// How long it took, with the judgement.
     pub took: Duration,
     pub is_stopped: bool,
@@ -106,7 +106,7 @@ impl Runner {
         path: &Path,
         interrupts: &Interrupts,
         capture: Option<&mut Capture>,
-    ) -> Result<Execution> {
+    ) -> Result<ExecutedRun> {
         let spec = self.spec(plan, path);
         block_on(execute_capturing(&spec, open_as(&spec, || RunFolder::at(path.to_owned()))?, interrupts, capture))
     }
@@ -116,13 +116,13 @@ impl Runner {
         let begun = Instant::now();
         let execution = folder.and_then(|folder| {
             let path = folder.path().to_owned();
-            block_on(execute(&self.spec(plan, &path), folder, interrupts))
+            block_on(execute_capturing(&self.spec(plan, &path), folder, interrupts, None))
         });
         // A run that was only being judged when it was stopped is whole.
-        let is_whole = execution.as_ref().is_ok_and(|run| !run.ended.aborted);
-        let is_late = execution.as_ref().is_ok_and(|Execution { ended, verdict, .. }| {
-            let is_judged = matches!(Exit::from(verdict), Exit::Clean | Exit::Violation);
-            !is_judged && (ended.aborted || was_late(ended, self.settings.system.bound_ms(plan)))
+        let is_whole = execution.as_ref().is_ok_and(|run| !run.is_aborted);
+        let is_late = execution.as_ref().is_ok_and(|ExecutedRun { record, is_aborted, .. }| {
+            let is_judged = matches!(Exit::from(record.verdict()), Exit::Clean | Exit::Violation);
+            !is_judged && (*is_aborted || was_late(record.facts(), self.settings.system.bound_ms(plan)))
         });
         Finished { execution, took: begun.elapsed(), is_stopped: interrupts.count() > 0 && !is_whole, is_late }
     }

@@ -17,15 +17,32 @@ pub(crate) struct Tolerance {
     untested_one_in: Option<u64>,
     /// Whether a failed start counts as untested if the system starts in other runs. Otherwise it is undecided.
     excuses_failed_starts: bool,
+    /// Whether a run holds however few requests it had, as long as the system came back. It is undecided if even that is not shown.
+    needs_only_recovery: bool,
 }
 
 impl Tolerance {
     /// For `--runs`, which is asked for that much evidence.
-    pub const RUNS: Self = Self { untested_one_in: Some(10), excuses_failed_starts: true };
+    pub const RUNS: Self = Self { untested_one_in: Some(10), excuses_failed_starts: true, needs_only_recovery: false };
     /// For `hunt`, where a system that fails to start is a finding.
     pub const HUNT: Self = Self { excuses_failed_starts: false, ..Self::RUNS };
     /// For campaigns, searches and `Check`. Their plans are short or aimed, and often miss on a correct system.
-    pub const SEARCH: Self = Self { untested_one_in: None, excuses_failed_starts: false };
+    pub const SEARCH: Self = Self { untested_one_in: None, ..Self::HUNT };
+    /// For the states of `explore`. An early state has little to keep, so only the whole exploration has to test something.
+    pub const EXPLORE: Self = Self { needs_only_recovery: true, ..Self::SEARCH };
+
+    /// What an outcome counts as in a command with this tolerance.
+    pub fn apply(self, outcome: RunOutcome) -> RunOutcome {
+        if !self.needs_only_recovery {
+            return outcome;
+        }
+        match outcome.gap() {
+            Some(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Held,
+            Some(Gap::Everything) => RunOutcome::Undecided(Doubt::Unchecked),
+            // Without its events, a property has not held in this state.
+            Some(Gap::Events) | None => outcome,
+        }
+    }
 }
 
 /// The outcomes of the runs so far.
@@ -81,37 +98,34 @@ impl Tally {
 
     pub fn add(&mut self, outcome: &RunOutcome) {
         self.runs += 1;
-        let is_unstarted = *outcome == RunOutcome::Undecided(Doubt::NeverStarted);
+        let is_unstarted = outcome.never_started();
         self.unstarted_in_a_row = if is_unstarted { self.unstarted_in_a_row + 1 } else { 0 };
         match outcome {
             RunOutcome::Held => {}
             RunOutcome::Failed => self.failed += 1,
             RunOutcome::Expected => self.expected += 1,
-            RunOutcome::Untested(gap) => self.add_gap(gap),
+            RunOutcome::Untested { gap, missed } => self.add_gap(*gap, missed),
             RunOutcome::Undecided(Doubt::Harness) => self.not_executed += 1,
             RunOutcome::Undecided(Doubt::NeverStarted) if self.tolerance.excuses_failed_starts => {
                 if self.unstarted_in_a_row >= UNSTARTED_MAX.min(self.runs) {
                     self.never_starts = true;
                 } else {
-                    self.add_gap(&Gap::Everything);
+                    self.add_gap(Gap::Everything, &[]);
                 }
             }
             RunOutcome::Undecided(_) => self.undecided += 1,
         }
     }
 
-    fn add_gap(&mut self, gap: &Gap) {
-        match gap {
-            Gap::Everything | Gap::Most { .. } => self.untested += 1,
-            Gap::Faults { .. } => self.partial += 1,
+    fn add_gap(&mut self, gap: Gap, missed: &[String]) {
+        if gap == Gap::SomeFaults {
+            self.partial += 1;
+        } else {
+            self.untested += 1;
         }
-        match gap {
-            Gap::Everything => self.empty += 1,
-            Gap::Most { missed } | Gap::Faults { missed } => {
-                for name in missed {
-                    *self.missed.entry(name.clone()).or_default() += 1;
-                }
-            }
+        self.empty += u64::from(gap.is_empty_run());
+        for name in missed {
+            *self.missed.entry(name.clone()).or_default() += 1;
         }
     }
 
@@ -184,5 +198,63 @@ impl fmt::Display for Objection {
             Self::NoEffect { fault } => write!(f, "`{fault}` never had an effect"),
             Self::TooManyUntested { one_in } => write!(f, "more than 1 in {one_in} tested little or nothing"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Doubt, Exit, Gap, Objection, RunOutcome, Tally, Tolerance};
+
+    const HELD: RunOutcome = RunOutcome::Held;
+    const UNSTARTED: RunOutcome = RunOutcome::Undecided(Doubt::NeverStarted);
+
+    /// The tally of so many runs with each outcome, in this order.
+    fn tally(tolerance: Tolerance, runs: &[(u64, RunOutcome)]) -> Tally {
+        let mut tally = Tally::new(tolerance);
+        for (count, outcome) in runs {
+            (0..*count).for_each(|_| tally.add(outcome));
+        }
+        tally
+    }
+
+    #[test]
+    fn a_series_allows_one_untested_run_in_ten_and_a_search_any_number() {
+        let little = RunOutcome::untested(Gap::Events);
+        let exits = |held, untested| {
+            [Tolerance::RUNS, Tolerance::SEARCH].map(|of| tally(of, &[(held, HELD), (untested, little.clone())]).exit())
+        };
+        assert_eq!(exits(9, 1), [Exit::Clean, Exit::Clean]);
+        assert_eq!(exits(8, 1), [Exit::Inconclusive, Exit::Clean]);
+        assert_eq!(exits(0, 5), [Exit::Inconclusive, Exit::Nothing]);
+        assert_eq!(exits(0, 0), [Exit::Nothing, Exit::Nothing]);
+    }
+
+    #[test]
+    fn a_requested_fault_needs_an_effect_in_one_run() {
+        let missed = RunOutcome::Untested { gap: Gap::SomeFaults, missed: vec!["pause".to_owned()] };
+        assert_eq!(tally(Tolerance::RUNS, &[(19, missed.clone()), (1, HELD)]).exit(), Exit::Clean);
+        let never = tally(Tolerance::RUNS, &[(19, missed), (1, RunOutcome::untested(Gap::Everything))]);
+        assert_eq!(never.objections(), [Objection::NoEffect { fault: "pause".to_owned() }]);
+    }
+
+    #[test]
+    fn no_number_of_clean_runs_makes_up_for_an_undecided_one() {
+        for (doubt, exit) in [(Doubt::Unchecked, Exit::Inconclusive), (Doubt::Harness, Exit::Failed)] {
+            assert_eq!(tally(Tolerance::SEARCH, &[(999, HELD), (1, RunOutcome::Undecided(doubt))]).exit(), exit);
+        }
+    }
+
+    #[test]
+    fn only_a_series_excuses_a_rare_failed_start() {
+        assert_eq!(tally(Tolerance::RUNS, &[(30, HELD), (2, UNSTARTED)]).exit(), Exit::Clean);
+        assert_eq!(tally(Tolerance::HUNT, &[(30, HELD), (1, UNSTARTED)]).exit(), Exit::Inconclusive);
+        assert!(tally(Tolerance::RUNS, &[(30, HELD), (3, UNSTARTED)]).never_starts());
+        assert!(tally(Tolerance::RUNS, &[(1, UNSTARTED)]).never_starts());
+    }
+
+    #[test]
+    fn a_violation_is_never_masked_unless_it_is_expected() {
+        let with = |outcome| tally(Tolerance::RUNS, &[(1, outcome), (1, RunOutcome::Undecided(Doubt::Harness))]).exit();
+        assert_eq!([with(RunOutcome::Failed), with(RunOutcome::Expected)], [Exit::Violation, Exit::Failed]);
     }
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Once;
 
 use anyhow::Result;
+use temblor_checkers::reason::Reason;
 use temblor_workloads::chance::mix;
 use temblor_workloads::draw::{
     DrawnScene, Guide, StormLimits, Wishes, draw, draw_guided, draw_storm, scenes_need_us, to_points, vary,
@@ -174,11 +175,17 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
     let others = (1..draws).map(|nth| finished(mix(seed, &[nth])));
     for plan in std::iter::once(Ok(plan.clone())).chain(others) {
         let plan = plan?;
-        if system.needs_machines(&plan, executor) || !Trials::simulated(&sound).run(&plan)?.verdict.misses_a_fault() {
+        if system.needs_machines(&plan, executor) || !misses_a_fault(&sound, &plan)? {
             return Ok(plan);
         }
     }
     Ok(plan)
+}
+
+/// Whether a requested fault of a plan has no effect in a simulation.
+fn misses_a_fault(system: &System, plan: &Plan) -> Result<bool> {
+    let trial = Trials::simulated(system).run_typed(plan)?;
+    Ok(trial.judged.reasons().iter().any(|reason| matches!(reason, Reason::NoEffect { .. })))
 }
 
 /// Whether Maelstrom lacks this fault or class. Only those must have an effect under its rules: none of its command lines names one.
@@ -297,7 +304,7 @@ mod tests {
     use temblor_workloads::topology::Topology;
     use temblor_workloads::workloads;
 
-    use super::{Trials, drawn};
+    use super::drawn;
     use crate::config::options::{Executor, SystemArgs, WishArgs};
     use crate::systems::System;
 
@@ -335,7 +342,7 @@ mod tests {
         let burst =
             WishArgs { nodes: Some(2), time_limit: Some(1_800_000), rate: 23, burst_size: 200, ..wishes("burst") };
         let plan = drawn(&system, &WishArgs { nemesis, ..burst }, Executor::Sim, 830_448).unwrap();
-        assert!(!Trials::simulated(&system).run(&plan).unwrap().verdict.misses_a_fault());
+        assert!(!super::misses_a_fault(&system, &plan).unwrap());
         assert_eq!(plan.seed, 830_448);
     }
 

@@ -227,7 +227,7 @@ impl RetryPolicy {
             steps: &self.earlier.steps | &self.passed_steps,
             drawn: self.earlier.drawn.saturating_add(self.new.begun),
             clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),
-            idle_faults: self.earlier.idle_faults.clone(),
+            ..self.earlier.reopened()
         };
         progress.save(folder, &name)
     }

@@ -1,9 +1,7 @@
 //! The exit code of a campaign, and the reasons for it.
 
-use temblor_checkers::verdict::NEVER_STARTED;
-
 use super::{Summary, any_workload};
-use crate::campaign::records::notes::{RECORDING, TOO_LATE};
+use crate::campaign::records::line_state::MarkReason;
 use crate::campaign::records::record::{RunLine, Today};
 use crate::campaign::records::status::RunMark;
 use crate::campaign::regression::earlier::others;
@@ -73,7 +71,7 @@ impl Summary {
         if of(RunMark::Missed) > 0 {
             say(Exit::Inconclusive, several(of(RunMark::Missed), "missed a planted bug"));
         }
-        if let Some(cell) = self.matrix.iter().find(|cell| cell.why.starts_with(NEVER_STARTED)) {
+        if let Some(cell) = self.matrix.iter().find(|cell| cell.reason() == Some(MarkReason::NeverStarted)) {
             say(Exit::Nothing, format!("{}: {}", cell.system, cell.why));
         }
         self.untested(interrupted.is_some()).into_iter().for_each(|reason| say(Exit::Inconclusive, reason));
@@ -91,12 +89,12 @@ impl Summary {
     /// The reasons for the cells that tested too little. The checker's own reasons already contain any advice that applies.
     fn untested(&self, is_interrupted: bool) -> Vec<String> {
         let idle = self.matrix.iter().filter(|cell| cell.mark == RunMark::Idle);
-        let (recorded, idle): (Vec<_>, Vec<_>) = idle.partition(|cell| cell.why == RECORDING);
+        let (recorded, idle): (Vec<_>, Vec<_>) = idle.partition(|cell| cell.reason() == Some(MarkReason::Recording));
         let more_time = if is_interrupted { "" } else { " (try a longer --for)" };
         let recorded = named(&Vec::from_iter(recorded.iter().map(|cell| cell.system.clone())))
             .map(|named| format!("the search of {named} stopped before it had tested a fault{more_time}"));
         let idle = idle.iter().map(|cell| {
-            let advice = if cell.why == TOO_LATE { "; try a longer time limit" } else { "" };
+            let advice = if cell.reason() == Some(MarkReason::TooLate) { "; try a longer time limit" } else { "" };
             format!("{} under {} ({}{advice})", cell.system, cell.under, cell.why)
         });
         recorded
@@ -126,7 +124,7 @@ impl Summary {
 
 /// The first run with this mark and its reason, in parentheses. A system that never started has a sentence of its own.
 fn first_reason(runs: &[&RunLine], mark: RunMark) -> String {
-    let first = runs.iter().find(|run| run.mark == mark && !run.why.starts_with(NEVER_STARTED));
+    let first = runs.iter().find(|run| run.mark == mark && run.reason() != Some(MarkReason::NeverStarted));
     first.map_or(String::new(), |run| format!(" (run {}: {})", run.k, run.why))
 }
 

@@ -42,8 +42,11 @@ fn earlier(today: &str, property: &str, shape: &str, needs: &[&str], is_small: b
 
 #[test]
 fn crashes_differ_by_their_errors_and_list_their_items() {
-    let rows =
-        [("leads", &["torn"][..], ""), ("joins", &["torn", "lost"], situations::FIRST), ("joins", &["torn"], "")];
+    let rows = [
+        ("leads", &["torn"][..], ""),
+        ("joins", &["torn", "lost"], "; the first in its situation"),
+        ("joins", &["torn"], ""),
+    ];
     let (mut runs, mut lines) = (Vec::<RunLine>::new(), Vec::new());
     for (k, (situation, errors, unshrunk)) in (0..).zip(rows) {
         let cause = |error| json!({ "property": "survives", "shape": "exit", "sentence": error, "error": error });
@@ -57,7 +60,8 @@ fn crashes_differ_by_their_errors_and_list_their_items() {
         lines.push(Line::Triage(TriageLine { k, shape, unshrunk, ..TriageLine::default() }));
     }
     let known = [earlier("not-seen", "recovers", "never-ready; error: torn", &[], false)];
-    let (all, items, _) = with_items(&Vec::from_iter(&runs), &lines, &known);
+    let DistinctFailures { failures: all, items, .. } =
+        distinct_failures(&Vec::from_iter(&runs), &migration::entries(&lines), &known);
     assert_eq!(Vec::from_iter(all.iter().map(|of| (news(of), of.count))), [("new", 1), ("known", 3)]);
     assert_eq!(
         Vec::from_iter(items.iter().map(|of| of.in_words(1))),
@@ -97,7 +101,8 @@ fn each_wording_of_a_failure_has_a_witness() {
             "at_ms": 1, "failure": cause, "reached": { "causes": [cause] } });
         serde_json::from_value::<RunLine>(run).expect("a run")
     }));
-    let (all, _, wordings) = with_items(&Vec::from_iter(&runs), &[], &[]);
+    let DistinctFailures { failures: all, wordings, .. } =
+        distinct_failures(&Vec::from_iter(&runs), &Entries::default(), &[]);
     assert_eq!(Vec::from_iter(all.iter().map(|failure| &failure.sentence)), [sentences[0]]);
     assert_eq!(wordings, [Wording { failure: 0, sentence: sentences[1].to_owned(), run: 1, count: 2 }]);
 }

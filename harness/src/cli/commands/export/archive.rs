@@ -1,6 +1,7 @@
 //! `temblor export --format zip`: packs a run with all that a stranger needs to repeat it, and lists that.
 
 use std::io::BufWriter;
+use std::path::PathBuf;
 use std::path::{Path, absolute};
 
 use anyhow::{Context, Result};
@@ -9,7 +10,7 @@ use serde_json::Value;
 use super::{destination, drafted, note};
 use crate::cli::ExportArgs;
 use crate::host::exit::{Exit, usage};
-use crate::host::files::{is_there, open_within, read_within};
+use crate::host::files::{is_there, open_within};
 use crate::host::info;
 use crate::host::text::{counted, first_listed, quoted_path, wrap};
 use crate::report::html::Invocation;
@@ -19,6 +20,7 @@ use crate::store::export::{Additions, zip_with};
 use crate::store::folder::history_of;
 use crate::store::history::{History, refuse_campaign};
 use crate::store::manifest::{Project, SYSTEM};
+use crate::store::record::facts::{RunFile, SystemIdentity};
 use crate::systems::sources::{Sources, relative};
 
 pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
@@ -28,8 +30,7 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
     }
     let path = destination(args)?.context("an archive has a name")?;
     let failed = || format!("failed to pack {}", args.run.display());
-    let record = read_within(&args.run, "run.json").ok().and_then(|text| serde_json::from_str(&text).ok());
-    let record: Value = record.unwrap_or_default();
+    let record = RunFile::read(&args.run);
     let (mut additions, remarks) = system(&args.run, &record).with_context(failed)?;
     additions.page = page(&args.run);
     drafted(&path, |file| {
@@ -47,7 +48,7 @@ pub(super) fn pack(args: &ExportArgs) -> Result<Exit> {
 }
 
 /// The files of the user's own system, and what there is to say about them.
-fn system(run: &Path, record: &Value) -> Result<(Additions, Vec<String>)> {
+fn system(run: &Path, record: &RunFile) -> Result<(Additions, Vec<String>)> {
     // A history without a plan is worth sending too.
     let Ok(mut past) = PastRun::open(run) else { return Ok(Default::default()) };
     if let Some(manifest) = past.manifest {
@@ -80,7 +81,7 @@ fn system(run: &Path, record: &Value) -> Result<(Additions, Vec<String>)> {
             why.reason()
         )
     });
-    let changed = description.iter().flat_map(|file| changed(file, &record["system"]));
+    let changed = description.iter().flat_map(|file| changed(file, &record.system.0));
     let changed =
         changed.map(|name| format!("{name} has changed since the run; the archive contains the current version"));
     let (remarks, manifest) = (omitted.chain(changed).collect(), sources.manifest());
@@ -100,15 +101,17 @@ fn changed(description: &Path, identity: &Value) -> Vec<String> {
 }
 
 /// The versions and images that the run had.
-fn needs(record: &Value) -> Vec<String> {
-    let of = |version: &Value| {
-        let images = version["system"]["images"].as_object().into_iter().flatten();
-        let images =
-            images.filter_map(|(name, image)| Some(format!("the image {name} {:.19}", image["content"].as_str()?)));
-        let program = version["system"]["version"].as_str().or(version["bin"].as_str()).map(str::to_owned);
+fn needs(record: &RunFile) -> Vec<String> {
+    let needs_of = |bin: &Option<PathBuf>, system: &SystemIdentity| {
+        let images = system.image_hashes().map(|(name, hash)| format!("the image {name} {hash:.19}"));
+        let program = system.version().map(str::to_owned).or(bin.as_ref().map(|bin| bin.display().to_string()));
         Vec::from_iter(program.into_iter().chain(images).map(|what| format!("a replay needs: {what}")))
     };
-    [of(record), of(&record["upgrade"])].concat()
+    let mut needs = needs_of(&record.bin, &record.system);
+    if let Some(new) = &record.upgrade {
+        needs.extend(needs_of(&new.bin, &new.system));
+    }
+    needs
 }
 
 /// A page whose commands work in the unpacked archive; `None` if the run's own page tells more, or there can't be one.

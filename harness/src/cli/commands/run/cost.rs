@@ -6,7 +6,8 @@ use temblor_workloads::plan::Plan;
 
 use crate::cli::RunArgs;
 use crate::host::text::counted;
-use crate::runner::execution::Execution;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::Traffic;
 
 /// The network cost of a broadcast: frames and bytes, including retransmissions and acknowledgements.
 pub(super) struct Cost {
@@ -25,13 +26,12 @@ pub(super) struct Cost {
 impl Cost {
     /// `None` for a run without requests or without messages between nodes. `temblor test` counts as Maelstrom does: everything
     /// that clients do, with one last read for each node.
-    pub(super) fn of(args: &RunArgs, plan: &Plan, Execution { ended, verdict, .. }: &Execution) -> Option<Self> {
-        let totals = ended.facts.pointer("/network/totals").unwrap_or(&ended.facts);
-        let number = |names: [&str; 2]| names.iter().find_map(|name| totals.get(*name)?.as_u64());
-        let (mut frames, bytes) = (number(["frames_in", "frames"])?, number(["bytes_in", "bytes"])?);
+    pub(super) fn of(args: &RunArgs, plan: &Plan, run: &RunRecord) -> Option<Self> {
+        let verdict = run.verdict();
+        let Traffic { mut frames, bytes, are_packets } = run.facts().traffic()?;
         if args.wishes.may_miss {
             // There a service is a server too.
-            frames += 2 * ended.facts["served"].as_u64().unwrap_or(0);
+            frames += 2 * run.facts().served;
         }
         let asked =
             verdict.statistics.iter().flat_map(|statistics| statistics.availability.values().map(|of| of.asked));
@@ -48,10 +48,7 @@ impl Cost {
             broadcasts @ 1.. => (broadcasts, "per broadcast"),
             _ => (asked.sum::<u64>().max(verdict.counts.acknowledged), "per request"),
         };
-        let unit = match ended.facts.pointer("/network/lost_by_harness") {
-            Some(_) => "packets",
-            None => "messages",
-        };
+        let unit = if are_packets { "packets" } else { "messages" };
         let bytes = (!args.wishes.may_miss).then_some(bytes);
         (requests > 0 && frames > 0).then_some(Self { unit, frames, bytes, requests, what, extra })
     }

@@ -51,5 +51,5 @@ pub(in crate::cli::commands) fn explore(args: &ExploreArgs) -> Result<Exit> {
         Written { name: named("explore", system), text: toml::to_string(&file)?, base: absolute(Path::new("."))? };
     let (jobs, out, json, seed) = (args.jobs, args.out.clone(), args.json, args.seed);
     let args = CampaignArgs { jobs, out, json, seed, ..of_shard(args.shard.as_deref()) };
-    conduct(&begun(&args, written)?.with_own_regressions()?, &args, Detail::Full)
+    conduct(&begun(&args, written)?.with_remembered_failures()?, &args, Detail::Full)
 }

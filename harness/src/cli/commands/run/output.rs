@@ -49,7 +49,9 @@ pub(super) fn announce(args: &RunArgs, system: &System, plan: &Plan) {
 
 /// The verdict, where its files are, and what comes next; of a scene of the lectures its picture.
 pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
-    let FinishedRun { folder, verdict, notes, cost, .. } = run;
+    let FinishedRun { record, notes, cost, .. } = run;
+    let folder = &record.folder;
+    let verdict = record.verdict();
     notes.iter().for_each(|text| note(text));
     if args.judge.json {
         answer_json(&serde_json::to_string(verdict)?)?;
@@ -59,7 +61,10 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
         let nodes = history.as_ref().and_then(|history| roster::text(history).ok()).unwrap_or_default();
         let shown = history.map(|history| summary::with_named_faults(verdict, &history));
         let verdict = shown.as_ref().unwrap_or(verdict);
-        answer(&format!("{nodes}{}", summary::of_run(verdict, run.outages.as_deref(), run.promising.as_deref())))?;
+        answer(&format!(
+            "{nodes}{}",
+            summary::of_run(verdict, record.facts().outages.as_deref(), run.promising.as_deref())
+        ))?;
     }
     let path: &Path = folder.path();
     let is_violation = Exit::from(verdict) == Exit::Violation;
@@ -101,13 +106,14 @@ pub(super) fn report(args: &RunArgs, run: &FinishedRun) -> Result<()> {
 
 /// The next command, if one makes sense.
 pub(super) fn advise(args: &RunArgs, run: &FinishedRun) {
-    if let Some(command) = next(args, &run.verdict).filter(|_| run.exit == Exit::Clean) {
+    if let Some(command) = next(args, run.record.verdict()).filter(|_| run.exit == Exit::Clean) {
         note(&format!("next:  {command}"));
     }
 }
 
 /// One of several runs in a line.
-pub(super) fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &FinishedRun) -> String {
+pub(super) fn brief(plan: &Plan, FinishedRun { record, .. }: &FinishedRun) -> String {
+    let verdict = record.verdict();
     let text = match &verdict.outcome {
         Outcome::Clean => {
             let (requests, faults) = (verdict.counts.invoked, verdict.counts.bites.values().sum::<u64>());
@@ -119,7 +125,7 @@ pub(super) fn brief(plan: &Plan, FinishedRun { verdict, outages, .. }: &Finished
         }
         _ => summary::closing(verdict),
     };
-    let outages = outages.as_deref().filter(|_| verdict.counts.invoked > 0);
+    let outages = record.facts().outages.as_deref().filter(|_| verdict.counts.invoked > 0);
     let outage = outages.map_or(String::new(), |outages| format!("  {}\n", wrap(&outages::longest(outages), 4)));
     format!("{}\n{outage}", wrap(&format!("seed {}: {text}", plan.seed), 2))
 }

@@ -110,11 +110,11 @@ impl<'a> Runs<'a> {
     fn add(&mut self, plan: &Plan, mut run: FinishedRun) -> Result<()> {
         let args = self.args;
         if self.fails_untested && run.exit == Exit::Clean {
-            fail_if_untested(&mut run.verdict);
-            run.exit = Exit::from(&run.verdict);
+            fail_if_untested(&mut run.record.judged.verdict);
+            run.exit = Exit::from(run.record.verdict());
         }
         let expected = if args.runs > 1 { self.runner.settings.system.expected_failures() } else { Vec::new() };
-        let sorted = sort(&expected, &run.verdict, run.folder.path());
+        let sorted = sort(&expected, run.record.verdict(), run.record.path());
         let undecided = sorted
             .undecided
             .filter(|_| sorted.are_all_expected())
@@ -122,7 +122,9 @@ impl<'a> Runs<'a> {
         let unexpected = Vec::from_iter(sorted.others.iter().map(|(_, witness)| witness.sentence.clone()));
         let (is_expected, met) = (sorted.are_all_expected(), sorted.met);
         // Only the first few are shown.
-        run.verdict
+        run.record
+            .judged
+            .verdict
             .properties
             .iter_mut()
             .for_each(|of| of.witnesses.sort_cold_by_key(|witness| !unexpected.contains(&witness.sentence)));
@@ -139,11 +141,11 @@ impl<'a> Runs<'a> {
             report(args, &run)?;
         }
         // `latest` stays at the first violation.
-        let linked = if self.tally.failed == 0 { run.folder.make_latest() } else { Ok(()) };
+        let linked = if self.tally.failed == 0 { run.record.folder.make_latest() } else { Ok(()) };
         self.tally.add(&match undecided {
             Some(_) => RunOutcome::Undecided(Doubt::Unchecked),
             None if is_expected => RunOutcome::Expected,
-            None => RunOutcome::with_exit(&run.verdict, run.exit),
+            None => RunOutcome::with_exit(&run.record.judged, run.exit),
         });
         self.reached = Reached::sum([&self.reached, &run.reached].into_iter());
         self.is_over = is_violation && !args.keep_going || run.exit == Exit::Failed || self.tally.never_starts();
@@ -203,7 +205,7 @@ impl<'a> Runs<'a> {
             let (plan, Some(Finished { execution, is_stopped, .. })) = entry.remove() else { continue };
             match execution {
                 Ok(execution) if self.is_over || is_stopped && execution.exit() != Exit::Violation => {
-                    let path = execution.folder.path();
+                    let path = execution.record.path();
                     std::fs::remove_dir_all(path).with_context(|| format!("failed to remove {}", path.display()))?;
                 }
                 Err(_) if self.is_over || is_stopped => {}

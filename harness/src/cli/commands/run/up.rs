@@ -11,14 +11,15 @@ use super::{FinishedRun, finish, report, runner};
 use crate::cli::RunArgs;
 use crate::cli::args::up::UpArgs;
 use crate::config::options::{Executor, JudgeArgs, SystemArgs, WishArgs};
-use crate::executor::processes::{Interrupts, SCRIPTED_FAULTS, control_folder};
+use crate::executor::processes::{Interrupts, control_folder};
 use crate::host::exit::{Exit, usage};
 use crate::host::relay::Relay;
 use crate::host::terminal::{follow_runs, is_interactive, note};
 use crate::report::html::{self, run::REPORT};
-use crate::runner::execution::{block_on, die_of_panics, execute, open};
+use crate::runner::execution::{block_on, die_of_panics, execute_capturing, open};
 use crate::runner::sources::generator;
 use crate::store::history::History;
+use crate::store::record::facts::ScriptedFaults;
 use crate::systems::System;
 use crate::systems::daemons::test_commands::{Script, TESTS_PASS, Test, When};
 use crate::systems::needs::can_serve_disks;
@@ -59,13 +60,13 @@ pub(in crate::cli::commands) fn up(args: &UpArgs) -> Result<Exit> {
     let interrupts = Interrupts::listen().context("failed to listen for signals")?;
     let run = block_on(run_script(&args, &script, &interrupts))?;
     // Whoever only looks around asks for no verdict.
-    let has_started = !matches!(&run.verdict.outcome, Outcome::Nothing(_));
-    if is_shell(&script) && has_started && run.verdict.counts.invoked == 0 && run.exit == Exit::Inconclusive {
+    let has_started = !matches!(&run.record.verdict().outcome, Outcome::Nothing(_));
+    if is_shell(&script) && has_started && run.record.verdict().counts.invoked == 0 && run.exit == Exit::Inconclusive {
         run.notes.iter().for_each(|text| note(text));
-        note(&format!("files: {}", run.folder.path().display()));
+        note(&format!("files: {}", run.record.folder.path().display()));
         return Ok(Exit::Clean);
     }
-    report(&RunArgs { plan: Some(run.folder.file("plan.json")), ..args }, &run).map(|()| run.exit)
+    report(&RunArgs { plan: Some(run.record.folder.file("plan.json")), ..args }, &run).map(|()| run.exit)
 }
 
 /// Whether a person types the commands.
@@ -96,16 +97,17 @@ pub(super) async fn run_script(args: &RunArgs, script: &Script, interrupts: &Int
     let (logs, client) = (folder.file("nodes"), plan.nodes.last().expect("it has a client"));
     relay.begin(&control_folder(&logs)?.join(NAME), Some(&logs.join(format!("{client}.test-{NAME}.log"))))?;
     note(&format!("starting {}; its logs are in {}", system.name(), logs.display()));
-    let execution = execute(&order, folder, interrupts).await;
+    let execution = execute_capturing(&order, folder, interrupts, None).await;
     drop(relay);
     let execution = execution?;
-    let (facts, folder) = (&execution.ended.facts, execution.folder.path());
-    let faults = serde_json::from_value(facts[SCRIPTED_FAULTS]["faults"].clone()).unwrap_or_default();
-    let kept = kept_plan(&described, &plan, faults, facts[SCRIPTED_FAULTS]["length_us"].as_u64().unwrap_or(1))?;
-    execution.folder.write("plan.json", kept.to_json().as_bytes())?;
+    let record = &execution.record;
+    let folder = record.path();
+    let ScriptedFaults { faults, length_us } =
+        record.facts().scripted.clone().unwrap_or(ScriptedFaults { faults: Vec::new(), length_us: 1 });
+    record.folder.write("plan.json", kept_plan(&described, &plan, faults, length_us)?.to_json().as_bytes())?;
     if execution.exit() == Exit::Violation {
         // The page tells the plan.
-        html::run::write(&History::open(folder)?, &execution.verdict, folder, &Path::join(folder, REPORT))?;
+        html::run::write(&History::open(folder)?, record.verdict(), folder, &Path::join(folder, REPORT))?;
     }
     finish(args, &runner.settings, &plan, execution)
 }

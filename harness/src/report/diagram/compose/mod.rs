@@ -4,6 +4,7 @@
 mod answers;
 mod cluster;
 mod earlier;
+mod kinds;
 mod ops;
 mod troubles;
 mod ways;
@@ -16,7 +17,7 @@ use super::evidence::{Evidence, OpMeaning, RelevantOp};
 use super::frames::Frames;
 use super::passage::{self, Passage};
 use super::traffic::{Traffic, UNTOUCHED};
-use super::{Diagram, Fate, Row, calls, lanes, machines};
+use super::{Cluster, Diagram, Fate, Row, calls, lanes, machines};
 use crate::host::sort::SortCold;
 use crate::store::roster::Roster;
 use crate::store::shrunk::Shrunk;
@@ -259,7 +260,8 @@ impl Scene<'_> {
     }
 
     fn into_diagram(self) -> Diagram {
-        let (arrows, spans, cluster) = (self.drawn_arrows(), self.spans(), self.cluster());
+        let (arrows, spans) = (self.drawn_arrows(), self.spans());
+        let cluster = Cluster { row_kinds: self.row_kinds(), ..self.cluster() };
         let (orders, arrangement, holders) = (self.orders(), self.arrangement(), self.holders());
         let name = |node: usize| self.evidence.nodes[node].clone();
         let others = (0..self.evidence.nodes.len()).filter(|node| !self.lanes.contains(node)).map(name).collect();

@@ -8,9 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 use temblor_checkers::steps::Actor;
-use temblor_checkers::verdict::Verdict;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::shrink::{Candidate, Mentioned, Oracle, Suspects};
 
@@ -21,7 +19,6 @@ use super::cause::Cause;
 use super::pool;
 use super::settings::Runner;
 use crate::executor::processes::{Interrupts, provide_descriptors};
-use crate::host::files::read_within;
 use crate::report::violations::blamed;
 use crate::runner::expected::sort;
 use crate::runner::pace::{self, Pace};
@@ -30,6 +27,8 @@ use crate::runner::replay::PastRun;
 use crate::runner::trial::mentioned;
 use crate::store::history::History;
 use crate::store::ranking::violations;
+use crate::store::record::RunRecord;
+use crate::store::record::facts::RunFile;
 
 /// How often the smallest plan runs again, to see how sure its failure is.
 const CONFIRMATIONS: usize = 4;
@@ -85,9 +84,9 @@ impl<'a> RealSearch<'a> {
         budget: Budget,
         keep: impl FnMut(&Plan) + 'a,
     ) -> Result<Self> {
-        let verdict = History::open(&past.folder)?.judge(&runner.settings.options)?;
-        let unexpected = sort(&runner.settings.system.expected_failures(), &verdict, &past.folder).others;
-        let clues = Clues::read(&past.plan, &past.folder, (&verdict, &cause), past.main_phase_ns.unwrap_or(0), None)?;
+        let run = RunRecord::open(&past.folder, &runner.settings.options)?;
+        let unexpected = sort(&runner.settings.system.expected_failures(), run.verdict(), run.path()).others;
+        let clues = Clues::read(&past.plan, &run, &cause, None)?;
         let fits = |width: &usize| provide_descriptors(past.plan.nodes.len(), *width).is_ok();
         let pace = Pace::new((2..=pace::on_processes()).rev().find(fits).unwrap_or(1));
         Ok(Self {
@@ -128,8 +127,7 @@ impl<'a> RealSearch<'a> {
 
     /// A similar plan that has the failure, for a past run whose own plan does not show it again.
     pub(crate) fn failing_neighbour(&mut self, past: &PastRun) -> Option<Plan> {
-        let record: Value = serde_json::from_str(&read_within(&past.folder, "run.json").ok()?).ok()?;
-        let leaders = serde_json::from_value(record["run"]["leaders_at_faults"].clone()).unwrap_or_default();
+        let leaders = RunFile::read(&past.folder).into_facts().leaders_at_faults;
         let wait_us = self.runner.settings.system.bound_ms(&past.plan).saturating_mul(1_000);
         let mut runs = self.clues.suspects.neighbours(&past.plan, &leaders, wait_us);
         self.first_failing(&runs).map(|at| runs.swap_remove(at).plan)
@@ -150,10 +148,9 @@ impl<'a> RealSearch<'a> {
         self.lacked_time |= lacked_time;
         self.error = self.error.take().or(error).or(trouble);
         let Some((at, execution, took)) = chosen else { return (None, counts) };
-        let (plan, folder) = (&candidates[at].plan, execution.folder.path());
+        let (plan, folder) = (&candidates[at].plan, execution.record.path());
         if purpose == Purpose::Search {
-            let main_phase_ns = execution.ended.facts["main_phase_ns"].as_u64().unwrap_or(0);
-            match Clues::read(plan, folder, (&execution.verdict, &self.cause), main_phase_ns, Some(took)) {
+            match Clues::read(plan, &execution.record, &self.cause, Some(took)) {
                 Ok(clues) => (self.clues, self.smallest) = (clues, took),
                 Err(error) => self.error = Some(error),
             }
@@ -198,17 +195,13 @@ impl Oracle for RealSearch<'_> {
 
 impl Clues {
     /// Reads the run of a plan. Unless `took` is known, its history says how long it took.
-    fn read(
-        plan: &Plan,
-        folder: &Path,
-        (verdict, cause): (&Verdict, &Cause),
-        main_phase_ns: u64,
-        took: Option<Duration>,
-    ) -> Result<Self> {
-        let history = History::open(folder)?;
+    fn read(plan: &Plan, run: &RunRecord, cause: &Cause, took: Option<Duration>) -> Result<Self> {
+        let verdict = run.verdict();
+        let main_phase_ns = run.facts().main_phase_ns.unwrap_or(0);
+        let history = History::open(run.path())?;
         let clock = PlanClock::read(plan, history.bytes()?, main_phase_ns).with_context(|| history.failed())?;
         let all = violations(verdict);
-        let at = all.iter().position(|violation| cause.find_in(&[*violation], folder).is_some()).unwrap_or(0);
+        let at = all.iter().position(|violation| cause.find_in(&[*violation], run).is_some()).unwrap_or(0);
         let mut mentioned = mentioned(verdict, BufReader::new(history.bytes()?), 0).filter(|_| at == 0);
         mentioned.iter_mut().for_each(|mentioned| mentioned.end_us = clock.plan_us(mentioned.end_us));
         let mut suspects = Suspects::default();

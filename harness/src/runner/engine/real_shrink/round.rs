@@ -15,7 +15,7 @@ use crate::host::text::{counted, harmless};
 use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::engine::pool::{Job, Source};
 use crate::runner::engine::settings::Finished;
-use crate::runner::execution::Execution;
+use crate::runner::execution::ExecutedRun;
 use crate::runner::expected::sort;
 use crate::runner::trial::first_failure;
 use crate::store::crashes::FIRST_START;
@@ -42,7 +42,7 @@ pub(super) struct Round<'a> {
 /// What a round came to.
 pub(super) struct Outcome {
     /// The preferred candidate that failed: its position, its run, and how long that took.
-    pub chosen: Option<(usize, Execution, Duration)>,
+    pub chosen: Option<(usize, ExecutedRun, Duration)>,
     pub counts: Confirmed,
     pub lacked_time: bool,
     pub error: Option<anyhow::Error>,
@@ -80,18 +80,17 @@ impl<'a> Round<'a> {
     }
 
     /// Records a run that came to its end, and returns its result in words.
-    fn judge(&mut self, at: usize, execution: Execution, took: Duration, is_late: bool) -> String {
-        let (property, verdict) = (&self.search.cause.property, &execution.verdict);
+    fn judge(&mut self, at: usize, execution: ExecutedRun, took: Duration, is_late: bool) -> String {
+        let (property, verdict) = (&self.search.cause.property, execution.record.verdict());
         let broken = first_failure(verdict).map(|failure| failure.property);
         let fails = self.fails(&execution);
-        let outcome = RunOutcome::with_exit(verdict, execution.exit());
-        // A small plan may lack the requests that other properties need.
-        let is_decided = !matches!(outcome, RunOutcome::Undecided(_)) || verdict.only_lacks_coverage();
+        let outcome = RunOutcome::with_exit(&execution.record.judged, execution.exit());
+        let is_decided = !matches!(outcome, RunOutcome::Undecided(_));
         let (result, is_judged) = match broken {
             Some(_) if fails => ("fails".to_owned(), true),
             Some(other) if other == *property => ("fails with another error".to_owned(), true),
             Some(other) => (format!("violates {other} first"), true),
-            None if is_decided && !execution.ended.aborted => ("holds".to_owned(), true),
+            None if is_decided && !execution.is_aborted => ("holds".to_owned(), true),
             // Fewer runs go on at once from now on, so this ends.
             None if is_late && self.search.width() > 1 => {
                 self.waiting.push_front(at);
@@ -105,24 +104,24 @@ impl<'a> Round<'a> {
             true => self.outcome.chosen.replace((at, execution, took)).map(|(_, execution, _)| execution),
             false => Some(execution),
         };
-        unneeded.iter().for_each(|execution| discard(execution.folder.path()));
+        unneeded.iter().for_each(|execution| discard(execution.record.path()));
         result
     }
 
     /// Whether a run has the failure that is being shrunk.
-    fn fails(&self, execution: &Execution) -> bool {
+    fn fails(&self, execution: &ExecutedRun) -> bool {
         let RealSearch { cause, runner, is_expected, .. } = self.search;
-        let folder = execution.folder.path();
+        let run = &execution.record;
         let expected = if *is_expected { Vec::new() } else { runner.settings.system.expected_failures() };
-        let mut violations = sort(&expected, &execution.verdict, folder).others;
+        let mut violations = sort(&expected, run.verdict(), run.path()).others;
         if cause.error.is_some() {
             // Many correct systems don't survive a fault in their first start, so that would prove less.
             violations.retain(|(_, witness)| witness.shape != FIRST_START || cause.shape == FIRST_START);
-            return cause.find_in(&violations, folder).is_some();
+            return cause.find_in(&violations, run).is_some();
         }
         // Without an error to tell them apart, a later violation may only follow from the first.
         violations.truncate(1);
-        cause.find_in(&violations, folder).is_some()
+        cause.find_in(&violations, run).is_some()
     }
 
     fn report(&self, at: usize, result: &str) {
@@ -160,7 +159,7 @@ impl<'a> Source<'a> for Round<'a> {
         let at = id as usize;
         match execution {
             _ if is_stopped => {
-                execution.iter().for_each(|execution| discard(execution.folder.path()));
+                execution.iter().for_each(|execution| discard(execution.record.path()));
                 if self.left().is_zero() {
                     self.outcome.lacked_time = true;
                     self.report(at, "stopped: out of time");

@@ -12,9 +12,10 @@ use super::Worker;
 use super::crash_kinds::power;
 use super::failures::Suspect;
 use super::plans::Lineage;
-use super::runs::{FailureGroup, Finding, has_held, is_loss};
+use super::runs::{FailureGroup, Finding, is_loss, outcome};
 use super::states::{Recording, State};
 use crate::host::pattern::template;
+use crate::runner::engine::outcome::RunOutcome;
 
 /// The most kinds of file that are tried, and how many of its last points may stand for the end of a recording.
 const FILES_MAX: usize = 5;
@@ -111,7 +112,7 @@ impl Worker<'_, '_> {
 
     fn holds(&mut self, state: &State) -> Result<bool> {
         Ok(match self.by_shortcut(state)? {
-            Some((verdict, _)) => has_held(&verdict),
+            Some((judged, _)) => outcome(&judged) == RunOutcome::Held,
             None => self.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held,
         })
     }

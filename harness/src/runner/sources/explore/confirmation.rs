@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::Value;
 use temblor_workloads::plan::Plan;
 
 use super::Worker;
@@ -13,6 +12,7 @@ use super::states::State;
 use crate::executor::processes::Continuation;
 use crate::host::pattern::template;
 use crate::testbed::disk::served::{RecordedCall, is_meant};
+use crate::store::record::events::{self, FaultEvent, Stage};
 
 /// So many real kills at one kind of call have to hold to refute a failure.
 pub(super) const REFUTATIONS: u32 = 3;
@@ -86,13 +86,11 @@ impl<'w> Worker<'w, '_> {
 
 /// Whether each fault of a suspect has struck in this run, and its last crash at the same kind of file, in the same period.
 fn has_met_its_calls(suspect: &Suspect, trial: &Run<'_>) -> Result<bool> {
-    let ops = trial.ops()?;
-    let struck = Vec::from_iter(
-        ops.iter().filter(|op| op["process"] == "nemesis" && op["type"] == "ok" && op["value"]["at"].is_object()),
-    );
-    let is_alike = |op: &&Value| {
-        let (at, call) = (&op["value"]["at"], suspect.state().map(State::call));
-        let path = at["to"].as_str().or(at["file"].as_str()).unwrap_or_default();
+    let faults = events::faults(trial.execution.record.events()?);
+    let struck = Vec::from_iter(faults.filter(|fault| fault.stage == Stage::TookEffect && fault.hit_file.is_some()));
+    let is_alike = |fault: &&FaultEvent| {
+        let call = suspect.state().map(State::call);
+        let path = fault.hit_file.as_deref().unwrap_or_default();
         // A random name has the same length and form each time.
         let form = |path: &str| {
             (path.matches('/').count(), Path::new(path).extension().and_then(|end| Some(template(end.to_str()?))))
@@ -108,5 +106,5 @@ fn has_met_its_calls(suspect: &Suspect, trial: &Run<'_>) -> Result<bool> {
         !matches!(suspect, Suspect::State(state) if real != Some(state.period()) && real != period(state.calls()));
     Ok(is_in_time
         && struck.len() == suspect.lineage().faults.len()
-        && struck.iter().rfind(|op| op["f"] == "crash-at-io").is_some_and(is_alike))
+        && struck.iter().rfind(|fault| fault.name == "crash-at-io").is_some_and(is_alike))
 }

@@ -8,12 +8,14 @@ use serde_json::Value;
 use temblor_workloads::plan::{Call, Crash, Fault, Kind};
 
 use super::failures::Suspect;
-use super::runs::{FailureGroup, Run};
+use super::runs::Run;
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
 use crate::store::ranking::violations;
 use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::testbed::disk::served::{DiskState, RecordedCall};
+use super::KeptFor;
+use crate::store::record::events::{self, Event, FaultEvent, Stage};
 
 /// Their names in the folder of a run.
 pub(crate) const ACCOUNT: &str = "crash.txt";
@@ -28,8 +30,8 @@ const WIDTH: usize = 150;
 const READS: [&str; 6] = ["read", "scan", "poll", "balances", "list", "watch"];
 
 /// Writes both.
-pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, finding: &Result<FailureGroup, String>) -> Result<()> {
-    let (folder, mut text) = (&trial.execution.folder, String::new());
+pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, reason: &KeptFor) -> Result<()> {
+    let (folder, mut text) = (&trial.execution.record.folder, String::new());
     let mut faults = Vec::from_iter(trial.plan.faults.iter().map(fault));
     // The crash of a state comes last, also during a close.
     if let Suspect::State(state) = suspect {
@@ -50,7 +52,7 @@ pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, finding: &Result<Failure
         ("The last calls of the run", "at the end of the run")
     };
     section(&mut text, title, last_calls(calls).into_iter().chain(prevented));
-    section(&mut text, "What each file kept", losses(&ops).into_iter().chain(dropped));
+    section(&mut text, "What each file kept", losses(trial.execution.record.events()?).into_iter().chain(dropped));
     let (count, writes) = acknowledged(&ops);
     let some = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
     section(
@@ -65,13 +67,14 @@ pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, finding: &Result<Failure
     for name in names(&logs).into_iter().filter(is_of_store) {
         section(&mut text, &format!("The end of nodes/{name}"), last_lines(&logs.join(&name), LINES).into_iter());
     }
-    let wrong = finding
-        .as_ref()
-        .map_or_else(String::clone, |of| of.violation.as_ref().map_or(&of.name, |of| &of.sentence).clone());
+    let wrong = match reason {
+        KeptFor::Failure(group) => group.violation.as_ref().map_or(&group.name, |cause| &cause.sentence),
+        KeptFor::NoVerdict { why, .. } => why,
+    };
     let _ = writeln!(
         text,
         "What is wrong:\n  {}\n\n{DATA}/ contains the data directory {when}.",
-        wrap(&harmless(&wrong), 2)
+        wrap(&harmless(wrong), 2)
     );
     let data = folder.file(DATA);
     fs::create_dir(&data)
@@ -121,15 +124,13 @@ fn last_calls(calls: &[RecordedCall]) -> Vec<String> {
 }
 
 /// What each crash in a history has taken from the files.
-fn losses(ops: &[Value]) -> Vec<String> {
-    let is_crash = |op: &&Value| {
-        op["process"] == "nemesis"
-            && op["type"] != "invoke"
-            && (op["value"]["kills"].as_u64() > Some(0) || op["f"] == "kill" && op["value"]["id"].is_u64())
+fn losses(events: &[Event]) -> Vec<String> {
+    let is_crash = |fault: &&FaultEvent| {
+        fault.stage != Stage::Began && (fault.has_killed || fault.name == "kill" && fault.id.is_some())
     };
-    let (crashes, mut lines) = (Vec::from_iter(ops.iter().filter(is_crash)), Vec::new());
-    for (op, nth) in crashes.iter().zip(1..) {
-        let lost = op["value"]["files"].as_array().map_or(&[][..], Vec::as_slice);
+    let (crashes, mut lines) = (Vec::from_iter(events::faults(events).filter(is_crash)), Vec::new());
+    for (crash, nth) in crashes.iter().zip(1..) {
+        let lost = &crash.lost_files;
         let all = lost.iter().map(file).chain(lost.is_empty().then(|| "everything that was written to it".to_owned()));
         lines.extend(all.map(|line| if crashes.len() > 1 { format!("crash {nth}: {line}") } else { line }));
     }
@@ -139,12 +140,12 @@ fn losses(ops: &[Value]) -> Vec<String> {
 /// What the reads after the recovery have found wrong.
 fn lost_writes(trial: &Run<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    for (of, witness) in violations(&trial.execution.verdict) {
+    for (of, witness) in violations(trial.execution.record.verdict()) {
         if !["recovers", "survives", TESTS_PASS].contains(&&*of.property) && !lines.contains(&witness.sentence) {
             lines.push(witness.sentence.clone());
         }
     }
-    let properties = trial.execution.verdict.properties.iter();
+    let properties = trial.execution.record.verdict().properties.iter();
     let more: u64 = properties.map(|of| of.violations.saturating_sub(of.witnesses.len() as u64)).sum();
     lines.extend((more > 0 && !lines.is_empty()).then(|| format!("and {more} more; history.jsonl lists every read")));
     lines

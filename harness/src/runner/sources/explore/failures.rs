@@ -11,12 +11,13 @@ use super::confirmation::{REFUTATIONS, RealKills};
 use super::counts::{Explored, add_all};
 use super::crash_kinds::power;
 use super::plans::Lineage;
-use super::runs::{FailureGroup, Finding, Run, has_held};
+use super::runs::{FailureGroup, Finding, Run, outcome};
 use super::states::{Recording, State};
-use super::{Kept, Worker, crash_report};
+use super::{Kept, KeptFor, Worker, crash_report};
 use crate::run::inputs::Input;
 use crate::runner::sources::worklist::Outcome;
 use crate::store::ranking::violations;
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
 
 /// The most states, and the longest time, for a smaller example.
 const SMALLER_TRIES: usize = 40;
@@ -59,7 +60,7 @@ pub(super) fn comes_after_points(trial: &Run<'_>, Recording { recorded, .. }: &R
     let last_ns =
         inputs.iter().rev().find(|of| matches!(of.input, Input::Event(_) | Input::JobEnded { .. })).map(|of| of.now_ns);
     let mut ends =
-        violations(&trial.execution.verdict).into_iter().map(|(_, of)| of.steps.iter().map(|step| step.time).max());
+        violations(trial.execution.record.verdict()).into_iter().map(|(_, of)| of.steps.iter().map(|step| step.time).max());
     ends.all(|end_ns| end_ns > last_ns)
 }
 
@@ -107,8 +108,7 @@ impl Suspect {
 impl<'w> Worker<'w, '_> {
     /// Draws the conclusions from a hasty run.
     pub(super) fn follow_up(&mut self, suspect: Suspect, trial: Run<'w>) -> Result<Outcome> {
-        let is_open = matches!(trial.finding, Finding::Undecided(_))
-            && !trial.execution.verdict.never_started()
+        let is_open = matches!(trial.finding, Finding::Undecided { doubt, .. } if doubt != Doubt::NeverStarted)
             && self.causes().undecided < UNDECIDED_MAX;
         let trial = if is_open { self.patiently(&suspect, trial.plan.clone())? } else { trial };
         match trial.finding.clone() {
@@ -121,17 +121,18 @@ impl<'w> Worker<'w, '_> {
     fn conclude(&mut self, suspect: &Suspect, trial: Run<'w>, finding: Finding) -> Result<Outcome> {
         match finding {
             Finding::Held => {
-                self.count_chances(&trial.execution.verdict);
+                self.count_chances(trial.execution.record.verdict());
                 return Ok(Outcome::Held);
             }
             Finding::Stopped => self.count(&Explored { stopped: 1, ..Explored::default() }),
-            Finding::Undecided(why) => {
+            Finding::Untested => {}
+            Finding::Undecided { doubt, why } => {
                 self.count(&Explored { undecided: 1, ..Explored::default() });
                 let mut causes = self.causes();
                 causes.undecided += 1;
                 if causes.undecided <= UNDECIDED_MAX {
                     drop(causes);
-                    self.keep(suspect, trial, Err(why))?;
+                    self.keep(suspect, trial, KeptFor::NoVerdict { doubt, why })?;
                 }
             }
             Finding::Failed(_) | Finding::Aborted => return Ok(Outcome::NotTried),
@@ -159,7 +160,7 @@ impl<'w> Worker<'w, '_> {
             (waiting, _, suspect) => {
                 waiting.get_or_insert_default();
                 drop(causes);
-                let outcome = self.establish(suspect, trial, &cause);
+                let result = self.establish(suspect, trial, &cause);
                 let mut causes = self.causes();
                 let known = causes.known.get_mut(&cause.name).expect("it was entered");
                 let (waiting, is_real) = (known.waiting.take().unwrap_or_default(), known.size.is_some());
@@ -172,7 +173,7 @@ impl<'w> Worker<'w, '_> {
                     self.part.counts.items_of(state.period(), state.fault()).count(Outcome::Failed);
                     self.count_failure(&cause);
                 }
-                outcome
+                result
             }
         }
     }
@@ -205,7 +206,7 @@ impl<'w> Worker<'w, '_> {
                          real kill hit such a call to confirm it"
                     );
                     let sum = *self.causes().refutations.entry(doubt).and_modify(|sum| *sum += count).or_insert(count);
-                    return Ok((sum == 0).then_some((trial, Finding::Undecided(why))));
+                    return Ok((sum == 0).then_some((trial, Finding::Undecided { doubt: Doubt::Unchecked, why })));
                 }
             }
         } else if !matches!(&trial.finding, Finding::Failed(cause) if cause.is_proven) {
@@ -243,7 +244,7 @@ impl<'w> Worker<'w, '_> {
         self.count_failure(&found);
         if is_news {
             let trial = if found.violation.is_some() { self.replayable(suspect, trial)? } else { trial };
-            self.keep(suspect, trial, Ok(found))?;
+            self.keep(suspect, trial, KeptFor::Failure(found))?;
         }
         Ok(Outcome::Failed)
     }
@@ -274,7 +275,7 @@ impl<'w> Worker<'w, '_> {
             if begun.elapsed() > SMALLER_TIME || self.interrupts.count() > 0 {
                 break;
             }
-            if self.by_shortcut(&state)?.is_some_and(|(verdict, _)| has_held(&verdict)) {
+            if self.by_shortcut(&state)?.is_some_and(|(judged, _)| outcome(&judged) == RunOutcome::Held) {
                 continue;
             }
             let (trial, smaller) = (self.try_state(&state)?, Suspect::State(Box::new(state)));
@@ -293,10 +294,10 @@ impl<'w> Worker<'w, '_> {
         self.count(&Explored { failures, ..Explored::default() });
     }
 
-    fn keep(&mut self, suspect: &Suspect, mut trial: Run<'w>, finding: Result<FailureGroup, String>) -> Result<()> {
+    fn keep(&mut self, suspect: &Suspect, mut trial: Run<'w>, reason: KeptFor) -> Result<()> {
         self.explorer.trials.keep(&mut trial, self.folder)?;
-        crash_report::write(suspect, &trial, &finding)?;
-        self.part.kept = Some(Kept { plan: trial.plan.clone(), verdict: trial.execution.verdict.clone(), finding });
+        crash_report::write(suspect, &trial, &reason)?;
+        self.part.kept = Some(Kept { plan: trial.plan.clone(), verdict: trial.execution.record.verdict().clone(), reason });
         Ok(())
     }
 

@@ -38,6 +38,7 @@ use crate::runner::sources::worklist::Outcome;
 use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
+use crate::runner::engine::outcome::{Doubt, RunOutcome};
 pub(crate) use counts::{Explored, Items, add_all};
 use crash_kinds::CrashKinds;
 pub(crate) use crash_report::{ACCOUNT, DATA};
@@ -47,7 +48,7 @@ use plans::Lineage;
 use queue::{SHORTCUT_MS, START_MS, Task, WorkQueue};
 use recordings::FIRSTS;
 pub(crate) use runs::FailureGroup;
-use runs::{Finding, Run, Runs, has_held};
+use runs::{Finding, Run, Runs, outcome};
 use shortcuts::Shortcuts;
 use states::State;
 
@@ -103,8 +104,15 @@ pub(crate) struct Part {
 pub(crate) struct Kept {
     pub plan: Plan,
     pub verdict: Verdict,
-    /// Its failure, or why it could not be judged.
-    pub finding: Result<FailureGroup, String>,
+    pub reason: KeptFor,
+}
+
+/// Why a run is kept.
+#[derive(Debug)]
+pub(crate) enum KeptFor {
+    /// It is the best example of this failure so far.
+    Failure(FailureGroup),
+    NoVerdict { doubt: Doubt, why: String },
 }
 
 /// The work of one thread on a part.
@@ -259,12 +267,12 @@ impl<'w> Worker<'w, '_> {
         let mut counts = Explored::default();
         let period = state.period();
         let fault = state.fault();
-        let outcome =
-            if let Some((verdict, is_cached)) = self.by_shortcut(&state)?.filter(|(verdict, _)| has_held(verdict)) {
+        let result =
+            if let Some((judged, is_cached)) = self.by_shortcut(&state)?.filter(|(judged, _)| outcome(judged) == RunOutcome::Held) {
                 (counts.shortcuts, counts.cached) = (1, is_cached.into());
                 self.explorer.shortcuts.count(true);
                 self.explorer.queue().offer(&state);
-                self.count_chances(&verdict);
+                self.count_chances(&judged.verdict);
                 Outcome::Held
             } else {
                 let trial = self.try_state(&state)?;
@@ -274,7 +282,7 @@ impl<'w> Worker<'w, '_> {
                 }
                 self.follow_up(Suspect::State(Box::new(state)), trial)?
             };
-        counts.items_of(period, fault).count(outcome);
+        counts.items_of(period, fault).count(result);
         self.count(&counts);
         Ok(())
     }

@@ -20,6 +20,7 @@ use super::{Explorer, Worker};
 use crate::executor::processes::Continuation;
 use crate::runner::sources::worklist::Outcome;
 use crate::testbed::disk::served::{LIMIT, Period};
+use crate::runner::engine::outcome::RunOutcome;
 
 /// The operations and the clients of the recordings that begin with the first start, in turns. Short ones give small examples, long ones
 /// reach compactions, and one client makes a plan repeat itself.
@@ -100,7 +101,7 @@ impl Worker<'_, '_> {
         }
         let recording = Arc::new(recording);
         // Every state would have the same failure in its history.
-        let is_sound = !trial.execution.verdict.never_started() && comes_after_points(&trial, &recording);
+        let is_sound = !RunOutcome::of(&trial.execution.record.judged).never_started() && comes_after_points(&trial, &recording);
         self.add(&recording, base.as_ref(), &trial, is_sound);
         let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), trial)?;
         if let Source::Error(item) = source {

@@ -9,28 +9,31 @@ use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
 use temblor_checkers::options::Options;
 use temblor_checkers::table::{CHECKERS, PropertyKind};
-use temblor_checkers::verdict::{Judgement, Outcome, Standing, Verdict};
+use temblor_checkers::verdict::Outcome;
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads;
+use temblor_checkers::steps::TypedVerdict;
 
 use super::Store;
 use crate::config::options::Executor;
 use crate::executor::processes::{Continuation, Interrupts, Recorded};
-use crate::host::info;
-use crate::runner::engine::cause;
-use crate::runner::execution::{Execution, RunSpec, block_on, complete, execute_continued};
+use crate::runner::engine::cause::Cause;
+use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
+use crate::runner::engine::settings::{RunSettings, Runner};
+use crate::runner::engine::tally::Tolerance;
+use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
 use crate::runner::expected::sort;
 use crate::store::folder::RunFolder;
 use crate::store::ranking::{Violation, broken, violations};
 use crate::systems::daemons::test_commands::TESTS_PASS;
+use crate::store::record::RunRecord;
 
 /// Makes the runs.
 #[derive(Debug)]
 pub(super) struct Runs<'a> {
     pub store: Store<'a>,
-    program: Value,
-    options: Options,
+    runner: Runner,
     scratch: tempfile::TempDir,
     /// The folders of runs that are over.
     free: Mutex<Vec<PathBuf>>,
@@ -39,7 +42,7 @@ pub(super) struct Runs<'a> {
 /// A run that has ended. Its folder is used again, unless it is [kept](Runs::keep).
 pub(super) struct Run<'t> {
     pub plan: Plan,
-    pub execution: Execution,
+    pub execution: ExecutedRun,
     pub recorded: Option<Recorded>,
     pub finding: Finding,
     free: &'t Mutex<Vec<PathBuf>>,
@@ -51,8 +54,10 @@ pub(super) enum Finding {
     Held,
     /// The store stayed away after an error, as it may.
     Stopped,
-    /// Why it could not be judged.
-    Undecided(String),
+    /// A promised property lacks its events. Other states can make up for that.
+    Untested,
+    /// It could not be judged.
+    Undecided { doubt: Doubt, why: String },
     Failed(FailureGroup),
     /// The exploration is over.
     Aborted,
@@ -64,7 +69,7 @@ pub(crate) struct FailureGroup {
     /// The same text for all failures with this cause.
     pub name: String,
     /// Its violation; `None` if all are expected.
-    pub violation: Option<cause::Cause>,
+    pub violation: Option<Cause>,
     /// For the label of each expected failure, 1 if the run has it.
     pub expected: BTreeMap<String, u64>,
     /// Whether more patience could not have changed it.
@@ -74,17 +79,24 @@ pub(crate) struct FailureGroup {
 impl<'a> Runs<'a> {
     /// Its folders lie in this one.
     pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
-        let (program, free) = (info::program(&store.launch.program)?, Mutex::default());
-        Ok(Self { store, program, options: Options::default(), scratch, free })
+        let settings = RunSettings {
+            system: store.system.clone(),
+            launch: store.launch.clone(),
+            foreign: store.foreign.cloned(),
+            executor: Executor::Processes,
+            init_timeout_us: store.init_timeout_us,
+            options: Options::default(),
+        };
+        Ok(Self { store, runner: settings.runner()?, scratch, free: Mutex::default() })
     }
 
     pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
         let folder = self.run_folder()?;
         let mut execution = block_on(execute_continued(&self.order(&plan), folder, interrupts, &mut continuation))?;
-        if let Some(failure) = execution.failures.pop().filter(|_| execution.verdict.outcome != Outcome::Violation) {
+        if let Some(failure) = execution.failures.pop().filter(|_| execution.record.verdict().outcome != Outcome::Violation) {
             return Err(failure);
         }
-        let finding = match self.finding(&plan, &execution) {
+        let finding = match self.finding(&plan, &execution.record) {
             Finding::Failed(cause) if cause.is_proven => Finding::Failed(cause),
             _ if interrupts.count() > 0 => Finding::Aborted,
             finding => finding,
@@ -94,12 +106,13 @@ impl<'a> Runs<'a> {
 
     /// Makes the folder of a trial that of an ordinary run, at this path.
     pub fn keep(&self, trial: &mut Run<'_>, path: &Path) -> Result<()> {
-        let Execution { folder, ended, .. } = &mut trial.execution;
+        let ExecutedRun { record, notes, .. } = &mut trial.execution;
+        let folder = &mut record.folder;
         let (from, to) = (folder.path().display().to_string(), path.display().to_string());
         fs::create_dir_all(path)
             .and_then(|()| fs::rename(folder.path(), path))
             .with_context(|| anyhow!("failed to create {to}"))?;
-        ended.notes.iter_mut().for_each(|note| *note = note.replace(&from, &to));
+        notes.iter_mut().for_each(|note| *note = note.replace(&from, &to));
         *folder = RunFolder::again(path.to_owned())?;
         complete(&self.order(&trial.plan), &trial.execution)
     }
@@ -114,19 +127,7 @@ impl<'a> Runs<'a> {
     }
 
     pub fn order<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
-        let Store { system, launch, foreign, init_timeout_us, .. } = self.store;
-        let (program, results, options) = (&self.program, self.scratch.path(), &self.options);
-        RunSpec {
-            system,
-            launch,
-            program,
-            foreign,
-            plan,
-            executor: Executor::Processes,
-            init_timeout_us,
-            results,
-            options,
-        }
+        self.runner.spec(plan, self.scratch.path())
     }
 
     /// An empty folder. Stores and their configurations name their own paths; with a sign in its name, every machine sees the same ones.
@@ -146,24 +147,23 @@ impl<'a> Runs<'a> {
         Ok(folder)
     }
 
-    fn finding(&self, plan: &Plan, Execution { verdict, folder, .. }: &Execution) -> Finding {
+    fn finding(&self, plan: &Plan, run: &RunRecord) -> Finding {
         let error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
-        let reasons = match &verdict.outcome {
-            Outcome::Violation => return Finding::Failed(self.cause(plan, error, verdict, folder.path())),
-            Outcome::Nothing(reason) if !has_held(verdict) => reason.clone(),
-            Outcome::Inconclusive(reasons) if !has_held(verdict) => reasons.join("; "),
-            _ => return Finding::Held,
-        };
         let claims =
             self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
-        match error.filter(|name| !claims.iter().any(|claim| claim == name)) {
-            Some(_) => Finding::Stopped,
-            None => Finding::Undecided(reasons),
+        let may_stay_away = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
+        match outcome(&run.judged) {
+            RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.cause(plan, error, run)),
+            RunOutcome::Held => Finding::Held,
+            _ if may_stay_away => Finding::Stopped,
+            RunOutcome::Untested { .. } => Finding::Untested,
+            RunOutcome::Undecided(doubt) => Finding::Undecided { doubt, why: reason(run.verdict()) },
         }
     }
 
-    fn cause(&self, plan: &Plan, error: Option<&str>, verdict: &Verdict, folder: &Path) -> FailureGroup {
-        let mut sorted = sort(&self.store.system.expected_failures(), verdict, folder);
+    fn cause(&self, plan: &Plan, error: Option<&str>, run: &RunRecord) -> FailureGroup {
+        let verdict = run.verdict();
+        let mut sorted = sort(&self.store.system.expected_failures(), verdict, run.path());
         // A store that exits in place of opening breaks both, and `recovers` quotes its error.
         if violations(verdict).iter().any(|(property, _)| property.property == "recovers") {
             sorted.others.retain(|(of, witness)| {
@@ -175,7 +175,7 @@ impl<'a> Runs<'a> {
             .first()
             .copied()
             .or(violations(verdict).first().copied().filter(|_| !sorted.are_all_expected()));
-        let first = first.map(|violation| cause::Cause::of(violation, folder));
+        let first = first.map(|violation| Cause::of(violation, run));
         let name = match &first {
             Some(violation) => name(violation, error),
             None if sorted.are_all_expected() => {
@@ -186,7 +186,7 @@ impl<'a> Runs<'a> {
             }
             None => broken(verdict)[0].property.clone(),
         };
-        let unproven = || cause::Cause { property: name.clone(), sentence: name.clone(), ..cause::Cause::default() };
+        let unproven = || Cause { property: name.clone(), sentence: name.clone(), ..Cause::default() };
         let violation = first.or_else(|| (!sorted.are_all_expected()).then(unproven));
         let is_proof = |(of, witness): &Violation<'_>| match &*of.property {
             "survives" => witness.shape != "silent",
@@ -200,35 +200,26 @@ impl<'a> Runs<'a> {
     }
 }
 
-/// An early state has little to keep. The exploration as a whole has to test something.
-pub(super) fn has_held(verdict: &Verdict) -> bool {
-    let mut promised = verdict.properties.iter().filter(|property| property.standing == Standing::Promised);
-    match verdict.outcome {
-        Outcome::Violation => false,
-        Outcome::Clean => true,
-        _ if verdict.is_hardly_tested() => true,
-        Outcome::Nothing(_) => {
-            promised.any(|of| of.property == "recovers" && of.exercised > 0 && of.judgement == Judgement::Valid)
-        }
-        Outcome::Inconclusive(_) => false,
-    }
+/// What a run with this verdict counts as in an exploration.
+pub(super) fn outcome(judged: &TypedVerdict) -> RunOutcome {
+    Tolerance::EXPLORE.apply(RunOutcome::of(judged))
 }
 
 /// Whether the store has opened with wrong data, and no error of its own says why.
-pub(super) fn is_loss(cause: &cause::Cause) -> bool {
+pub(super) fn is_loss(cause: &Cause) -> bool {
     cause.error.is_none() && !["recovers", "survives"].contains(&&*cause.property)
 }
 
 impl Run<'_> {
     /// The ops of its history.
     pub fn ops(&self) -> Result<Vec<Value>> {
-        let history = fs::read_to_string(self.execution.folder.file("history.jsonl"))
+        let history = fs::read_to_string(self.execution.record.folder.file("history.jsonl"))
             .context("failed to read the history of a crash state")?;
         Ok(history.lines().filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 }
 
-fn name(cause: &cause::Cause, error: Option<&str>) -> String {
+fn name(cause: &Cause, error: Option<&str>) -> String {
     let words = cause.error.as_ref().map_or(String::new(), |words| format!(": \"{words}\""));
     let after = error.filter(|_| !is_loss(cause)).map_or(String::new(), |error| format!(" after {error}"));
     format!("{} ({}){after}{words}", cause.property, cause.shape)
@@ -236,7 +227,7 @@ fn name(cause: &cause::Cause, error: Option<&str>) -> String {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let folder = self.execution.folder.path();
+        let folder = self.execution.record.folder.path();
         if !folder.join("plan.json").exists() {
             self.free.lock().expect("a panic ends the process").push(folder.to_owned());
         }

@@ -4,8 +4,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::Result;
-use temblor_checkers::check::check;
-use temblor_checkers::verdict::Verdict;
+use temblor_checkers::check::check_typed;
+use temblor_checkers::steps::TypedVerdict;
 
 use super::states::State;
 use super::{Store, Worker};
@@ -49,7 +49,7 @@ impl Shortcuts {
 
 impl Worker<'_, '_> {
     /// The verdict of a state, and whether its replies were known; `None` if no shortcut led to one.
-    pub(super) fn by_shortcut(&mut self, state: &State) -> Result<Option<(Verdict, bool)>> {
+    pub(super) fn by_shortcut(&mut self, state: &State) -> Result<Option<(TypedVerdict, bool)>> {
         let (trials, shortcuts) = (&self.explorer.trials, &self.explorer.shortcuts);
         if !shortcuts.are_used() {
             return Ok(None);
@@ -74,6 +74,6 @@ impl Worker<'_, '_> {
             interrupts: self.interrupts,
         };
         let history = shortcut.history(&setup, &continuation, &shortcuts.cache);
-        Ok(history.and_then(|(history, is_cached)| Some((check(|| Ok(&history[..]), order.options).ok()?, is_cached))))
+        Ok(history.and_then(|(history, is_cached)| Some((check_typed(|| Ok(&history[..]), order.options).ok()?, is_cached))))
     }
 }

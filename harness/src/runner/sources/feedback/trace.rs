@@ -1,12 +1,12 @@
-//! The behaviours of a finished run: from its facts if it is a real system, and otherwise from its files.
+//! The behaviours of a finished run: as the conductor saw them on a real system, and otherwise from its files.
 
 use std::io::{BufRead as _, BufReader};
 
 use serde::Deserialize;
 
 use crate::host::files::open_within;
-use crate::run::coverage::behaviours::{OBSERVED, Observed, Sequences};
-use crate::runner::execution::Execution;
+use crate::run::coverage::behaviours::{Observed, Sequences};
+use crate::runner::execution::ExecutedRun;
 
 /// The most lines of a trace that are looked at.
 const LINES_MAX: usize = 300_000;
@@ -25,14 +25,12 @@ struct Line {
 }
 
 /// What a run with these nodes has shown.
-pub(crate) fn observed_in(execution: &Execution, nodes: &[String]) -> Observed {
-    let facts = &execution.ended.facts;
-    if let Some(observed) = facts.get(OBSERVED) {
-        return Observed::deserialize(observed).expect("the run has written it");
+pub(crate) fn observed_in(run: &ExecutedRun, nodes: &[String]) -> Observed {
+    if let Some(observed) = &run.observed {
+        return observed.clone();
     }
     let lines = |name: &str| {
-        let lines =
-            open_within(execution.folder.path(), name).into_iter().flat_map(|file| BufReader::new(file).lines());
+        let lines = open_within(run.record.path(), name).into_iter().flat_map(|file| BufReader::new(file).lines());
         Vec::from_iter(
             lines.map_while(Result::ok).take(LINES_MAX).filter_map(|line| serde_json::from_str::<Line>(&line).ok()),
         )
@@ -46,5 +44,5 @@ pub(crate) fn observed_in(execution: &Execution, nodes: &[String]) -> Observed {
             sequences.received(at_ns, node, if key == "exit" { "crash" } else { &key }, body.as_bytes());
         }
     }
-    sequences.observed(facts["main_phase_ns"].as_u64().unwrap_or(0))
+    sequences.observed(run.record.facts().main_phase_ns.unwrap_or(0))
 }

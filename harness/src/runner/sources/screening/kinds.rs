@@ -130,7 +130,7 @@ impl RecoveryKind {
     /// Whether its node fails to start. To refuse a damaged file is no failure.
     pub fn fails(&self) -> bool {
         let needs_damage = self.examples.iter().all(|example| matches!(example.state, CrashState::Damaged { .. }));
-        self.difference.failure.as_ref().is_some_and(|how| !needs_damage || !how.starts_with("exits with code"))
+        self.difference.failure.as_ref().is_some_and(|how| !needs_damage || !Recovery::is_refusal(how))
     }
 
     /// Counts a run in a cluster. Unless that has brought it about, the next one takes another way.

@@ -1,0 +1,96 @@
+//! The state behind the sentences of a journal. Later steps of a campaign decide on these types, so any sentence can be reworded.
+
+use serde::{Deserialize, Serialize};
+
+/// Ends the note on a failure that had no saved plan for the situation of its run.
+const FIRST_IN_SITUATION: &str = "; the first in its situation";
+
+/// Why a run is hardly tested or undecided, as far as that changes a campaign's result or its advice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum MarkReason {
+    /// A search ran it without faults, only to record steps or calls.
+    Recording,
+    /// Clients sent no requests after the first fault.
+    TooLate,
+    NeverStarted,
+    Other,
+}
+
+/// Why a saved failure has no result, as far as that changes a campaign's result or its advice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum RetryState {
+    /// It is up to another shard to run it.
+    OtherShard,
+    /// The system did not start in one of its tries.
+    NeverStarted,
+    Other,
+}
+
+/// How far the examination of a new failure has got.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TriageState {
+    pub replays: Replays,
+    pub shrinking: Shrinking,
+    /// `shrinking` in words. The note is put together again when the replays are done.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub shrinking_note: String,
+    /// Whether the failure had no saved plan for the situation of this run.
+    pub is_first_in_situation: bool,
+}
+
+/// What replays on real processes have shown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Replays {
+    /// It fails in virtual time, and so every time.
+    #[default]
+    NotNeeded,
+    Pending,
+    Unreproduced,
+    Reproduced,
+}
+
+/// What became of the search for a smaller plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Shrinking {
+    /// It has not begun. The cause may be the budget, `--fail-fast` or an interrupt.
+    #[default]
+    Pending,
+    Unfinished,
+    Finished,
+    /// The campaign won't do it.
+    Skipped,
+    /// Like `Skipped`, and `temblor shrink` has to be told to use real processes.
+    NeedsProcesses,
+}
+
+impl TriageState {
+    /// Records what became of shrinking, with the words for the reports.
+    pub fn set_shrinking(&mut self, shrinking: Shrinking, note: impl Into<String>) {
+        self.shrinking = shrinking;
+        self.shrinking_note = note.into();
+    }
+
+    /// The end of the note in the journal.
+    pub fn situation_note(&self) -> &'static str {
+        if self.is_first_in_situation { FIRST_IN_SITUATION } else { "" }
+    }
+
+    /// Whether a replay by the user would tell more than the campaign knows.
+    pub fn needs_replay(&self) -> bool {
+        matches!(self.replays, Replays::Pending | Replays::Unreproduced)
+    }
+
+    /// The flags that `temblor shrink` needs; `None` if the failure is fully shrunk, or too rare to shrink.
+    pub fn shrink_flags(&self) -> Option<&'static str> {
+        match (self.shrinking, self.replays) {
+            (Shrinking::Finished, _) | (_, Replays::Unreproduced) => None,
+            (Shrinking::NeedsProcesses, _) => Some(" --executor processes"),
+            (Shrinking::Pending | Shrinking::Unfinished | Shrinking::Skipped, _) => Some(""),
+        }
+    }
+}

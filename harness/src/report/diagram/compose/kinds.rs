@@ -1,0 +1,61 @@
+//! Gives each row of the finished drawing its kind, from the op or the fault that it shows.
+
+use temblor_checkers::steps::Actor;
+use temblor_workloads::faults::{self, FaultEntry};
+
+use super::super::evidence::{OpMeaning, RelevantOp};
+use super::super::faults::FaultSpan;
+use super::super::row_kind::RowKind;
+use super::{Entry, Origin, Scene};
+
+impl Scene<'_> {
+    pub(super) fn row_kinds(&self) -> Vec<RowKind> {
+        let kind = |entry: &Entry| match entry.origin {
+            Origin::Op(at) => self.kind_of_op(&self.evidence.seen[at]),
+            Origin::Begin(at) => self.kind_of_fault(&self.evidence.faults[at]),
+            Origin::End(_) | Origin::Leaves(_) | Origin::Arrives(_) | Origin::Joined => RowKind::Other,
+        };
+        self.entries.iter().map(kind).collect()
+    }
+
+    fn kind_of_op(&self, op: &RelevantOp) -> RowKind {
+        if let Some(fault) = self.ended_by(op) {
+            return kind_of_exit(fault);
+        }
+        let step = self.witness.steps.iter().find(|step| step.index == op.index);
+        match (&op.what, step) {
+            (OpMeaning::Other(name), None) => RowKind::Event { name: name.clone() },
+            (OpMeaning::Client(_), Some(step)) if matches!(step.actor(), Actor::Client(_)) => {
+                RowKind::Client { what: step.what.clone(), server: None }
+            }
+            _ => RowKind::Other,
+        }
+    }
+
+    fn kind_of_fault(&self, fault: &FaultSpan) -> RowKind {
+        let nodes = &self.evidence.nodes;
+        if fault.is_action() {
+            let place = fault.node.map_or(String::new(), |node| format!(" ran on {}", nodes[node]));
+            let summary = format!("{}{place}", fault.name());
+            return RowKind::Action { name: fault.action.clone(), summary, result: fault.result.clone() };
+        }
+        match fault.effect(nodes) {
+            Some(effect) => RowKind::Fault { name: fault.name(), place: effect },
+            None if fault.links.is_empty() => {
+                RowKind::Fault { name: fault.name() + &fault.aim(), place: String::new() }
+            }
+            None => RowKind::Fault { name: fault.name(), place: fault.place(nodes, &self.lanes) + &fault.aim() },
+        }
+    }
+}
+
+/// The kind of a node's exit that this fault has caused.
+fn kind_of_exit(fault: &FaultSpan) -> RowKind {
+    let is_plain = ["kill", "shutdown"].contains(&fault.f.as_str());
+    // A node that stops for an upgrade or a change of members is not killed.
+    if fault.is_change && !is_plain {
+        return RowKind::Other;
+    }
+    let is_of_disk = faults::find(&fault.f).is_some_and(FaultEntry::is_of_machines);
+    RowKind::Kill { is_told_elsewhere: is_of_disk && fault.damage.is_empty() }
+}

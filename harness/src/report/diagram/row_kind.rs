@@ -1,0 +1,54 @@
+//! What each row of a diagram stands for. [`Row`](super::Row) is closed and has only a note, so the kinds are kept beside the rows.
+
+use std::borrow::Cow;
+
+use super::{Diagram, compat};
+
+/// The meaning of a row, with the words that sentences and labels use for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RowKind {
+    /// A fault ends a node's life. The note says how.
+    Kill {
+        /// Whether a disk fault did it, and the note lacks the damage, which has a sentence of its own.
+        is_told_elsewhere: bool,
+    },
+    /// A fault begins.
+    Fault {
+        /// `partition #3`
+        name: String,
+        /// The links that it affects; may be empty.
+        place: String,
+    },
+    /// An action of the description runs.
+    Action {
+        /// `compact`
+        name: String,
+        /// `action compact #4 ran on n1`
+        summary: String,
+        /// What it achieved; may be empty.
+        result: String,
+    },
+    /// A node logs a named event.
+    Event { name: String },
+    /// A client sends a request, or gets a reply.
+    Client {
+        /// What the client did, without its name: `reads key 1 at n2`.
+        what: String,
+        /// The node that served the request, if another one took it.
+        server: Option<String>,
+    },
+    #[default]
+    Other,
+}
+
+impl Diagram {
+    /// The kind of the row at this position.
+    pub(crate) fn row_kind(&self, row: usize) -> Cow<'_, RowKind> {
+        // A program may build or change the public rows itself, and then only their notes are known.
+        if self.cluster.row_kinds.len() == self.rows.len() {
+            Cow::Borrowed(&self.cluster.row_kinds[row])
+        } else {
+            Cow::Owned(compat::row_kind(&self.rows[row].note))
+        }
+    }
+}

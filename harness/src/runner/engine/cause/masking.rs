@@ -1,0 +1,42 @@
+//! Removes the data from messages, so that two runs with the same failure have the same text.
+
+use crate::host::pattern::template;
+
+/// The words of a witness's sentence without its numbers, names and data. Reports show one witness for each wording of a failure,
+/// because two bugs can share a property and a shape. Nothing else depends on it.
+pub(crate) fn wording(sentence: &str) -> String {
+    let plain = without_brackets(sentence, "[{", "]}");
+    // Quoted values are data, and a list has more of the small words the longer it is.
+    let unquoted = plain.split('"').step_by(2).flat_map(str::split_whitespace);
+    let words = unquoted
+        .filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
+        .map(|word| word.trim_matches(|c: char| !c.is_alphabetic()))
+        .filter(|word| !["", "and", "more", "is", "are", "was", "were", "it", "them"].contains(word));
+    Vec::from_iter(words).join(" ")
+}
+
+fn without_brackets(message: &str, opening: &str, closing: &str) -> String {
+    let mut depth = 0_usize;
+    let mut plain = String::new();
+    for c in message.chars() {
+        depth += usize::from(opening.contains(c));
+        plain.extend((depth == 0).then_some(c));
+        depth = depth.saturating_sub(closing.contains(c).into());
+    }
+    plain
+}
+
+/// A message without numbers, ids, folders, and what stands between these brackets.
+pub(super) fn without_data(message: &str, opening: &str, closing: &str) -> String {
+    let plain = without_brackets(message, opening, closing);
+    // A structured log line has its message within braces.
+    let text = if plain.contains(char::is_alphabetic) { &plain } else { message };
+    let words = Vec::from_iter(text.split_whitespace().filter_map(|word| word.rsplit('/').next()));
+    // A sign belongs to its number, and the parts of an id need not all have digits.
+    let (text, ends_word) = (words.join(" "), |c: char| !c.is_alphanumeric() && c != '-');
+    let masked = text.split_inclusive(ends_word).flat_map(|part| {
+        let (word, end) = part.split_at(part.trim_end_matches(ends_word).len());
+        [if word.contains(|c: char| c.is_ascii_digit()) { "0" } else { word }, end]
+    });
+    template(&String::from_iter(masked))
+}

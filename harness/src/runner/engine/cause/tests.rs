@@ -1,0 +1,81 @@
+use super::Likeness::{Different, Same, Similar};
+use super::masking::without_data;
+use super::{Cause, causes};
+use crate::campaign::records::migration;
+use crate::store::ranking::violations;
+use crate::store::record::examples::Example;
+
+const LOST: &str = "/a/t.py: 3 rows are lost: [a, b]";
+
+fn cause(Example { record, .. }: &Example) -> Cause {
+    causes(&violations(record.verdict()), record).remove(0)
+}
+
+fn plain(property: &str, shape: &str, error: Option<&str>) -> Cause {
+    Cause { property: property.into(), shape: shape.into(), error: error.map(Into::into), ..Cause::default() }
+}
+
+#[test]
+fn long_numbers_and_ids_make_no_other_crash() {
+    let error = |id: &str, end: &str| without_data(&format!("{} {end}", format!("at {id} ").repeat(9)), "[", "]");
+    assert_eq!(error("-7", "is torn"), error("0b1e2c3d-aabe-4f00-beef-00aa11bb22cc", "is torn"));
+    assert_ne!(error("12345678901234567890", "is torn"), error("12345678901234567890", "is lost"));
+}
+
+#[test]
+fn a_failed_test_differs_by_its_message_and_signal_but_not_by_its_data() {
+    let then = cause(&Example::of_failed_test("code 1", LOST));
+    for (now, likeness) in [
+        (Example::of_failed_test("code 2", "/b/c/t.py: 14 rows are lost: [c]"), Same),
+        (Example::of_flaky_test("code 1", LOST), Similar),
+        (Example::of_failed_test("code 1", "/a/t.py: 3 rows are doubled: [a, b]"), Different),
+        (Example::of_failed_test("signal 6", LOST), Different),
+    ] {
+        assert_eq!(then.compare(&cause(&now)), likeness, "{}", now.history);
+    }
+}
+
+#[test]
+fn the_exit_code_of_a_test_only_counts_without_a_message() {
+    let error = |status| cause(&Example::of_failed_test(status, "")).error.unwrap();
+    assert_eq!([error("code 1"), error("code 2")], ["code 1", "code 2"]);
+}
+
+#[test]
+fn one_crash_is_the_same_whichever_property_it_breaks() {
+    let then = plain("survives", "exit", Some("a torn page"));
+    assert_eq!(then.compare(&plain("recovers", "keeps-exiting", Some("a torn page"))), Same);
+    assert_eq!(then.compare(&plain("survives", "exit", Some("no space"))), Different);
+    assert_eq!(then.compare(&plain("survives", "silent", None)), Different);
+    // Earlier releases saved no errors.
+    assert_eq!(plain("survives", "exit", None).compare(&then), Same);
+}
+
+#[test]
+fn another_shape_is_similar_unless_it_names_a_test_or_an_assertion() {
+    let compare = |property, then, now| plain(property, then, None).compare(&plain(property, now, None));
+    assert_eq!(compare("linearizable", "stale", "stale"), Same);
+    assert_eq!(compare("linearizable", "stale", "lost"), Similar);
+    assert_eq!(compare("assertions-hold", "sorted", "balanced"), Different);
+    assert_eq!(compare("tests-pass", "suite: adds", "suite: removes"), Different);
+    assert_eq!(compare("tests-pass", "suite: adds", "suite: [maths] adds"), Same);
+    assert_eq!(plain("linearizable", "stale", None).compare(&plain("validity", "stale", None)), Different);
+}
+
+/// The error of a test is a part of its regression's name, so the typed witness has to give what 0.5 cut out of the sentence.
+#[test]
+fn a_sentence_of_an_earlier_release_gives_the_same_signature() {
+    for example in [
+        Example::of_failed_test("code 1", LOST),
+        Example::of_failed_test("signal 6", r#"assert "a" == "b" (see {x: 1})."#),
+        Example::of_failed_test("code 3", ""),
+        Example::of_failed_test("code 1", &"a long line ".repeat(40)),
+        Example::of_flaky_test("code 1", LOST),
+        Example::of_assertion("always", "it is sorted"),
+        Example::of_assertion("unreachable", "a torn page"),
+    ] {
+        let now = cause(&example);
+        assert_eq!(migration::signature(&now.property, &now.sentence), now.signature, "{}", now.sentence);
+    }
+    assert_eq!(cause(&Example::of_failed_test("signal 6", LOST)).error.unwrap(), "signal 6 t.py: * rows are lost:");
+}

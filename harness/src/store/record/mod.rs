@@ -1,0 +1,75 @@
+//! The record of one judged run: its folder, its typed verdict, its facts and the events of its history.
+//!
+//! Commands decide on this record. They neither parse the checker's sentences nor index a run's JSON.
+
+pub(crate) mod events;
+#[cfg(test)]
+pub(crate) mod examples;
+pub(crate) mod facts;
+
+use std::path::Path;
+use std::sync::OnceLock;
+
+use anyhow::Result;
+use temblor_checkers::options::Options;
+use temblor_checkers::steps::{Details, TypedVerdict};
+use temblor_checkers::verdict::{Verdict, Witness};
+
+use self::events::Event;
+use self::facts::{RunFacts, RunFile};
+use super::folder::RunFolder;
+use super::history::History;
+
+/// A judged run. Each of its files is read at most once, when it is first needed.
+#[derive(Debug)]
+pub(crate) struct RunRecord {
+    pub folder: RunFolder,
+    pub judged: TypedVerdict,
+    facts: OnceLock<RunFacts>,
+    events: OnceLock<Vec<Event>>,
+}
+
+impl RunRecord {
+    /// The record of a run that has just ended.
+    pub fn new(folder: RunFolder, judged: TypedVerdict, facts: RunFacts) -> Self {
+        Self { folder, judged, facts: facts.into(), events: OnceLock::new() }
+    }
+
+    /// Judges the stored run in this folder.
+    pub fn open(path: &Path, options: &Options) -> Result<Self> {
+        Self::judge(path, &History::open(path)?, options)
+    }
+
+    /// Like [`RunRecord::open`], for a caller that needs the history too.
+    pub fn judge(path: &Path, history: &History, options: &Options) -> Result<Self> {
+        let judged = history.judge_typed(options)?;
+        Ok(Self { folder: RunFolder::existing(path), judged, facts: OnceLock::new(), events: OnceLock::new() })
+    }
+
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub fn verdict(&self) -> &Verdict {
+        &self.judged.verdict
+    }
+
+    /// The failed test, assertion or program that a witness of the verdict is about.
+    pub fn details(&self, witness: &Witness) -> Details {
+        self.judged.steps_of(witness).map(|steps| steps.details().clone()).unwrap_or_default()
+    }
+
+    /// What the executor measured. Empty if the controller was killed before it could write that.
+    pub fn facts(&self) -> &RunFacts {
+        self.facts.get_or_init(|| RunFile::read(self.path()).into_facts())
+    }
+
+    /// The faults, starts and exits in the history.
+    pub fn events(&self) -> Result<&[Event]> {
+        if let Some(events) = self.events.get() {
+            return Ok(events);
+        }
+        let events = events::read(&History::open(self.path())?)?;
+        Ok(self.events.get_or_init(|| events))
+    }
+}

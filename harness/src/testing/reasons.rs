@@ -1,0 +1,207 @@
+//! Sends a judged run with each reason through the accounting of all five commands, once as it is and once with noise for its sentences.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use expect_test::expect;
+use serde_json::json;
+use temblor_checkers::reason::Reason;
+use temblor_checkers::verdict::{Outcome, Standing};
+use temblor_workloads::plan::Plan;
+
+use super::Check;
+use super::seeds::{Attempt, Attempts};
+use crate::campaign::records::entry::Entries;
+use crate::campaign::records::journal::{self, Journal};
+use crate::campaign::records::outline::Outline;
+use crate::campaign::records::record::{Line, RunLine};
+use crate::campaign::settings::definition::Definition;
+use crate::campaign::shard::Shard;
+use crate::campaign::summary::Summary;
+use crate::host::exit::Exit;
+use crate::runner::engine::cause::causes_in;
+use crate::runner::engine::outcome::RunOutcome;
+use crate::runner::engine::tally::{Tally, Tolerance};
+use crate::runner::expected::sort;
+use crate::store::record::examples::Example;
+
+const REASONS: [&str; 12] = [
+    "never-started",
+    "wrong-set-up",
+    "nothing-happened",
+    "too-few-answers",
+    "no-fault-had-effect",
+    "no-effect",
+    "faults-missed-tests",
+    "hidden-by-faults",
+    "no-events",
+    "cut-short",
+    "unresolved",
+    "unknown",
+];
+
+/// Replaces every sentence of a run's verdict by a text that no other run has.
+fn add_noise(example: &mut Example, salt: usize) {
+    let verdict = &mut example.record.judged.verdict;
+    let mut texts: Vec<&mut String> = Vec::new();
+    match &mut verdict.outcome {
+        Outcome::Nothing(reason) => texts.push(reason),
+        Outcome::Inconclusive(reasons) => texts.extend(reasons),
+        Outcome::Clean | Outcome::Violation => {}
+    }
+    for property in &mut verdict.properties {
+        texts.extend(&mut property.reason);
+        if let Standing::NotInForce(why) = &mut property.standing {
+            texts.push(why);
+        }
+        for witness in &mut property.witnesses {
+            texts.push(&mut witness.sentence);
+            texts.extend(&mut witness.consequence_of);
+            texts.extend(witness.steps.iter_mut().flat_map(|step| [&mut step.what, &mut step.fact]));
+        }
+    }
+    for (at, text) in texts.into_iter().enumerate() {
+        *text = format!("{} {}", "q".repeat(salt + 1), "z".repeat(at + 1));
+    }
+}
+
+fn exit_of_series(runs: &[&Example]) -> u8 {
+    let mut tally = Tally::new(Tolerance::RUNS);
+    for Example { record, .. } in runs {
+        tally.add(&RunOutcome::with_exit(&record.judged, Exit::from(record.verdict())));
+    }
+    tally.exit().code()
+}
+
+/// The summary of a campaign with these runs, after they were written to a journal and read again.
+fn summary(runs: &[&Example], is_search: bool) -> Summary {
+    let search = if is_search { "[search]" } else { "" };
+    let text =
+        format!("time = '1m'\n[[scenario]]\nsystems = ['fifo']\nfaults = ['none']\nexecutors = ['sim']\n{search}");
+    let definition =
+        Definition::new("test", &text, Path::new(".")).unwrap_or_else(|mistake| panic!("{}", mistake.message));
+    let cell = &definition.cells[0];
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("runs.jsonl");
+    let (mut journal, _) = Journal::open(&path).unwrap();
+    for (k, Example { record, history, .. }) in (0..).zip(runs) {
+        let mut line = RunLine::of_run(k, cell, &Plan::default(), &record.judged, record.facts(), history.as_bytes());
+        line.expect(sort(&[], record.verdict(), record.path()));
+        line.reached.get_or_insert_default().causes = causes_in(record, &cell.system);
+        journal.append(&Line::Run(Box::new(line))).unwrap();
+    }
+    let entries = Entries::from_iter(journal::read_entries(&path).unwrap());
+    Summary::of_entries(&Outline::of(&definition), 1, &entries, &[Shard::default()])
+}
+
+fn result_of_check(runs: &[&Example]) -> &'static str {
+    let results = tempfile::tempdir().unwrap();
+    let attempt = |seed: u64| {
+        let record = &runs[seed as usize].record;
+        let folder = tempfile::tempdir_in(results.path())?.keep();
+        Ok(Attempt { outcome: RunOutcome::of(&record.judged), verdict: record.verdict().clone(), folder })
+    };
+    let check = Check::by("fifo").seeds(0..=runs.len() as u64 - 1).results(results.path());
+    if check.run_seeds(Attempts::ONE, &attempt).is_ok() { "ok" } else { "fails" }
+}
+
+fn state_of_exploration(run: &Example) -> &'static str {
+    match Tolerance::EXPLORE.apply(RunOutcome::of(&run.record.judged)) {
+        RunOutcome::Held => "held",
+        RunOutcome::Untested { .. } => "untested",
+        RunOutcome::Undecided(_) => "undecided",
+        RunOutcome::Failed | RunOutcome::Expected => "failed",
+    }
+}
+
+/// For each reason: the result of each command with one such run after ten clean ones, and then with only such runs.
+fn table(has_noise: bool) -> String {
+    let clean = Example::of_reason("clean");
+    let mut table = format!("{:20} runs campaign search Check       explore\n", "");
+    for (at, kind) in REASONS.into_iter().enumerate() {
+        let mut run = Example::of_reason(kind);
+        if has_noise {
+            add_noise(&mut run, at);
+        }
+        let one = [vec![&clean; 10], vec![&run]].concat();
+        let all = vec![&run; 11];
+        let both = |result: &dyn Fn(&[&Example]) -> String| format!("{}/{}", result(&one), result(&all));
+        let _ = writeln!(
+            table,
+            "{kind:20} {:4} {:8} {:6} {:11} {}",
+            both(&|runs| exit_of_series(runs).to_string()),
+            both(&|runs| summary(runs, false).exit.to_string()),
+            both(&|runs| summary(runs, true).exit.to_string()),
+            both(&|runs| result_of_check(runs).to_owned()),
+            state_of_exploration(&run),
+        );
+    }
+    table
+}
+
+#[test]
+fn each_example_has_its_reason_which_its_sentence_gives_too() {
+    for kind in REASONS {
+        let judged = Example::of_reason(kind).record.judged;
+        assert_eq!(Vec::from_iter(judged.reasons().iter().map(|reason| json!(reason)["kind"].clone())), [kind]);
+        assert_eq!(judged.verdict.parse_reasons(), judged.reasons());
+    }
+}
+
+#[test]
+fn all_commands_agree_on_what_each_reason_means() {
+    expect![[r#"
+                             runs campaign search Check       explore
+        never-started        0/4  4/4      4/4    fails/fails undecided
+        wrong-set-up         0/4  0/4      0/4    ok/fails    undecided
+        nothing-happened     0/4  0/4      0/4    ok/fails    undecided
+        too-few-answers      0/3  0/4      0/4    ok/fails    held
+        no-fault-had-effect  0/3  0/4      0/4    ok/fails    held
+        no-effect            0/3  0/4      0/4    ok/fails    held
+        faults-missed-tests  0/3  0/4      0/4    ok/fails    held
+        hidden-by-faults     0/3  0/4      0/4    ok/fails    held
+        no-events            0/3  0/4      0/4    ok/fails    untested
+        cut-short            3/3  3/3      3/3    fails/fails undecided
+        unresolved           3/3  3/3      3/3    fails/fails undecided
+        unknown              3/3  3/3      3/3    fails/fails undecided
+    "#]]
+    .assert_eq(&table(false));
+}
+
+#[test]
+fn noise_for_the_sentences_changes_no_class_or_exit_code() {
+    assert_eq!(table(true), table(false));
+    for kind in REASONS {
+        let judged = Example::of_reason(kind).record.judged;
+        let mut reasons = json!(judged.reasons());
+        reasons[0]["why"] = "zzz".into();
+        let reasons: Vec<Reason> = serde_json::from_value(reasons).unwrap();
+        assert_eq!(RunOutcome::new(&judged.verdict, &reasons), RunOutcome::of(&judged), "{kind}");
+    }
+}
+
+#[test]
+fn noise_for_the_witnesses_changes_no_grouping() {
+    let mut runs = [
+        Example::of_failed_test("code 1", "3 rows are lost: [a, b]"),
+        Example::of_failed_test("code 1", "3 rows are doubled: [a, b]"),
+        Example::of_failed_test("code 2", "14 rows are lost: [c]"),
+        Example::of_failed_test("signal 6", "3 rows are lost: [a, b]"),
+        Example::of_assertion("always", "it is sorted"),
+        Example::of_assertion("unreachable", "a torn page"),
+        Example::of_assertion("always", "it is sorted"),
+        Example::of_exit("code 1"),
+        Example::of_exit("signal 11"),
+        Example::of_exit("code 1"),
+    ];
+    let groups = |runs: &[Example]| {
+        let summary = summary(&Vec::from_iter(runs), false);
+        (summary.exit, Vec::from_iter(summary.failures.into_iter().map(|failure| failure.runs)))
+    };
+    let expected = (1, vec![vec![0, 2], vec![1], vec![3], vec![4, 6], vec![5], vec![7, 9], vec![8]]);
+    assert_eq!(groups(&runs), expected);
+    for (at, run) in runs.iter_mut().enumerate() {
+        add_noise(run, at);
+    }
+    assert_eq!(groups(&runs), expected);
+}

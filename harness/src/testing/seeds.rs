@@ -1,0 +1,114 @@
+//! The loop over the seeds of a [`Check`]: it repeats runs that prove nothing, and sums up the others.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, anyhow};
+use temblor_checkers::verdict::Verdict;
+
+use super::{Check, Passed};
+use crate::host::exit::Exit;
+use crate::host::terminal::{self, note};
+use crate::host::text::counted;
+use crate::runner::engine::outcome::{Gap, RunOutcome, reason};
+use crate::runner::engine::tally::{Tally, Tolerance};
+
+/// How often the plan of one seed may run. Real processes may get no time on a busy host.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempts {
+    most: usize,
+    /// Whether a run is repeated even if it had nothing to judge. Machines may be too slow to start at all.
+    repeats_empty_runs: bool,
+}
+
+/// A run without a violation.
+pub(super) struct Attempt {
+    pub outcome: RunOutcome,
+    pub verdict: Verdict,
+    /// The folder to delete if the run is not needed.
+    pub folder: PathBuf,
+}
+
+impl Attempts {
+    /// In virtual time, another attempt would give the same history.
+    pub const ONE: Self = Self { most: 1, repeats_empty_runs: false };
+    pub const ON_PROCESSES: Self = Self { most: 5, repeats_empty_runs: false };
+    pub const ON_MACHINES: Self = Self { most: 3, repeats_empty_runs: true };
+
+    /// Whether another attempt is worth it after this outcome.
+    fn repeats(self, outcome: &RunOutcome) -> bool {
+        let is_empty = outcome.never_started() || outcome.gap().is_some_and(Gap::is_empty_run);
+        *outcome != RunOutcome::Held && (self.repeats_empty_runs || !is_empty)
+    }
+}
+
+impl Check {
+    /// Calls `attempt` for each seed until its run proves something. Only the last run of a seed that proves nothing keeps its files.
+    pub(super) fn run_seeds(&self, attempts: Attempts, attempt: &dyn Fn(u64) -> Result<Attempt>) -> Result<Passed> {
+        let mut runs = Runs::new();
+        for seed in self.seeds.clone() {
+            for nth in 1..=attempts.most {
+                let Attempt { outcome, verdict, folder } = attempt(seed)?;
+                let is_last = nth == attempts.most || !attempts.repeats(&outcome);
+                if !is_last || outcome == RunOutcome::Held {
+                    std::fs::remove_dir_all(folder).context("failed to remove the run directory")?;
+                }
+                if is_last {
+                    runs.add(seed, &outcome, &verdict);
+                    break;
+                }
+            }
+            // A plan from a file is the same for every seed.
+            if self.plan.is_some() {
+                break;
+            }
+        }
+        runs.finish(&self.folder())
+    }
+}
+
+/// The result of several runs, none of which violated anything.
+#[derive(Debug)]
+struct Runs {
+    tally: Tally,
+    passed: Passed,
+    /// The seed and the reason of each run without a verdict, and of each that tested too little.
+    undecided: Vec<String>,
+    untested: Vec<String>,
+}
+
+impl Runs {
+    fn new() -> Self {
+        let tally = Tally::new(Tolerance::SEARCH);
+        Self { tally, passed: Passed::default(), undecided: Vec::new(), untested: Vec::new() }
+    }
+
+    fn add(&mut self, seed: u64, outcome: &RunOutcome, verdict: &Verdict) {
+        self.tally.add(outcome);
+        let why = format!("seed {seed}: {}", reason(verdict));
+        match outcome {
+            RunOutcome::Undecided(_) => self.undecided.push(why),
+            RunOutcome::Untested { .. } => self.untested.push(why),
+            RunOutcome::Held | RunOutcome::Failed | RunOutcome::Expected => {
+                self.passed.runs += 1;
+                self.passed.acknowledged += verdict.counts.acknowledged;
+                self.passed.deliveries += verdict.counts.deliveries;
+            }
+        }
+    }
+
+    /// The sum, if no run was undecided and one has proved something.
+    fn finish(self, folder: &Path) -> Result<Passed> {
+        if self.tally.exit() == Exit::Clean {
+            if let Some(first) = self.untested.first() {
+                let runs = counted(self.tally.runs, "run", "runs");
+                note(&format!("temblor: {} of {runs} tested little or nothing; {first}", self.untested.len()));
+                terminal::flush();
+            }
+            return Ok(self.passed);
+        }
+        let reasons = if self.undecided.is_empty() { self.untested } else { self.undecided };
+        let first = reasons.first().context("the range of seeds is empty, so nothing was tested")?;
+        let count = counted(reasons.len(), "run was inconclusive", "runs were inconclusive");
+        Err(anyhow!("{count}; {first}\nfiles: {}", folder.display()))
+    }
+}
