@@ -1,9 +1,14 @@
-//! The key `antithesis`: the output of that service's SDK is collected, and a folder of its test commands becomes tests.
+//! The key `antithesis` of a description: runs a system that is instrumented for the Antithesis testing service.
+//!
+//! Processes get the variables that make the Antithesis SDK write its assertions to files. A folder of Antithesis test
+//! commands, called a *template*, becomes ordinary [`Test`]s. The prefix of a command's name decides when it runs, and the
+//! run's seed selects the template and the commands.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer};
 use temblor_workloads::chance::mix;
@@ -21,7 +26,7 @@ use crate::testbed::machines::{Program, seen_inside};
 
 /// The property that judges the assertions.
 pub(crate) const ASSERTIONS_HOLD: &str = "assertions-hold";
-/// What the name of a test command begins with, and what that means.
+/// The name prefixes of test commands, each with when such a command runs and how it takes turns with others.
 const PREFIXES: [(&str, When, Manner); 7] = [
     ("first_", When::Before, Manner::Free),
     ("parallel_driver_", When::During, Manner::Parallel),
@@ -31,14 +36,15 @@ const PREFIXES: [(&str, When, Manner); 7] = [
     ("eventually_", When::After, Manner::Eventually),
     ("finally_", When::After, Manner::Finally),
 ];
-/// Where an image has its test commands, and the name of its container.
+/// The folder in which an image keeps its test commands.
 pub(crate) const IN_IMAGE: &str = "/opt/antithesis/test/v1";
+/// The name of the container that runs the test commands of `antithesis.image`.
 const COMPANION: &str = "antithesis";
 /// The most parallel drivers at a time.
 const WIDTH_MAX: u64 = 4;
 
-/// Gives a command the other files of its template, `$0`, where it starts: links to folders and programs, and copies of the rest.
-/// A fault of the disk may get in the way, which is no failure of the command.
+/// A shell script that fills a working directory with the files of the template `$0`, and runs a command there. It links
+/// folders and programs, and copies the rest. It ignores errors, because a disk fault is not a failure of the command.
 pub(super) const ENTER_TEMPLATE: &str = r#"{ [ -d antithesis ] || mkdir antithesis; cd antithesis && for f in "$0"/* "$0"/.[!.]*; do
 [ -s "./${f##*/}" ] || if [ -x "$f" ]; then ln -sfn "$f" .; elif [ -f "$f" ]; then cp "$f" .; fi; done; } 2>/dev/null; exec "$@""#;
 
@@ -50,40 +56,41 @@ pub(crate) struct Antithesis {
     pub tests: Option<String>,
     /// The image that has this folder, or the daemon whose image has it.
     pub image: Option<Spanned<String>>,
-    /// How the container of that image starts, as for a daemon.
+    /// The entrypoint of that image's container. This key and the next three work as for a daemon.
     entrypoint: Option<Vec<String>>,
     command: Vec<String>,
     user: Option<String>,
     file: Vec<super::description::File>,
+    /// The daemon in whose container the commands run.
     #[serde(rename = "in")]
     pub within: Within,
-    /// Where they run, as for a test.
+    /// The nodes on which the commands run, as for a test.
     pub on: Option<Spanned<String>>,
+    /// How long one execution of a command may take, in us.
     #[serde(deserialize_with = "duration")]
     limit: u64,
     pub environment: BTreeMap<String, String>,
-    /// Whether they wait until the SDK says that the set-up is complete.
+    /// Whether the commands wait until the SDK reports that the set-up is complete.
     setup_event: bool,
-    /// Where they start, and whether they send no packets, as for a test.
+    /// The working directory of the commands.
     pub folder: Option<String>,
+    /// Whether the commands use the system without sending packets.
     unseen: bool,
 }
 
 impl Default for Antithesis {
     fn default() -> Self {
-        let (tests, image, within, on, environment) = Default::default();
-        let (entrypoint, command, user, file) = Default::default();
         Self {
-            tests,
-            image,
-            entrypoint,
-            command,
-            user,
-            file,
-            within,
-            on,
+            tests: None,
+            image: None,
+            entrypoint: None,
+            command: Vec::new(),
+            user: None,
+            file: Vec::new(),
+            within: None,
+            on: None,
             limit: usual_limit(),
-            environment,
+            environment: BTreeMap::new(),
             setup_event: true,
             folder: None,
             unseen: false,
@@ -92,11 +99,18 @@ impl Default for Antithesis {
 }
 
 impl Antithesis {
+    /// Where the test commands run.
     pub(super) fn placement(&self) -> Placement<'_> {
-        let (image, entrypoint, user) = (self.image.as_ref(), self.entrypoint.as_deref(), self.user.as_deref());
-        Placement { image, entrypoint, user, files: &self.file, ..Placement::within(&self.within) }
+        Placement {
+            image: self.image.as_ref(),
+            entrypoint: self.entrypoint.as_deref(),
+            user: self.user.as_deref(),
+            files: &self.file,
+            ..Placement::within(&self.within)
+        }
     }
 
+    /// Whether there are test commands that must wait for the SDK's set-up event.
     pub(super) fn awaits_setup(&self) -> bool {
         self.setup_event && self.tests.is_some()
     }
@@ -118,7 +132,9 @@ pub(super) fn key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<A
 
         fn visit_map<M: serde::de::MapAccess<'de>>(self, map: M) -> Result<Self::Value, M::Error> {
             let mut key = Antithesis::deserialize(serde::de::value::MapAccessDeserializer::new(map))?;
-            key.tests = key.tests.or_else(|| key.image.as_ref().or(key.within.as_ref()).map(|_| IN_IMAGE.to_owned()));
+            if key.tests.is_none() && (key.image.is_some() || key.within.is_some()) {
+                key.tests = Some(IN_IMAGE.to_owned());
+            }
             Ok(Some(key))
         }
     }
@@ -133,14 +149,18 @@ pub(crate) fn sdk_folder(logs: &Path, node: &str) -> PathBuf {
 impl Real {
     /// The variables that make a process write its assertions. Its machine gives each start a folder of its own.
     pub(super) fn sdk_environment(&self, logs: &Path, node: &str, process: &str) -> Vec<(String, String)> {
-        let prefix = seen_inside(logs, &sdk_folder(logs, node).join(process)).to_string_lossy().into_owned();
-        let pause =
-            self.description.has_tests().then(|| ("ANTITHESIS_STOP_FAULTS", format!("{CONTROL_INSIDE}/{STOP_FAULTS}")));
-        let all = [(SDK_VARIABLE, prefix)].into_iter().chain(pause).filter(|_| self.description.antithesis.is_some());
-        all.map(|(name, value)| (name.to_owned(), value)).collect()
+        if self.description.antithesis.is_none() {
+            return Vec::new();
+        }
+        let prefix = seen_inside(logs, &sdk_folder(logs, node).join(process));
+        let mut variables = vec![(SDK_VARIABLE.to_owned(), prefix.to_string_lossy().into_owned())];
+        if self.description.has_tests() {
+            variables.push(("ANTITHESIS_STOP_FAULTS".to_owned(), format!("{CONTROL_INSIDE}/{STOP_FAULTS}")));
+        }
+        variables
     }
 
-    /// The container in which the test commands run, if this node has it. As at that service, its entrypoint runs first.
+    /// The container in which the test commands run, if this node has it. As at Antithesis, its entrypoint runs first.
     pub(super) fn companion(&self, site: &Site<'_>, names: &[String]) -> std::io::Result<Option<Program>> {
         let Some(key) = self.description.antithesis.as_ref().filter(|key| key.image.is_some()) else { return Ok(None) };
         let (role, which) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
@@ -148,86 +168,131 @@ impl Real {
         if !nodes.any(|(nth, node)| which.has(nth) && names[node] == site.node) {
             return Ok(None);
         }
-        let (placement, command) = (key.placement(), &key.command);
-        let written =
-            Written { name: COMPANION, command, environment: &key.environment, placement, life: Life::Companion };
-        site.program(&written, self.sdk_environment(site.logs, site.node, COMPANION).into_iter().collect()).map(Some)
+        let written = Written {
+            name: COMPANION,
+            command: &key.command,
+            environment: &key.environment,
+            placement: key.placement(),
+            life: Life::Companion,
+        };
+        let environment = self.sdk_environment(site.logs, site.node, COMPANION).into_iter().collect();
+        site.program(&written, environment).map(Some)
     }
 
-    /// The image that has the test commands, if one does.
-    fn image_of_tests(&self, key: &Antithesis) -> Result<Option<std::sync::Arc<Image>>, String> {
+    /// The image that holds the test commands: `antithesis.image`, or else the image of the daemon that `in` names.
+    fn image_of_tests(&self, key: &Antithesis) -> Result<Option<Arc<Image>>, String> {
         let (role, _) = self.description.place_of_test(key.on.as_ref()).expect("the description was checked");
         let mut daemons = self.description.daemons_in_all_forms(&self.description.roles[role]).into_iter();
-        let of_daemon = key.within.as_ref().and_then(|name| daemons.find(|of| of.name == *name.get_ref())?.image);
-        key.image
-            .as_ref()
-            .or(of_daemon.as_ref())
-            .map(|image| self.image(image).map_err(|error| format!("{error:#}")))
-            .transpose()
+        let daemon = key.within.as_ref().and_then(|name| daemons.find(|daemon| daemon.name == *name.get_ref()));
+        let daemon_image = daemon.and_then(|daemon| daemon.image);
+        let Some(image) = key.image.as_ref().or(daemon_image.as_ref()) else { return Ok(None) };
+        self.image(image).map(Some).map_err(|error| format!("{error:#}"))
     }
 
-    /// The test commands of the run with this seed. They are of one template, with one `first_` and at most one singleton driver.
+    /// The test commands of the run with this seed. They all come from one template.
     pub(super) fn test_commands(&self, seed: u64) -> Result<Vec<Test>, String> {
-        let Some((key, folder)) = self.description.antithesis.as_ref().and_then(|key| Some((key, key.tests.as_ref()?)))
-        else {
-            return Ok(Vec::new());
-        };
-        let drawn = |what: u64, count: usize| (mix(seed, &[what]) % count.max(1) as u64) as usize;
+        let Some(key) = &self.description.antithesis else { return Ok(Vec::new()) };
+        let Some(folder) = &key.tests else { return Ok(Vec::new()) };
         let image = self.image_of_tests(key)?;
         let mut templates = templates(Path::new(&self.own_words().fill(folder)), image.as_deref())?;
-        let mut tests = templates.swap_remove(drawn(0, templates.len()));
-        let one_of = |what, tests: &[Test], is_meant: &dyn Fn(&Test) -> bool| {
-            let meant = Vec::from_iter(tests.iter().filter(|test| is_meant(test)));
-            meant.get(drawn(what, meant.len())).map(|test| (test.name.clone(), test.manner))
-        };
-        let is_driver = |test: &Test| test.when == When::During && test.manner != Manner::Free;
-        let first = one_of(1, &tests, &|test| test.when == When::Before);
-        let singleton = one_of(2, &tests, &is_driver).filter(|(_, manner)| *manner == Manner::Singleton);
-        let last = one_of(3, &tests, &|test| test.when == When::After);
-        tests.retain(|test| match (test.when, &singleton) {
-            (When::Before, _) => first.as_ref().is_some_and(|(name, _)| *name == test.name),
-            (When::During, Some((name, _))) if is_driver(test) => *name == test.name,
-            (When::During, _) => test.manner != Manner::Singleton,
-            // Those with `eventually_` step in if some command has not ended by itself.
-            _ => test.manner == Manner::Eventually || last.as_ref().is_some_and(|(_, manner)| *manner == test.manner),
-        });
+        let mut tests = templates.swap_remove(draw(seed, Choice::Template, templates.len()));
+        select_commands(&mut tests, seed);
         if key.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
             return Err("has a relative path in antithesis.folder; use {here}/... or an absolute path".to_owned());
         }
         for test in &mut tests {
-            test.unseen = key.unseen;
-            if key.folder.is_some() {
-                (test.folder, test.template) = (key.folder.clone(), None);
-            }
-            (test.on, test.limit, test.environment) = (key.on.clone(), key.limit, key.environment.clone());
-            test.within = key.image.as_ref().map(|_| Spanned::new(0..0, COMPANION.to_owned())).or(key.within.clone());
-            test.copies = (test.manner == Manner::Parallel).then(|| 1 + drawn(4, WIDTH_MAX as usize));
+            apply_settings(key, test, seed);
         }
         Ok(tests)
     }
 }
 
-/// The templates in a folder, which may itself be one.
+/// A random choice of a run. Its number is mixed with the seed, so changing a number changes what each seed selects.
+#[derive(Clone, Copy)]
+enum Choice {
+    Template = 0,
+    FirstCommand = 1,
+    Driver = 2,
+    LastCommand = 3,
+    ParallelCopies = 4,
+}
+
+/// Draws a number below `count`, or 0 if `count` is 0.
+fn draw(seed: u64, choice: Choice, count: usize) -> usize {
+    (mix(seed, &[choice as u64]) % count.max(1) as u64) as usize
+}
+
+/// Draws one of the tests that are candidates, if there are any.
+fn draw_test(seed: u64, choice: Choice, tests: &[Test], is_candidate: fn(&Test) -> bool) -> Option<Test> {
+    let candidates: Vec<&Test> = tests.iter().filter(|test| is_candidate(test)).collect();
+    candidates.get(draw(seed, choice, candidates.len())).copied().cloned()
+}
+
+fn is_driver(test: &Test) -> bool {
+    test.when == When::During && test.manner != Manner::Free
+}
+
+/// Keeps the commands of a template that this seed runs: at most one `first_`, either one singleton driver or all other
+/// drivers, every `anytime_` and `eventually_`, and either all or none of the `finally_` commands.
+fn select_commands(tests: &mut Vec<Test>, seed: u64) {
+    let first = draw_test(seed, Choice::FirstCommand, tests, |test| test.when == When::Before);
+    let driver = draw_test(seed, Choice::Driver, tests, is_driver);
+    let singleton = driver.filter(|driver| driver.manner == Manner::Singleton);
+    let last = draw_test(seed, Choice::LastCommand, tests, |test| test.when == When::After);
+    tests.retain(|test| match (test.when, &singleton) {
+        (When::Before, _) => first.as_ref().is_some_and(|first| first.name == test.name),
+        (When::During, Some(singleton)) if is_driver(test) => singleton.name == test.name,
+        (When::During, _) => test.manner != Manner::Singleton,
+        // `eventually_` commands always stay: they step in if some command has not ended by itself.
+        _ => test.manner == Manner::Eventually || last.as_ref().is_some_and(|last| last.manner == test.manner),
+    });
+}
+
+/// Gives a test command the settings of the table `[antithesis]`, and draws its number of copies.
+fn apply_settings(key: &Antithesis, test: &mut Test, seed: u64) {
+    test.unseen = key.unseen;
+    if key.folder.is_some() {
+        test.folder = key.folder.clone();
+        test.template = None;
+    }
+    test.on = key.on.clone();
+    test.limit = key.limit;
+    test.environment = key.environment.clone();
+    test.within = if key.image.is_some() { Some(Spanned::new(0..0, COMPANION.to_owned())) } else { key.within.clone() };
+    test.copies = if test.manner == Manner::Parallel {
+        Some(1 + draw(seed, Choice::ParallelCopies, WIDTH_MAX as usize))
+    } else {
+        None
+    };
+}
+
+/// The commands of each template in a folder. A folder that holds commands itself is the only template.
 fn templates(folder: &Path, image: Option<&Image>) -> Result<Vec<Vec<Test>>, String> {
     if !folder.is_absolute() {
         return Err(format!("has the relative path {} in antithesis.tests; write {{here}}/...", folder.display()));
     }
     let own = commands(folder, image)?;
-    let below = entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_dir() && own.is_empty());
-    let mut templates =
-        below.map(|folder| Ok((commands(&folder, image)?, folder))).collect::<Result<Vec<_>, String>>()?;
+    let mut templates = Vec::new();
+    for entry in entries(folder, image)? {
+        if own.is_empty() && on_host(&entry, image).is_dir() {
+            templates.push((commands(&entry, image)?, entry));
+        }
+    }
     templates.push((own, folder.to_owned()));
     templates.retain(|(tests, _)| !tests.is_empty());
-    match templates.iter().find(|(tests, _)| tests.iter().all(|test| test.when != When::During)) {
-        Some((_, folder)) => Err(format!("needs a driver or an anytime_ command in {}", folder.display())),
-        None if templates.is_empty() => {
-            let prefixes = PREFIXES.map(|(prefix, ..)| prefix).join(", ");
-            Err(format!("has no test command in {}; their names must start with {prefixes}", folder.display()))
-        }
-        None => Ok(templates.into_iter().map(|(tests, _)| tests).collect()),
+    if templates.is_empty() {
+        let prefixes = PREFIXES.map(|(prefix, ..)| prefix).join(", ");
+        return Err(format!("has no test command in {}; their names must start with {prefixes}", folder.display()));
     }
+    for (tests, folder) in &templates {
+        if tests.iter().all(|test| test.when != When::During) {
+            return Err(format!("needs a driver or an anytime_ command in {}", folder.display()));
+        }
+    }
+    Ok(templates.into_iter().map(|(tests, _)| tests).collect())
 }
 
+/// The test commands that lie directly in a folder.
 fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
     let mut tests = Vec::new();
     for file in entries(folder, image)?.into_iter().filter(|entry| on_host(entry, image).is_file()) {
@@ -235,26 +300,34 @@ fn commands(folder: &Path, image: Option<&Image>) -> Result<Vec<Test>, String> {
         let Some((_, when, manner)) = PREFIXES.into_iter().find(|(prefix, ..)| name.starts_with(prefix)) else {
             continue;
         };
-        if on_host(&file, image).metadata().is_ok_and(|facts| facts.permissions().mode() & 0o111 == 0) {
+        if on_host(&file, image).metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 == 0) {
             return Err(format!("needs {name}, which is not executable; try chmod +x {}", quoted_path(&file)));
         }
         let mut test = Test::new(&name, vec![file.to_string_lossy().into_owned()], when);
-        (test.manner, test.folder) = (manner, Some(folder.to_string_lossy().into_owned()));
+        test.manner = manner;
+        test.folder = Some(folder.to_string_lossy().into_owned());
         tests.push(test);
     }
-    // Runs go in parallel, so none may write to the source. A container has its own copy of that.
-    let has_others = entries(folder, image)?.len() > tests.len();
-    for test in tests.iter_mut().filter(|_| image.is_none()) {
-        test.template = test.folder.replace("{data}".to_owned()).filter(|_| has_others);
+    let has_other_files = entries(folder, image)?.len() > tests.len();
+    // Runs go in parallel, so on the host no command may write to the template. A container has its own copy.
+    if image.is_none() {
+        for test in &mut tests {
+            let source = test.folder.replace("{data}".to_owned());
+            test.template = if has_other_files { source } else { None };
+        }
     }
     Ok(tests)
 }
 
-/// Where a path lies that may be one of an image.
+/// The host's path for a path in the image; empty if the image can't resolve it. Without an image, the path itself.
 fn on_host(path: &Path, image: Option<&Image>) -> PathBuf {
-    image.map_or_else(|| path.to_owned(), |image| image.find(path).unwrap_or_default())
+    match image {
+        Some(image) => image.find(path).unwrap_or_default(),
+        None => path.to_owned(),
+    }
 }
 
+/// The sorted entries of a folder of the image, or of the host if there is no image.
 fn entries(folder: &Path, image: Option<&Image>) -> Result<Vec<PathBuf>, String> {
     let entries = fs::read_dir(on_host(folder, image))
         .map_err(|error| format!("can't read its tests in {}: {error}", folder.display()))?;

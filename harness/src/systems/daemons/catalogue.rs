@@ -1,4 +1,7 @@
-//! The bundled systems, and the user's own.
+//! Finds a real system by its name or path, and loads it as a [`Real`].
+//!
+//! The bundled systems are the files of `harness/systems`, compiled into the binary. Any other system is a `.toml` file
+//! of the user's. The other files of this module add the methods that run a [`Real`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -15,12 +18,12 @@ use super::python::Python;
 use crate::host::exit::usage;
 use crate::host::files::{PLAN_MAX, read_named};
 
-/// The files of the bundled systems.
+/// Embeds files of `harness/systems`, each as its name and its text.
 macro_rules! files {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../../../systems/", $name)))),*] };
 }
 
-/// All of them.
+/// The name and text of every file of the bundled systems.
 const FILES: &[(&str, &str)] = files!(
     "adapter.py",
     "clients.py",
@@ -71,21 +74,34 @@ pub fn bundled() -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES.iter().filter_map(|(file, text)| Some((file.strip_suffix(".toml")?, *text)))
 }
 
-/// The files that a bundled system needs beside its description: those that it names, and what they name or import.
+/// The files that a bundled system needs beside its description: the files that it names, and those that they name or import.
 pub(crate) fn files_of(system: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let mut needed =
         Vec::from_iter(FILES.iter().copied().filter(|(file, _)| file.strip_suffix(".toml") == Some(system)));
-    let names = |text: &str, file: &str| {
-        let module = file.trim_end_matches(".py");
-        let imports = |line: &str| matches!(line.split_whitespace().take(2).collect::<Vec<_>>()[..], ["import" | "from", its] if its == module);
-        text.contains(&format!("/{file}")) || text.lines().any(imports)
-    };
-    let others = || FILES.iter().filter(|(file, _)| !file.ends_with(".toml"));
-    while let Some(more) = others().find(|of| !needed.contains(of) && needed.iter().any(|(_, text)| names(text, of.0)))
-    {
-        needed.push(*more);
+    while let Some(file) = next_needed(&needed) {
+        needed.push(file);
     }
+    // The first file is the description itself.
     needed.into_iter().skip(1)
+}
+
+/// The first bundled script that one of the `needed` files refers to, and that is not among them yet.
+fn next_needed(needed: &[(&'static str, &'static str)]) -> Option<(&'static str, &'static str)> {
+    let mut scripts = FILES.iter().copied().filter(|(name, _)| !name.ends_with(".toml"));
+    scripts.find(|script| {
+        let (name, _) = script;
+        !needed.contains(script) && needed.iter().any(|(_, text)| refers_to(text, name))
+    })
+}
+
+/// Whether a text has a path to this file, or imports it as a Python module.
+fn refers_to(text: &str, file: &str) -> bool {
+    let module = file.trim_end_matches(".py");
+    let imports_module = |line: &str| {
+        let mut words = line.split_whitespace();
+        matches!(words.next(), Some("import" | "from")) && words.next() == Some(module)
+    };
+    text.contains(&format!("/{file}")) || text.lines().any(imports_module)
 }
 
 /// The text of a bundled file.
@@ -96,19 +112,19 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
 /// A real system, with the settings of the selected variant.
 #[derive(Clone, Debug)]
 pub struct Real {
-    /// What it is.
+    /// The parsed description.
     pub description: Description,
     /// The text of its description.
     pub(super) text: String,
     /// The folder of its description; `None` for bundled systems.
     pub(super) folder: Option<PathBuf>,
-    /// The files that take the places of some of its `programs`, if another version was chosen.
+    /// The files that replace entries of `programs`, if the user chose another version.
     pub(super) chosen: BTreeMap<String, PathBuf>,
-    /// The files of those that come from an image, if one was chosen in their place.
+    /// The host's paths of the `programs` that come from an image, if the user chose an image as the version.
     pub(super) in_image: BTreeMap<String, PathBuf>,
-    /// What exactly it is, once that was asked.
+    /// The cached result of [`Self::identity`].
     pub(super) identity: OnceLock<Value>,
-    /// The Python that has its modules, once that was looked for.
+    /// The cached result of the search for a Python that has the description's `python-modules`.
     pub(super) python: OnceLock<Option<Python>>,
 }
 
@@ -133,8 +149,15 @@ impl Real {
     }
 
     fn new(description: Description, text: String, folder: Option<PathBuf>) -> Self {
-        let (chosen, in_image, identity, python) = Default::default();
-        Self { description, text, folder, chosen, in_image, identity, python }
+        Self {
+            description,
+            text,
+            folder,
+            chosen: BTreeMap::new(),
+            in_image: BTreeMap::new(),
+            identity: OnceLock::new(),
+            python: OnceLock::new(),
+        }
     }
 
     /// Whether its description is the user's own file.
@@ -144,10 +167,10 @@ impl Real {
 
     /// The text of its description, if that is the user's own file.
     pub fn own_text(&self) -> Option<&str> {
-        self.folder.as_ref().map(|_| &*self.text)
+        if self.is_own() { Some(&self.text) } else { None }
     }
 
-    /// Where the user's own description has this word, as a remark in a message.
+    /// The remark ` (line N)` for the first use of a word in the user's own description; empty for a bundled system.
     pub(crate) fn line_of(&self, word: &str) -> String {
         self.own_text().map(|text| super::mistakes::line_of(text, word)).unwrap_or_default()
     }
@@ -158,7 +181,7 @@ impl Real {
         commands.filter(|command| !command.is_empty())
     }
 
-    /// The folder of its adapter. For a bundled system, it is created in `logs` when it is needed.
+    /// Returns the folder that `{here}` stands for. The first call for a bundled system writes its scripts into `logs`.
     pub(super) fn unpack(&self, logs: &Path) -> io::Result<PathBuf> {
         if let Some(folder) = &self.folder {
             return Ok(folder.clone());

@@ -1,4 +1,8 @@
-//! The keys of a description that put a command into an image, and the mistakes that they can have (`harness/docs/images.md`).
+//! The keys of a description that run a command in a container (`harness/docs/images.md`).
+//!
+//! A command runs on the host, in a new container (`image`), or in the container of a daemon (`in`). Daemons, preparations,
+//! set-up steps and tests each have some of these keys. [`Placement`] gives them one form, which this file checks when the
+//! description is parsed.
 
 use regex_lite::escape;
 use toml::Spanned;
@@ -16,7 +20,7 @@ use crate::testbed::images::{is_plain, is_reference, stop_signal};
 /// The name of a daemon, in the key `in`.
 pub(super) type Within = Option<Spanned<String>>;
 
-/// Where a command runs, as it was written. With neither an image nor a daemon, that is among the host's files.
+/// Where a command runs, as the description states it. Without `image` and `within`, it runs among the host's files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Placement<'a> {
     pub image: Option<&'a Spanned<String>>,
@@ -33,6 +37,7 @@ pub(super) struct Placement<'a> {
 }
 
 impl<'a> Placement<'a> {
+    /// The placement of a command that has only the key `in`.
     pub fn within(daemon: &'a Within) -> Self {
         Self { within: daemon.as_ref(), ..Self::default() }
     }
@@ -41,13 +46,24 @@ impl<'a> Placement<'a> {
         self.image.is_none() && self.within.is_none()
     }
 
-    fn of(image: &'a Within, entrypoint: &'a Option<Vec<String>>, [user, folder]: [&'a Option<String>; 2]) -> Self {
-        let (entrypoint, user, folder) = (entrypoint.as_deref(), user.as_deref(), folder.as_deref());
-        Self { image: image.as_ref(), entrypoint, user, folder, ..Self::default() }
+    /// A placement with only the keys that every table with an `image` has.
+    fn with_common_keys(
+        image: &'a Option<Spanned<String>>,
+        entrypoint: &'a Option<Vec<String>>,
+        user: &'a Option<String>,
+        folder: &'a Option<String>,
+    ) -> Self {
+        Self {
+            image: image.as_ref(),
+            entrypoint: entrypoint.as_deref(),
+            user: user.as_deref(),
+            folder: folder.as_deref(),
+            ..Self::default()
+        }
     }
 
-    /// The first key that it has, and that needs an image of its own.
-    fn key_of_image(&self) -> Option<&'static str> {
+    /// The first key that is set and that requires `image` in the same table.
+    fn key_requiring_image(&self) -> Option<&'static str> {
         let keys = [
             ("entrypoint", self.entrypoint.is_some()),
             ("user", self.user.is_some()),
@@ -58,164 +74,212 @@ impl<'a> Placement<'a> {
             ("init", self.has_init),
             ("file", !self.files.is_empty()),
         ];
-        keys.into_iter().find(|(_, is_there)| *is_there).map(|(key, _)| key)
+        keys.into_iter().find(|(_, is_set)| *is_set).map(|(key, _)| key)
     }
 }
 
 impl Process {
     pub(super) fn placement(&self) -> Placement<'_> {
-        let basic = Placement::of(&self.image, &self.entrypoint, [&self.user, &self.folder]);
+        let common = Placement::with_common_keys(&self.image, &self.entrypoint, &self.user, &self.folder);
         Placement {
             tmpfs: &self.tmpfs,
             has_init: self.init,
             stop_signal: self.stop_signal.as_deref(),
             data: &self.data,
             files: &self.file,
-            ..basic
+            ..common
         }
     }
 }
 
 impl Prepare {
     pub(super) fn placement(&self) -> Placement<'_> {
-        let basic = Placement::of(&self.image, &self.entrypoint, [&self.user, &self.folder]);
-        Placement { data: &self.data, files: &self.file, ..basic }
+        let common = Placement::with_common_keys(&self.image, &self.entrypoint, &self.user, &self.folder);
+        Placement { data: &self.data, files: &self.file, ..common }
     }
 
-    /// Its commands on one node. An image without any runs its own.
+    /// The commands that this preparation runs on one node. If it has an image but no command, the result is one empty
+    /// command, which runs the image's own.
     pub(super) fn commands(&self, is_first: bool) -> impl Iterator<Item = &Vec<String>> {
-        let is_bare = self.image.is_some() && [&self.all, &self.first, &self.others].iter().all(|of| of.is_empty());
+        let has_no_command = self.all.is_empty() && self.first.is_empty() && self.others.is_empty();
+        let mut commands = Vec::new();
+        if !self.all.is_empty() || (self.image.is_some() && has_no_command) {
+            commands.push(&self.all);
+        }
         let own = if is_first { &self.first } else { &self.others };
-        [(&self.all, is_bare), (own, false)]
-            .into_iter()
-            .filter(|(of, is_bare)| *is_bare || !of.is_empty())
-            .map(|of| of.0)
+        if !own.is_empty() {
+            commands.push(own);
+        }
+        commands.into_iter()
     }
 }
 
 impl SetupStep {
     pub(super) fn placement(&self) -> Placement<'_> {
-        let basic = Placement::of(&self.image, &self.entrypoint, [&self.user, &self.folder]);
-        Placement { within: self.within.as_ref(), files: &self.file, volumes: &self.volumes, ..basic }
+        let common = Placement::with_common_keys(&self.image, &self.entrypoint, &self.user, &self.folder);
+        Placement { within: self.within.as_ref(), files: &self.file, volumes: &self.volumes, ..common }
     }
 }
 
 impl Test {
     pub(super) fn placement(&self) -> Placement<'_> {
-        let basic = Placement::of(&self.image, &self.entrypoint, [&self.user, &self.folder]);
-        let placement = Placement { within: self.within.as_ref(), files: &self.file, volumes: &self.volumes, ..basic };
-        // On the host it has a folder too.
-        Placement { folder: placement.folder.filter(|_| !placement.is_on_host()), ..placement }
+        let common = Placement::with_common_keys(&self.image, &self.entrypoint, &self.user, &self.folder);
+        let mut placement =
+            Placement { within: self.within.as_ref(), files: &self.file, volumes: &self.volumes, ..common };
+        // A test may set `folder` on the host too. There it is not a container key, and must not require an image.
+        if placement.is_on_host() {
+            placement.folder = None;
+        }
+        placement
     }
 }
 
 impl Description {
-    /// The images that it names, in any order and perhaps several times.
+    /// Every image that the description names. An image may occur several times.
     pub(super) fn images(&self) -> impl Iterator<Item = &Spanned<String>> {
-        let of_nodes = self.roles.iter().flat_map(|role| &role.listed).map(|node| &node.image);
-        let others = self.prepare.iter().map(|of| &of.image).chain(self.setup.iter().map(|of| &of.image));
-        let of_tests = self.test.iter().map(|of| &of.image).chain(self.antithesis.iter().map(|of| &of.image));
-        self.process.iter().map(|of| &of.image).chain(of_nodes).chain(others).chain(of_tests).flatten()
+        let daemons = self.process.iter().map(|process| &process.image);
+        let nodes = self.roles.iter().flat_map(|role| &role.listed).map(|node| &node.image);
+        let preparations = self.prepare.iter().map(|prepare| &prepare.image);
+        let steps = self.setup.iter().map(|step| &step.image);
+        let tests = self.test.iter().map(|test| &test.image);
+        let antithesis = self.antithesis.iter().map(|key| &key.image);
+        daemons.chain(nodes).chain(preparations).chain(steps).chain(tests).chain(antithesis).flatten()
     }
 
     pub(crate) fn has_images(&self) -> bool {
         self.images().next().is_some()
     }
 
+    /// Checks all container keys, without opening an image. `text` is the source in which a mistake is located.
     pub(super) fn check_containers(&self, text: &str) -> Result<(), Mistake> {
         if let Some(image) = self.images().find(|image| !is_path(image.get_ref()) && !is_reference(image.get_ref())) {
             let forms = "write a reference such as store:1.2, or the path of an archive: {here}/store.tar";
             return Err(Mistake::at(image, format!("{:?} is not a valid image; {forms}", image.get_ref())));
         }
-        for (at, role) in self.roles.iter().enumerate() {
+        for (position, role) in self.roles.iter().enumerate() {
             let daemons = self.daemons_in_all_forms(role);
-            let mut all = Vec::from_iter(daemons.iter().map(Process::placement));
-            all.extend(self.prepare.iter().filter(|of| of.role == role.name).map(Prepare::placement));
-            let steps = self.setup.iter().filter(|step| self.place_of(step).is_ok_and(|(its, _)| its == at));
-            let is_here = |on| self.place_of_test(on).is_ok_and(|(its, _)| its == at);
-            all.extend(steps.map(SetupStep::placement));
-            all.extend(self.test.iter().filter(|test| is_here(test.on.as_ref())).map(Test::placement));
-            let of_folder = self.antithesis.iter().filter(|key| is_here(key.on.as_ref()));
-            all.extend(of_folder.map(|key| key.placement()));
-            let within = (self.action.iter().filter(|of| of.role == role.name).map(|of| &of.within))
-                .chain(role.all_ready().map(|ready| &ready.within))
-                .chain(role.membership.iter().map(|of| &of.within))
-                .chain((at == 0).then_some(&self.upgrade.within));
-            all.extend(within.map(Placement::within));
-            all.iter().try_for_each(|placement| self.check_placement(placement, role, text))?;
-            // Its name becomes that of a folder.
-            if let Some(daemon) = daemons.iter().find(|of| of.image.is_some() && !is_plain_name(&of.name)) {
+            for daemon in &daemons {
+                self.check_placement(&daemon.placement(), role, text)?;
+            }
+            for placement in self.placements_besides_daemons(position) {
+                self.check_placement(&placement, role, text)?;
+            }
+            // The name of such a daemon becomes the name of a folder.
+            if let Some(daemon) = daemons.iter().find(|daemon| daemon.image.is_some() && !is_plain_name(&daemon.name)) {
                 let why = "the name of a daemon with an image can contain only letters, digits, - and _".to_owned();
                 return Err(near(text, &format!(r#"name\s*=\s*["']{}["']"#, escape(&daemon.name)), why));
             }
         }
-        self.file.iter().try_for_each(|file| file.check(text))
+        for file in &self.file {
+            file.check(text)?;
+        }
+        Ok(())
+    }
+
+    /// The placements of all commands other than daemons that run on the role at this position.
+    fn placements_besides_daemons(&self, position: usize) -> Vec<Placement<'_>> {
+        let role = &self.roles[position];
+        let step_runs_here = |step: &SetupStep| self.place_of(step).is_ok_and(|(at, _)| at == position);
+        let test_runs_here = |on: Option<&Spanned<String>>| self.place_of_test(on).is_ok_and(|(at, _)| at == position);
+
+        let mut placements = Vec::new();
+        placements.extend(self.prepare.iter().filter(|prepare| prepare.role == role.name).map(Prepare::placement));
+        placements.extend(self.setup.iter().filter(|step| step_runs_here(step)).map(SetupStep::placement));
+        placements.extend(self.test.iter().filter(|test| test_runs_here(test.on.as_ref())).map(Test::placement));
+        if let Some(key) = &self.antithesis
+            && test_runs_here(key.on.as_ref())
+        {
+            placements.push(key.placement());
+        }
+        let actions = self.action.iter().filter(|action| action.role == role.name);
+        placements.extend(actions.map(|action| Placement::within(&action.within)));
+        placements.extend(role.all_ready().map(|ready| Placement::within(&ready.within)));
+        if let Some(membership) = &role.membership {
+            placements.push(Placement::within(&membership.within));
+        }
+        if position == 0 {
+            placements.push(Placement::within(&self.upgrade.within));
+        }
+        placements
     }
 
     fn check_placement(&self, placement: &Placement<'_>, role: &Role, text: &str) -> Result<(), Mistake> {
         if let Some(daemon) = placement.within {
-            let daemons = self.daemons_in_all_forms(role);
-            let is_meant = |of: &&Process| of.name == *daemon.get_ref();
-            let why = match daemons.iter().find(is_meant) {
-                _ if placement.image.is_some() => "a command can set `in` or `image`, but not both".to_owned(),
-                None if daemons.is_empty() => {
-                    format!("{daemon} does not run on {}; set `on = \"ROLE.first\"`", role.name)
-                }
-                None => {
-                    let meant = suggested(daemon.get_ref(), daemons.iter().map(|of| &*of.name));
-                    format!("the role {} has no process {daemon}{meant}", role.name)
-                }
-                Some(_) if daemons.iter().filter(is_meant).any(|of| of.image.is_none()) => {
-                    format!("{daemon} has no image; remove `in`")
-                }
-                Some(_) => String::new(),
-            };
-            why.is_empty().then_some(()).ok_or_else(|| Mistake::at(daemon, why))?;
+            if placement.image.is_some() {
+                return Err(Mistake::at(daemon, "a command can set `in` or `image`, but not both"));
+            }
+            self.check_daemon_has_container(daemon, role)?;
         }
-        let refused = |word: &str, why: String| Err(near(text, &escape(word), why));
-        if let Some(key) = placement.key_of_image().filter(|_| placement.image.is_none()) {
-            return Err(near(
-                text,
-                &format!(r"\b{key}\s*(=|\]\])"),
-                format!("`{key}` requires `image` in the same table"),
-            ));
+        if placement.image.is_none()
+            && let Some(key) = placement.key_requiring_image()
+        {
+            let message = format!("`{key}` requires `image` in the same table");
+            return Err(near(text, &format!(r"\b{key}\s*(=|\]\])"), message));
         }
-        placement.volumes.iter().try_for_each(|volume| self.check_volume(volume, placement))?;
-        if let Some(path) = placement.tmpfs.iter().find(|path| placement.data.contains(path) || path.contains(':')) {
-            return refused(
-                path,
-                format!("{path:?} can't be a tmpfs; use a path that has no mount options and is not listed in `data`"),
-            );
+        for volume in placement.volumes {
+            self.check_volume(volume, placement)?;
         }
-        let mut paths =
-            placement.data.iter().chain(placement.tmpfs).chain(placement.files.iter().map(|file| &file.path));
-        if let Some(path) = paths.find(|path| !is_plain(path)) {
-            return refused(
-                path,
-                format!("{path:?} is not a valid path in an image; use an absolute path, such as /var/lib/store"),
-            );
-        }
-        if let Some(folder) = placement.folder.filter(|folder| !folder.starts_with(['/', '{'])) {
-            return refused(folder, format!("{folder:?} is a relative directory; use an absolute path"));
-        }
+        check_paths(placement, text)?;
         if let Some(signal) = placement.stop_signal.filter(|signal| stop_signal(signal).is_none()) {
-            return refused(signal, format!("{signal:?} is not a signal; use a name such as \"SIGINT\""));
+            let message = format!("{signal:?} is not a signal; use a name such as \"SIGINT\"");
+            return Err(near(text, &escape(signal), message));
         }
-        placement.files.iter().try_for_each(|file| file.check(text))
+        for file in placement.files {
+            file.check(text)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the value of `in` names a daemon of this role, and that the daemon has an image on every node.
+    fn check_daemon_has_container(&self, name: &Spanned<String>, role: &Role) -> Result<(), Mistake> {
+        let daemons = self.daemons_in_all_forms(role);
+        if daemons.is_empty() {
+            return Err(Mistake::at(name, format!("{name} does not run on {}; set `on = \"ROLE.first\"`", role.name)));
+        }
+        let forms: Vec<&Process> = daemons.iter().filter(|daemon| daemon.name == *name.get_ref()).collect();
+        if forms.is_empty() {
+            let meant = suggested(name.get_ref(), daemons.iter().map(|daemon| &*daemon.name));
+            return Err(Mistake::at(name, format!("the role {} has no process {name}{meant}", role.name)));
+        }
+        if forms.iter().any(|daemon| daemon.image.is_none()) {
+            return Err(Mistake::at(name, format!("{name} has no image; remove `in`")));
+        }
+        Ok(())
     }
 }
 
+/// Checks the paths inside a container: its tmpfs mounts, data folders, files and working directory.
+fn check_paths(placement: &Placement<'_>, text: &str) -> Result<(), Mistake> {
+    if let Some(path) = placement.tmpfs.iter().find(|path| placement.data.contains(path) || path.contains(':')) {
+        let message =
+            format!("{path:?} can't be a tmpfs; use a path that has no mount options and is not listed in `data`");
+        return Err(near(text, &escape(path), message));
+    }
+    let mut paths = placement.data.iter().chain(placement.tmpfs).chain(placement.files.iter().map(|file| &file.path));
+    if let Some(path) = paths.find(|path| !is_plain(path)) {
+        let message = format!("{path:?} is not a valid path in an image; use an absolute path, such as /var/lib/store");
+        return Err(near(text, &escape(path), message));
+    }
+    if let Some(folder) = placement.folder.filter(|folder| !folder.starts_with(['/', '{'])) {
+        let message = format!("{folder:?} is a relative directory; use an absolute path");
+        return Err(near(text, &escape(folder), message));
+    }
+    Ok(())
+}
+
 impl File {
+    /// Checks the file's `source`, if it has one.
     pub(super) fn check(&self, text: &str) -> Result<(), Mistake> {
         let Some(source) = &self.source else { return Ok(()) };
-        let why = match is_path(source) {
-            _ if !self.text.is_empty() || !self.others.is_empty() => {
-                "a file can have a `source` or inline text, but not both".to_owned()
-            }
-            false => format!("{source} is a relative path; use {{here}}/... or an absolute path"),
-            true => return Ok(()),
-        };
-        Err(near(text, &escape(source), why))
+        if !self.text.is_empty() || !self.others.is_empty() {
+            let message = "a file can have a `source` or inline text, but not both".to_owned();
+            return Err(near(text, &escape(source), message));
+        }
+        if !is_path(source) {
+            let message = format!("{source} is a relative path; use {{here}}/... or an absolute path");
+            return Err(near(text, &escape(source), message));
+        }
+        Ok(())
     }
 }
 

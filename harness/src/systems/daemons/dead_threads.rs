@@ -1,18 +1,21 @@
-//! What Python and Java log when a thread dies of an exception.
+//! Parses the stack trace that Python and Java log when an uncaught exception ends a thread.
+//!
+//! Such a trace in a daemon's log looks like a crash. The log watcher uses this parser to wait for the whole trace, and to
+//! recognise a thread that only ended because its connection broke.
 
 use crate::store::failure_kinds::FailureKind;
 
-/// How the first line begins.
+/// The beginning of a trace's first line, in both languages.
 pub(super) const HEADING: &str = "Exception in thread ";
 /// The most lines of one trace.
 const LINES_MAX: usize = 500;
-/// Exceptions of a socket whose texts don't say so.
-const OF_SOCKETS: [&str; 5] =
+/// Socket exceptions whose texts don't mention a connection.
+const SOCKET_EXCEPTIONS: [&str; 5] =
     ["EOFError", "EOFException", "ClosedChannelException", "IncompleteRead", "socket.gaierror"];
 
-/// The exceptions in such a trace.
+/// The exceptions in the stack trace of a dead thread.
 pub(super) struct Trace<'a> {
-    /// The one that ended the thread, and then its causes.
+    /// The exception that ended the thread, followed by its causes.
     exceptions: Vec<&'a str>,
     /// Whether a Python traceback has not reached its exception yet.
     pub is_unfinished: bool,
@@ -22,16 +25,29 @@ impl<'a> Trace<'a> {
     /// The trace that begins with the first of these lines. Other threads may have logged in between.
     pub fn of(lines: &[&'a str]) -> Self {
         let rest = lines.iter().copied().skip(1).take(LINES_MAX);
-        if let Some((_, exception)) = lines[0].split_once("\" ").filter(|_| lines[0][HEADING.len()..].starts_with('"'))
+        // Only Java quotes the thread's name. The exception follows on the same line.
+        if let Some((_, exception)) = lines[0].split_once("\" ")
+            && lines[0][HEADING.len()..].starts_with('"')
         {
-            let frames = rest.take_while(|line| line.starts_with(['\t', ' ']) || line.starts_with("Caused by: "));
-            let causes = frames.filter_map(|line| line.strip_prefix("Caused by: "));
-            return Self { exceptions: [exception].into_iter().chain(causes).collect(), is_unfinished: false };
+            return Self::parse_java(exception, rest);
         }
+        Self::parse_python(rest)
+    }
+
+    /// Collects the `Caused by:` lines among the frames that follow a Java exception.
+    fn parse_java(exception: &'a str, rest: impl Iterator<Item = &'a str>) -> Self {
+        let frames = rest.take_while(|line| line.starts_with(['\t', ' ']) || line.starts_with("Caused by: "));
+        let mut exceptions = vec![exception];
+        exceptions.extend(frames.filter_map(|line| line.strip_prefix("Caused by: ")));
+        Self { exceptions, is_unfinished: false }
+    }
+
+    /// Parses a chain of Python tracebacks. Each one ends with its exception, and causes come first.
+    fn parse_python(rest: impl Iterator<Item = &'a str>) -> Self {
         let mut trace = Self { exceptions: Vec::new(), is_unfinished: false };
         for line in rest.filter(|line| !line.is_empty()) {
             let is_chained = line.starts_with("During handling of ") || line.starts_with("The above exception ");
-            if is_chained || line.starts_with("Traceback ") && trace.exceptions.is_empty() {
+            if is_chained || (line.starts_with("Traceback ") && trace.exceptions.is_empty()) {
                 trace.is_unfinished = true;
             } else if trace.is_unfinished && is_python_exception(line) {
                 trace.exceptions.insert(0, line);
@@ -43,26 +59,30 @@ impl<'a> Trace<'a> {
         trace
     }
 
+    /// The exception that ended the thread.
     pub fn exception(&self) -> Option<&'a str> {
         self.exceptions.first().copied()
     }
 
     /// Whether a broken connection may have ended the thread. Many programs let a thread end with its connection.
     pub fn may_be_of_connection(&self) -> bool {
-        let kind = |text: &&str| {
-            if OF_SOCKETS.iter().any(|name| text.contains(name)) {
-                FailureKind::Connection
-            } else {
-                FailureKind::of(text, "", false)
-            }
-        };
-        self.is_unfinished
-            || self.exceptions.iter().map(kind).find(|kind| *kind != FailureKind::Error)
-                == Some(FailureKind::Connection)
+        if self.is_unfinished {
+            return true;
+        }
+        // The first exception of a recognised kind decides.
+        let mut kinds = self.exceptions.iter().copied().map(failure_kind);
+        kinds.find(|kind| *kind != FailureKind::Error) == Some(FailureKind::Connection)
     }
 }
 
-/// `KeyError: 3` or `queue.Empty`, but not `INFO: ready` or `n1: ready`.
+fn failure_kind(exception: &str) -> FailureKind {
+    if SOCKET_EXCEPTIONS.iter().any(|name| exception.contains(name)) {
+        return FailureKind::Connection;
+    }
+    FailureKind::of(exception, "", false)
+}
+
+/// Whether a line names a Python exception: `KeyError: 3` or `queue.Empty`, but not `INFO: ready` or `n1: ready`.
 fn is_python_exception(line: &str) -> bool {
     let name = line.split(": ").next().unwrap_or_default();
     let is_class = name.contains('.') || name.starts_with(char::is_uppercase);

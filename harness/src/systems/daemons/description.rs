@@ -1,4 +1,7 @@
-//! A description from a file, `NAME.toml`; `harness/docs/descriptions.md` explains each key.
+//! The description of a real system, `NAME.toml`: how its nodes start, and what it promises.
+//!
+//! This file has the top-level keys and the entry point, [`Description::parse`], which runs the checks of the other files
+//! in this module and reports the first mistake. `harness/docs/descriptions.md` explains each key.
 
 use std::collections::BTreeMap;
 
@@ -36,26 +39,27 @@ const FORMAT: i64 = 1;
 /// The name for the system without any variant.
 const NO_VARIANT: &str = "default";
 
-/// A system.
+/// A parsed and checked description. Each field is the key of the same name.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Description {
     format: Spanned<i64>,
-    /// What it is.
+    /// A short summary of the system.
     pub about: String,
     /// The required programs and files; files have absolute paths.
     #[serde(default)]
     pub programs: Vec<String>,
-    /// The command that installs them.
+    /// The command that installs the required programs.
     #[serde(default)]
     pub install: String,
-    /// The command that says which version is installed.
+    /// The command that prints the installed version.
     #[serde(default)]
     pub version: Vec<String>,
-    /// The oldest version that it is for, and the newest.
+    /// The oldest supported version of the system.
     pub(super) min_version: Option<Bound>,
+    /// The newest supported version of the system.
     pub(super) max_version: Option<Bound>,
-    /// What its Python scripts import.
+    /// The modules that the description's Python scripts import.
     #[serde(default)]
     pub(super) python_modules: Vec<Spanned<String>>,
     /// More folders with programs, after those in `PATH`.
@@ -63,11 +67,11 @@ pub struct Description {
     pub path: Vec<String>,
     /// The default number of nodes.
     pub nodes: Option<u16>,
-    /// The smallest number of nodes that it can have.
+    /// The smallest supported number of nodes.
     pub(crate) min_nodes: Option<u16>,
-    /// The largest.
+    /// The largest supported number of nodes.
     pub(crate) max_nodes: Option<u16>,
-    /// Whether it may need every node back before it serves again, so that no plan leaves a minority down or cut off.
+    /// Whether the system may need every node back before it serves again. If so, no plan leaves a minority down or cut off.
     #[serde(default)]
     pub(crate) needs_all_nodes: bool,
     /// The user's environment variables that must not reach its programs; a final `*` matches any text.
@@ -76,7 +80,7 @@ pub struct Description {
     /// Promises that some fault is known to break.
     #[serde(default)]
     pub breaks: Vec<String>,
-    /// The failures that a search counts, and goes on.
+    /// Known failures, which a search counts without stopping.
     #[serde(default)]
     pub(crate) expected: Vec<Spanned<ExpectedFailure>>,
     /// The default faults.
@@ -107,51 +111,51 @@ pub struct Description {
     pub adapter: Adapter,
     /// Without an adapter: the command that shows whether a node is ready.
     pub(super) ready: Option<Spanned<Ready>>,
-    /// What each of these nodes has of its own.
+    /// The settings of individual top-level nodes.
     #[serde(default)]
     pub(super) node: Vec<ListedNode>,
-    /// Whether each of them starts when the one before it is ready.
+    /// Whether each top-level node starts only when the one before it is ready.
     #[serde(default)]
     pub(super) in_turn: bool,
-    /// The roles that start before these nodes.
+    /// The roles that start before the top-level nodes.
     pub(super) after: Option<Spanned<Value>>,
-    /// The commands that change its members.
+    /// The commands that add and remove members of the cluster.
     pub(super) membership: Option<Spanned<MemberCommands>>,
-    /// Further kinds of nodes, as they were written.
+    /// The `[role.NAME]` tables, as they were written. A role is a kind of node.
     #[serde(default)]
     pub(super) role: BTreeMap<Spanned<String>, RoleTable>,
-    /// All kinds of nodes, the main one first.
+    /// All roles, gathered from the top level and the tables. The main role comes first.
     #[serde(skip)]
     pub(crate) roles: Vec<Role>,
     /// Commands that run once, after the daemons have started.
     #[serde(default)]
     pub(crate) setup: Vec<SetupStep>,
-    /// Programs that make load, or judge it.
+    /// Programs that generate load or judge the system.
     #[serde(default)]
     pub(crate) test: Vec<Test>,
-    /// Whether it is instrumented for Antithesis, and its test commands.
+    /// The Antithesis settings, if the system is instrumented for that service.
     #[serde(default, deserialize_with = "super::antithesis::key")]
     pub(crate) antithesis: Option<Antithesis>,
-    /// What runs in place of its tests.
+    /// A script that runs instead of the tests.
     #[serde(skip)]
     pub(crate) script: Option<Script>,
-    /// What holds between its versions.
+    /// The rules and commands for changing the system's version.
     #[serde(default)]
     pub(crate) upgrade: Upgrade,
     /// The system's model.
     #[serde(default)]
     pub model: Model,
-    /// The faults of disks and clocks that it claims to survive.
+    /// The disk and clock faults that the system claims to survive.
     #[serde(default)]
     pub(crate) survives: Vec<Spanned<String>>,
     /// The errors of a disk after which a restarted node has to serve again.
     #[serde(default)]
     pub(super) recovers_from: Vec<DiskError>,
-    /// Its locks.
+    /// The lease of the system's locks.
     pub(super) lock: Option<Lock>,
-    /// What a healthy majority of its nodes does.
+    /// How soon a healthy majority of the nodes must serve requests.
     pub(super) majority: Option<Majority>,
-    /// The disks of its machines, where temblor serves them.
+    /// The settings of the machines' disks, if temblor serves them.
     #[serde(default)]
     pub(crate) disk: Disk,
     /// The promised properties of each workload.
@@ -162,10 +166,10 @@ pub struct Description {
     /// Whether its programs have finished, and have logged everything, when a run ends.
     #[serde(default)]
     pub(super) settled: bool,
-    /// The workloads that it defines itself. They hide bundled ones with the same names.
+    /// The workloads that the description defines. They hide bundled ones with the same names.
     #[serde(default)]
     pub(crate) workload: BTreeMap<Spanned<String>, OwnWorkload>,
-    /// The same system with other settings.
+    /// Named sets of changes to this description, selected with `--variant`.
     #[serde(default)]
     pub variant: BTreeMap<String, Table>,
 }
@@ -174,7 +178,7 @@ pub struct Description {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct File {
-    /// Where it is.
+    /// The path of the file.
     pub path: String,
     /// Its content.
     #[serde(default)]
@@ -195,16 +199,16 @@ pub struct File {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Prepare {
-    /// On the first node.
+    /// The command for the first node.
     #[serde(default)]
     pub first: Vec<String>,
-    /// On every other node.
+    /// The command for every node except the first.
     #[serde(default)]
     pub others: Vec<String>,
-    /// On every node, before those.
+    /// The command for every node. It runs before `first` or `others`.
     #[serde(default)]
     pub(crate) all: Vec<String>,
-    /// These are as for a daemon. Its volumes are those of the first daemon.
+    /// Environment variables. This key and those below work as for a daemon; the volumes are the first daemon's.
     #[serde(default)]
     pub(super) environment: BTreeMap<String, String>,
     pub(super) image: Option<Spanned<String>>,
@@ -240,7 +244,7 @@ pub(crate) struct Action {
     pub role: String,
 }
 
-/// The adapter.
+/// The table `[adapter]`: the client that turns temblor's requests into calls to the system.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Adapter {
@@ -262,15 +266,15 @@ pub struct Adapter {
     /// Texts that must never be in its log.
     #[serde(default)]
     pub(super) forbidden: Vec<Spanned<String>>,
-    /// Texts whose lines are exceptions to that.
+    /// Texts that exempt a line from `forbidden`.
     #[serde(default)]
     pub(super) allowed: Vec<Spanned<String>>,
-    /// Whether the description has it.
+    /// Whether the description has an adapter. If not, this value is an empty stand-in.
     #[serde(skip, default = "yes")]
     pub(crate) is_given: bool,
 }
 
-/// A system's model.
+/// The table `[model]`: which crashes the system tolerates, and how long it takes to react.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Model {
@@ -293,8 +297,13 @@ pub struct Model {
 
 impl Default for Model {
     fn default() -> Self {
-        let (settle, patience) = (15_000_000, 1_000_000);
-        Self { crashes: Crashes::Recover, faulty: Faulty::All, settle, patience, refusals: false }
+        Self {
+            crashes: Crashes::Recover,
+            faulty: Faulty::All,
+            settle: 15_000_000,
+            patience: 1_000_000,
+            refusals: false,
+        }
     }
 }
 
@@ -302,12 +311,13 @@ impl Description {
     /// Parses a description, with a variant if one is selected.
     ///
     /// # Errors
-    /// Something in it is no description; or there is no such variant.
+    /// The text is not a valid description, or it has no such variant.
     pub fn parse(text: &str, variant: Option<&str>) -> Result<Self, Mistake> {
         let plain = Self::read(text)?;
         plain.check_asked()?;
         plain.check_words(text)?;
-        match variant.filter(|name| *name != NO_VARIANT || plain.variant.contains_key(NO_VARIANT)) {
+        match variant {
+            Some(NO_VARIANT) if !plain.variant.contains_key(NO_VARIANT) => Ok(plain),
             Some(name) => plain.varied(text, name),
             None => Ok(plain),
         }
@@ -315,30 +325,20 @@ impl Description {
 
     /// Reads and checks a text, without applying a variant.
     pub(super) fn read(text: &str) -> Result<Self, Mistake> {
-        let mut read: Self = toml::from_str(text).map_err(|error| of_reader(&error, text))?;
-        if *read.format.get_ref() != FORMAT {
-            let message = format!("unknown format {}; this temblor reads format {FORMAT}", read.format.get_ref());
-            return Err(Mistake::at(&read.format, message));
+        let mut description: Self = toml::from_str(text).map_err(|error| of_reader(&error, text))?;
+        let format = *description.format.get_ref();
+        if format != FORMAT {
+            let message = format!("unknown format {format}; this temblor reads format {FORMAT}");
+            return Err(Mistake::at(&description.format, message));
         }
-        read.gather_roles(text)?;
-        read.check(text).map(|()| read)
+        description.gather_roles(text)?;
+        description.check(text)?;
+        Ok(description)
     }
 
+    /// Runs all checks. Their order decides which mistake the user sees first.
     fn check(&self, text: &str) -> Result<(), Mistake> {
-        let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
-        if self.adapter.asks.is_empty() {
-            return refused(r"asks\s*=", "adapter.asks must list at least one workload");
-        }
-        if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
-            return refused("min-nodes", "min-nodes is larger than max-nodes");
-        }
-        if self.version.is_empty() && self.min_version.as_ref().or(self.max_version.as_ref()).is_some() {
-            return refused("m(in|ax)-version", "this needs `version`, the command that prints the version");
-        }
-        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
-            return Err(Mistake::at(module, "use the top-level module name, without dots"));
-        }
+        self.check_basic_keys(text)?;
         self.check_tests()?;
         self.check_texts(text)?;
         self.check_nodes(text)?;
@@ -347,48 +347,93 @@ impl Description {
         self.check_containers(text)?;
         self.check_localhost()?;
         self.check_workloads()?;
-        let is_bundled = |name: &&Spanned<String>| self.own_workload(name.get_ref()).is_none();
-        let names = self.adapter.asks.iter().chain(self.promises.keys().filter(|name| name.get_ref() != LOGS));
-        for asked in names.filter(is_bundled).filter(|name| !self.is_of_tests(name.get_ref())) {
-            if workloads::find(asked.get_ref()).is_none() {
-                let own = self.workload.keys().map(|name| name.get_ref().as_str());
-                let known: Vec<&str> = own.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();
-                let message = match nearest(asked.get_ref(), known.iter().copied()) {
-                    Some(meant) => format!("unknown workload {asked}; did you mean {meant}?"),
-                    None => format!(
-                        "unknown workload {asked}; the workloads are {}; add [workload.{asked}] to define your own",
-                        known.join(", ")
-                    ),
-                };
-                return Err(Mistake::at(asked, message));
-            }
-            if !self.promises.keys().any(|workload| workload.get_ref() == asked.get_ref()) {
-                return Err(Mistake::at(asked, format!("[promises] has no entry for {}", asked.get_ref())));
-            }
-        }
-        for property in self.promises.iter().filter(|(name, _)| is_bundled(name)).flat_map(|(_, names)| names) {
-            let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
-            if let Err(error) = Judge::new(None, &options) {
-                return Err(Mistake::at(property, unknown_property(&error)));
-            }
-        }
+        self.check_workload_names()?;
+        self.check_promised_properties()?;
         self.check_guarantees()?;
         ExpectedFailure::check(&self.expected)?;
         self.check_features(text)
     }
 
+    /// Checks `adapter.asks`, the bounds of nodes and versions, and `python-modules`.
+    fn check_basic_keys(&self, text: &str) -> Result<(), Mistake> {
+        let refused = |pattern: &str, message: &str| Err(near(text, pattern, message.to_owned()));
+        if self.adapter.asks.is_empty() {
+            return refused(r"asks\s*=", "adapter.asks must list at least one workload");
+        }
+        if self.min_nodes.zip(self.max_nodes).is_some_and(|(least, most)| least > most) {
+            return refused("min-nodes", "min-nodes is larger than max-nodes");
+        }
+        if self.version.is_empty() && (self.min_version.is_some() || self.max_version.is_some()) {
+            return refused("m(in|ax)-version", "this needs `version`, the command that prints the version");
+        }
+        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if let Some(module) = self.python_modules.iter().find(|module| !is_name(module.get_ref())) {
+            return Err(Mistake::at(module, "use the top-level module name, without dots"));
+        }
+        Ok(())
+    }
+
+    /// Checks that each bundled workload in `adapter.asks` or `[promises]` exists and has an entry in `[promises]`.
+    fn check_workload_names(&self) -> Result<(), Mistake> {
+        let promised = self.promises.keys().filter(|name| name.get_ref() != LOGS);
+        for asked in self.adapter.asks.iter().chain(promised) {
+            let name = asked.get_ref();
+            if self.own_workload(name).is_some() || self.is_of_tests(name) {
+                continue;
+            }
+            if workloads::find(name).is_none() {
+                return Err(Mistake::at(asked, self.unknown_workload_message(name)));
+            }
+            if !self.promises.keys().any(|workload| workload.get_ref() == name) {
+                return Err(Mistake::at(asked, format!("[promises] has no entry for {name}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn unknown_workload_message(&self, asked: &str) -> String {
+        let own = self.workload.keys().map(|name| name.get_ref().as_str());
+        let known: Vec<&str> = own.chain(workloads::WORKLOADS.iter().map(|workload| workload.name)).collect();
+        match nearest(asked, known.iter().copied()) {
+            Some(meant) => format!("unknown workload {asked}; did you mean {meant}?"),
+            None => format!(
+                "unknown workload {asked}; the workloads are {}; add [workload.{asked}] to define your own",
+                known.join(", ")
+            ),
+        }
+    }
+
+    /// Checks that the judge knows each promised property, except for those of the description's own workloads.
+    fn check_promised_properties(&self) -> Result<(), Mistake> {
+        for (workload, properties) in &self.promises {
+            if self.own_workload(workload.get_ref()).is_some() {
+                continue;
+            }
+            for property in properties {
+                let options = Options { require: Some(vec![property.get_ref().clone()]), ..Options::default() };
+                if let Err(error) = Judge::new(None, &options) {
+                    return Err(Mistake::at(property, unknown_property(&error)));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// The properties to check for a workload.
     pub fn promised(&self, workload: &str) -> impl Iterator<Item = &str> {
-        let of = self.promises.iter().filter(move |(name, _)| name.get_ref() == workload);
-        of.flat_map(|(_, properties)| properties.iter().map(|property| property.get_ref().as_str()))
+        let entries = self.promises.iter().filter(move |(name, _)| name.get_ref() == workload);
+        entries
+            .flat_map(|(_, properties)| properties.iter().map(|property| property.get_ref().as_str()))
             .chain(self.own_property(workload))
     }
 }
 
+/// The default of `nemesis`.
 fn all() -> Vec<String> {
     vec!["all".to_owned()]
 }
 
+/// The role of a table at the top level.
 pub(super) fn top() -> String {
     TOP.to_owned()
 }
@@ -397,21 +442,36 @@ fn yes() -> bool {
     true
 }
 
+/// The stand-in for a missing `[adapter]`.
 fn no_adapter() -> Adapter {
-    let (command, asks, environment, supports, forbidden, allowed) = Default::default();
-    Adapter { command, asks, ready: ready(), environment, venv: None, supports, forbidden, allowed, is_given: false }
+    Adapter {
+        command: Vec::new(),
+        asks: Vec::new(),
+        ready: ready(),
+        environment: BTreeMap::new(),
+        venv: None,
+        supports: Vec::new(),
+        forbidden: Vec::new(),
+        allowed: Vec::new(),
+        is_given: false,
+    }
 }
 
+/// Reads file permissions from an octal string.
 fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     let mode = String::deserialize(deserializer).ok().and_then(|text| u32::from_str_radix(&text, 8).ok());
-    let refusal = || serde::de::Error::custom("this is not a file mode; use an octal string, such as \"600\"");
-    mode.filter(|mode| *mode <= 0o777).map(Some).ok_or_else(refusal)
+    match mode {
+        Some(mode) if mode <= 0o777 => Ok(Some(mode)),
+        _ => Err(serde::de::Error::custom("this is not a file mode; use an octal string, such as \"600\"")),
+    }
 }
 
+/// The default of `adapter.ready`, in us.
 fn ready() -> u64 {
     30_000_000
 }
 
+/// Reads a duration such as `"30s"`, in us.
 pub(super) fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     let text = String::deserialize(deserializer)?;
     parse_us(&text)

@@ -1,4 +1,5 @@
-//! The optional parts of a description that shape its plans: the rate, the adapter's abilities, actions, events and disks.
+//! The optional keys of a description that shape its plans: the request rate, the adapter's abilities, actions, events and
+//! disks. This file checks these keys, and sums them up for the planner as [`Features`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,15 +22,15 @@ use crate::host::text::suggested;
 const RATE_MAX: u32 = 100_000;
 /// The longest name of an action or an event, in bytes.
 const NAME_MAX: usize = 64;
-/// The beginning of the words for an action's other node.
+/// The prefix of the placeholders for an action's other node, such as `{peer.name}`.
 const PEER: &str = "{peer.";
 
-/// Requests a second.
+/// The key `rate`: the default number of requests a second.
 #[derive(Clone, Debug)]
 pub(crate) enum Rate {
-    /// For every workload.
+    /// One rate for every workload.
     All(u32),
-    /// For these workloads.
+    /// A rate for each of the named workloads.
     ByWorkload(BTreeMap<String, u32>),
 }
 
@@ -51,9 +52,9 @@ pub(crate) enum Support {
     LargeValues,
     Renew,
     Update,
-    /// It reports leaders.
+    /// The adapter reports leaders.
     Leader,
-    /// It reports installed snapshots.
+    /// The adapter reports installed snapshots.
     Installed,
 }
 
@@ -67,18 +68,27 @@ impl Description {
             Rate::All(rate) => Some(*rate),
             Rate::ByWorkload(rates) => rates.get(workload).copied(),
         });
-        given.or(self.is_slow(workload).then_some(SLOW_RATE))
+        if given.is_none() && self.is_slow(workload) {
+            return Some(SLOW_RATE);
+        }
+        given
     }
 
-    /// What the planner may use.
+    /// The optional abilities of the system that plans may use. An adapter's ability counts only if all adapters have it.
     pub(crate) fn features(&self) -> Features {
         let supports = |ability| self.adapters().all(|adapter| adapter.supports.contains(&ability));
         let events: BTreeSet<String> = self.roles.iter().flat_map(|role| self.events_of(role)).collect();
         let mut features = Features::default();
-        (features.deletes, features.large_values) = (supports(Support::Delete), supports(Support::LargeValues));
-        (features.renewals, features.updates) = (supports(Support::Renew), supports(Support::Update));
-        for action in self.action.iter().map(|action| Action::new(action.name.get_ref(), action.on)) {
-            features.actions.extend((!features.actions.contains(&action)).then_some(action));
+        features.deletes = supports(Support::Delete);
+        features.large_values = supports(Support::LargeValues);
+        features.renewals = supports(Support::Renew);
+        features.updates = supports(Support::Update);
+        for action in &self.action {
+            let action = Action::new(action.name.get_ref(), action.on);
+            // Several roles may have the same action.
+            if !features.actions.contains(&action) {
+                features.actions.push(action);
+            }
         }
         features.events = events.into_iter().collect();
         features.survives = self.survives.iter().map(|name| name.get_ref().clone()).collect();
@@ -89,7 +99,7 @@ impl Description {
 
     /// Whether a run learns who leads the nodes of a role, from their logs or from their adapter.
     pub(super) fn knows_leader(&self, role: &super::Role) -> bool {
-        // Without a pattern, only an adapter can keep such a promise.
+        // If a promise is about leaders and no log pattern finds them, only the adapter can report them.
         let is_promised = !self.has_text("leader") && self.promises_about("leader");
         let is_reported =
             role.adapter.as_ref().is_some_and(|adapter| is_promised || adapter.supports.contains(&Support::Leader));
@@ -109,36 +119,52 @@ impl Description {
         events
     }
 
+    /// Checks that each entry of `survives` is a disk or clock fault, or a class of them.
     fn check_claims(&self) -> Result<(), Mistake> {
         let faults = FAULTS.iter().filter(|fault| fault.is_of_machines());
         let known: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         let Some(claim) = self.survives.iter().find(|claim| !known.contains(claim.get_ref().as_str())) else {
             return Ok(());
         };
-        let (name, known) = (claim.get_ref(), Vec::from_iter(known));
+        let name = claim.get_ref();
+        let known = Vec::from_iter(known);
         let meant = suggested(name, known.iter().copied());
         Err(Mistake::at(claim, format!("{name} is not a disk or clock fault{meant} (known: {})", known.join(", "))))
     }
 
+    /// Checks the optional keys. `text` is the source of the description, in which a mistake is located.
     pub(super) fn check_features(&self, text: &str) -> Result<(), Mistake> {
+        self.check_peer_placeholders(text)?;
+        self.check_claims()?;
+        self.check_action_names_and_targets()?;
+        self.check_event_names_and_texts()?;
+        self.check_workloads_in_rate()
+    }
+
+    /// Rejects `{peer.…}` in the commands and files that have no peer.
+    fn check_peer_placeholders(&self, text: &str) -> Result<(), Mistake> {
         let daemons = self.process.iter().flat_map(|process| &process.command);
         let files = self.file.iter().flat_map(|file| [&file.text, &file.others]);
-        let others = self.adapters().flat_map(|of| &of.command).chain(self.setup.iter().flat_map(|step| &step.command));
-        let others = others.chain(self.upgrade.commands().flatten());
-        if let Some(word) = daemons.chain(files).chain(others).find(|word| word.contains(PEER)) {
-            let message = "only actions and membership commands have a peer; use [each] for lists of nodes".to_owned();
-            let line = word.lines().find(|line| line.contains(PEER) && text.contains(line)).unwrap_or(PEER);
-            return Err(near(text, &regex_lite::escape(line), message));
-        }
-        self.check_claims()?;
-        // Descriptions may be older than the faults of machines; then such a name means the action.
+        let adapters = self.adapters().flat_map(|adapter| &adapter.command);
+        let steps = self.setup.iter().flat_map(|step| &step.command);
+        let upgrades = self.upgrade.commands().flatten();
+        let mut words = daemons.chain(files).chain(adapters).chain(steps).chain(upgrades);
+        let Some(word) = words.find(|word| word.contains(PEER)) else { return Ok(()) };
+        let message = "only actions and membership commands have a peer; use [each] for lists of nodes".to_owned();
+        let line = word.lines().find(|line| line.contains(PEER) && text.contains(line)).unwrap_or(PEER);
+        Err(near(text, &regex_lite::escape(line), message))
+    }
+
+    /// Checks that each action has a free name, and that the leader is known if the action's `on` depends on it.
+    fn check_action_names_and_targets(&self) -> Result<(), Mistake> {
+        // An action may use the name of an opt-in fault, because its description may be older than that fault.
         let faults = FAULTS.iter().filter(|fault| !fault.is_opt_in());
         let mut taken: BTreeSet<&str> = faults.flat_map(|fault| [fault.name, fault.class]).collect();
         taken.extend(["all", "none"]);
-        let mut of_roles = BTreeSet::new();
+        let mut seen = BTreeSet::new();
         for action in &self.action {
             let name = check_name(&action.name)?;
-            if taken.contains(name) || !of_roles.insert((&action.role, name)) {
+            if taken.contains(name) || !seen.insert((&action.role, name)) {
                 return Err(Mistake::at(&action.name, format!("{name} is already the name of a fault or an action")));
             }
             if action.on != Role::Any
@@ -148,7 +174,11 @@ impl Description {
                 return Err(Mistake::at(&action.name, message));
             }
         }
-        for (event, texts) in self.events() {
+        Ok(())
+    }
+
+    fn check_event_names_and_texts(&self) -> Result<(), Mistake> {
+        for (event, texts) in self.process.iter().flat_map(|process| &process.events) {
             let name = check_name(event)?;
             if EVENTS.contains(&name) {
                 return Err(Mistake::at(event, format!("{name} is a built-in event; choose another name")));
@@ -157,24 +187,23 @@ impl Description {
                 return Err(Mistake::at(event, format!("the event {name} needs a string to look for in the logs")));
             }
         }
-        let Some(rate) = &self.rate else { return Ok(()) };
-        match rate.get_ref() {
-            Rate::ByWorkload(rates) => {
-                match rates.keys().find(|name| workloads::find(name).is_none() && self.own_workload(name).is_none()) {
-                    Some(name) => Err(Mistake::at(rate, format!("unknown workload {name} in rate"))),
-                    None => Ok(()),
-                }
-            }
-            Rate::All(_) => Ok(()),
-        }
+        Ok(())
     }
 
-    fn events(&self) -> impl Iterator<Item = (&Spanned<String>, &Vec<String>)> {
-        self.process.iter().flat_map(|process| &process.events)
+    /// Checks that a table in `rate` names only workloads that exist.
+    fn check_workloads_in_rate(&self) -> Result<(), Mistake> {
+        let Some(rate) = &self.rate else { return Ok(()) };
+        let Rate::ByWorkload(rates) = rate.get_ref() else { return Ok(()) };
+        for name in rates.keys() {
+            if workloads::find(name).is_none() && self.own_workload(name).is_none() {
+                return Err(Mistake::at(rate, format!("unknown workload {name} in rate")));
+            }
+        }
+        Ok(())
     }
 }
 
-/// Names stand in lists on the command line, and in the names of files.
+/// Checks that a name is plain enough for lists on the command line and for file names, and returns it.
 pub(super) fn check_name(name: &Spanned<String>) -> Result<&str, Mistake> {
     let text = name.get_ref();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
@@ -185,6 +214,7 @@ pub(super) fn check_name(name: &Spanned<String>) -> Result<&str, Mistake> {
     Err(Mistake::at(name, format!("{text:?} is not a valid name: {rule}")))
 }
 
+/// Reads a size such as `"500MB"`, in bytes.
 fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     let size = String::deserialize(deserializer).ok().as_deref().and_then(parse_size);
     size.map(Some).ok_or_else(|| serde::de::Error::custom("this is not a size; write \"500MB\" or \"2GB\""))
@@ -192,7 +222,7 @@ fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::E
 
 impl<'de> Deserialize<'de> for Rate {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let number = |value: &Value| {
+        let number = |value: &Value| -> Result<u32, D::Error> {
             let rate = value.as_integer().and_then(|rate| u32::try_from(rate).ok());
             rate.filter(|rate| (1..=RATE_MAX).contains(rate)).ok_or_else(|| {
                 let advice = "write 300, or { lin-kv = 300 } for one workload";
@@ -201,8 +231,11 @@ impl<'de> Deserialize<'de> for Rate {
         };
         match Value::deserialize(deserializer)? {
             Value::Table(rates) => {
-                let each = rates.iter().map(|(workload, rate)| Ok((workload.clone(), number(rate)?)));
-                each.collect::<Result<_, D::Error>>().map(Self::ByWorkload)
+                let mut by_workload = BTreeMap::new();
+                for (workload, rate) in &rates {
+                    by_workload.insert(workload.clone(), number(rate)?);
+                }
+                Ok(Self::ByWorkload(by_workload))
             }
             rate => number(&rate).map(Self::All),
         }

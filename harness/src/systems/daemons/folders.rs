@@ -1,22 +1,33 @@
-//! The folders in a description's `path`, where `~` is the user's home and `*` stands for any version.
+//! Expands the entries of a description's `path`, the extra folders in which its programs are looked up.
+//!
+//! In an entry, `~` is the user's home and a wildcard stands for any version, as in `/usr/lib/postgresql/*/bin`.
 
 use std::cmp::Reverse;
 
 use super::versions::numbers;
 use crate::host::wildcard::Wildcard;
 
-/// The folders that an entry means, the newest version first.
+/// The folders that an entry matches, the newest version first. An entry without a wildcard need not exist.
 pub(super) fn expanded(entry: &str) -> Vec<String> {
-    let home = entry.strip_prefix("~/").zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
-    let entry = home.map_or_else(|| entry.to_owned(), |path| path.display().to_string());
-    let Some(first) = entry.find(['*', '?']) else { return vec![entry] };
+    let entry = with_home(entry);
+    let Some(first_wildcard) = entry.find(['*', '?']) else { return vec![entry] };
     let paths = Wildcard::new(&entry).paths().into_iter();
     let mut folders = Vec::from_iter(paths.filter_map(|path| path.into_os_string().into_string().ok()));
-    // Digits before the first wildcard are no version.
-    let prefix = entry[..first].rsplit('/').next().unwrap_or_default();
+    // Digits before the first wildcard are not part of the version.
+    let prefix = entry[..first_wildcard].rsplit('/').next().unwrap_or_default();
     let version = |name: &str| (numbers(name.strip_prefix(prefix).unwrap_or(name)), name.to_owned());
     folders.sort_by_cached_key(|folder| Reverse(Vec::from_iter(folder.split('/').map(version))));
     folders
+}
+
+/// The entry with a leading `~` replaced by the user's home, if that is known.
+fn with_home(entry: &str) -> String {
+    if let Some(rest) = entry.strip_prefix("~/")
+        && let Some(home) = std::env::home_dir()
+    {
+        return home.join(rest).display().to_string();
+    }
+    entry.to_owned()
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! The texts that must never be in a log, and their exceptions.
+//! Matches log lines against the keys `forbidden` and `allowed` of a daemon or an adapter.
+//!
+//! The log watcher passes each new line to [`Forbidden::hit`]. The usual crash messages of runtimes always match, but count
+//! as forbidden only if `forbidden` lists `<crashes>`.
 
 use toml::Spanned;
 
@@ -6,55 +9,83 @@ use super::dead_threads::{HEADING, Trace};
 use super::placeholders::Words;
 use crate::config::diagnostic::Mistake;
 
-/// The word that stands for [`CRASHES`].
+/// The placeholder in `forbidden` that stands for [`CRASHES`].
 const WORD: &str = "<crashes>";
-/// What runtimes write when a thread or a child crashes; `descriptions.md` lists them. With `true`, a line has to begin with it.
-const CRASHES: [(&str, bool); 20] = [
-    (HEADING, true),
-    ("' panicked at ", false),
-    (") panicked at ", false),
-    ("panic: ", true),
-    ("panic: runtime error: ", false),
-    ("fatal error: ", true),
-    ("http: panic serving ", false),
-    (": Assertion `", false),
-    ("Assertion failed: ", true),
-    ("ERROR: AddressSanitizer", false),
-    ("ERROR: LeakSanitizer", false),
-    ("WARNING: MemorySanitizer", false),
-    ("WARNING: ThreadSanitizer", false),
-    ("SUMMARY: UndefinedBehaviorSanitizer", false),
-    ("WARNING: DATA RACE", false),
-    ("Segmentation fault", false),
-    ("segmentation fault", false),
-    ("by signal 11", false),
-    ("on signal 11", false),
-    ("signal: 11 (SIGSEGV)", false),
+/// What runtimes write when a thread or a child crashes; `descriptions.md` lists these texts.
+const CRASHES: [(&str, Position); 20] = [
+    (HEADING, Position::LineStart),
+    ("' panicked at ", Position::Anywhere),
+    (") panicked at ", Position::Anywhere),
+    ("panic: ", Position::LineStart),
+    ("panic: runtime error: ", Position::Anywhere),
+    ("fatal error: ", Position::LineStart),
+    ("http: panic serving ", Position::Anywhere),
+    (": Assertion `", Position::Anywhere),
+    ("Assertion failed: ", Position::LineStart),
+    ("ERROR: AddressSanitizer", Position::Anywhere),
+    ("ERROR: LeakSanitizer", Position::Anywhere),
+    ("WARNING: MemorySanitizer", Position::Anywhere),
+    ("WARNING: ThreadSanitizer", Position::Anywhere),
+    ("SUMMARY: UndefinedBehaviorSanitizer", Position::Anywhere),
+    ("WARNING: DATA RACE", Position::Anywhere),
+    ("Segmentation fault", Position::Anywhere),
+    ("segmentation fault", Position::Anywhere),
+    ("by signal 11", Position::Anywhere),
+    ("on signal 11", Position::Anywhere),
+    ("signal: 11 (SIGSEGV)", Position::Anywhere),
 ];
-/// How many lines of a log go to the history, and how much of each, in characters.
+/// How many log lines of a hit go to the history.
 const LINES: usize = 6;
+/// How many characters of each line go to the history.
 const WIDTH: usize = 300;
 
 /// What one program must not log.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Forbidden {
     process: String,
-    /// Each text, whether a line has to begin with it, and whether the description forbids it.
-    texts: Vec<(String, bool, bool)>,
+    /// The description's own texts, followed by [`CRASHES`]. The first rule that matches a line applies.
+    rules: Vec<Rule>,
+    /// Texts that exempt a line from the rules.
     allowed: Vec<String>,
 }
 
-/// A line with such a text.
+/// A text to look for in a log.
+#[derive(Clone, Debug)]
+struct Rule {
+    text: String,
+    position: Position,
+    /// Whether the description forbids the text. Otherwise it only looks like a crash.
+    is_forbidden: bool,
+}
+
+/// Where in a line a text must occur.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Position {
+    LineStart,
+    Anywhere,
+}
+
+impl Rule {
+    fn matches(&self, line: &str) -> bool {
+        match self.position {
+            Position::LineStart => line.starts_with(&self.text),
+            Position::Anywhere => line.contains(&self.text),
+        }
+    }
+}
+
+/// A log line that has a forbidden text, or that looks like a crash.
 #[derive(Clone, Debug)]
 pub(crate) struct Hit {
-    /// The program.
+    /// The program that logged the line.
     pub process: String,
+    /// The text that was found in the line.
     pub text: String,
     /// The line, and some that follow it.
     pub lines: Vec<String>,
-    /// Whether the description forbids it. Otherwise it only looks like a crash.
+    /// Whether the description forbids the text. Otherwise it only looks like a crash.
     pub is_forbidden: bool,
-    /// Whether it shows a thread that ended with its connection, which is no crash.
+    /// Whether the line shows a thread that ended with its connection, which is not a crash.
     pub is_of_connection: bool,
 }
 
@@ -71,68 +102,86 @@ impl Hit {
 }
 
 impl Forbidden {
-    /// The rules of a program with these keys.
+    /// Builds a program's rules from its keys `forbidden` and `allowed`. `values` fills in their placeholders.
     pub(super) fn new(
         process: &str,
         forbidden: &[Spanned<String>],
         allowed: &[Spanned<String>],
         values: &Words,
     ) -> Self {
-        let (words, own): (Vec<_>, Vec<_>) = forbidden.iter().map(Spanned::get_ref).partition(|text| *text == WORD);
-        let own = own.into_iter().map(|text| (values.fill(text), false, true));
-        let crashes = CRASHES.iter().map(|(text, is_first)| ((*text).to_owned(), *is_first, !words.is_empty()));
+        let mut rules = Vec::new();
+        let mut forbids_crashes = false;
+        for text in forbidden.iter().map(Spanned::get_ref) {
+            if text == WORD {
+                forbids_crashes = true;
+            } else {
+                rules.push(Rule { text: values.fill(text), position: Position::Anywhere, is_forbidden: true });
+            }
+        }
+        for (text, position) in CRASHES {
+            rules.push(Rule { text: text.to_owned(), position, is_forbidden: forbids_crashes });
+        }
         let allowed = allowed.iter().map(|text| values.fill(text.get_ref())).collect();
-        Self { process: process.to_owned(), texts: own.chain(crashes).collect(), allowed }
+        Self { process: process.to_owned(), rules, allowed }
     }
 
-    /// Checks the texts of both keys.
+    /// Checks the entries of `forbidden` and `allowed`.
     pub(super) fn check<'a>(texts: impl IntoIterator<Item = &'a Spanned<String>>) -> Result<(), Mistake> {
-        for text in texts {
-            let bare = text.get_ref().strip_prefix('<').and_then(|rest| rest.strip_suffix('>')).unwrap_or_default();
-            let why = match text.get_ref() {
-                it if it.trim().is_empty() => "an empty string would match every line".to_owned(),
-                it if it.contains('\n') => "the string must fit on one log line".to_owned(),
-                it if it != WORD && ["crash", "panic"].iter().any(|word| bare.to_lowercase().starts_with(word)) => {
-                    format!("unknown placeholder {it}; did you mean {WORD}?")
-                }
-                _ => continue,
-            };
-            return Err(Mistake::at(text, why));
+        for entry in texts {
+            let text = entry.get_ref();
+            if text.trim().is_empty() {
+                return Err(Mistake::at(entry, "an empty string would match every line"));
+            }
+            if text.contains('\n') {
+                return Err(Mistake::at(entry, "the string must fit on one log line"));
+            }
+            let placeholder = text.strip_prefix('<').and_then(|rest| rest.strip_suffix('>')).unwrap_or_default();
+            let is_about_crashes = ["crash", "panic"].iter().any(|word| placeholder.to_lowercase().starts_with(word));
+            if is_about_crashes && text != WORD {
+                return Err(Mistake::at(entry, format!("unknown placeholder {text}; did you mean {WORD}?")));
+            }
         }
         Ok(())
     }
 
-    /// Whether some line of this text may be a hit.
+    /// Whether some line of this text may be a hit. If not, its lines need no separate search.
     pub(super) fn may_match(&self, text: &str) -> bool {
-        self.texts.iter().any(|(its, ..)| text.contains(its))
+        self.rules.iter().any(|rule| text.contains(&rule.text))
     }
 
-    /// The hit in the first of these lines. A line that ends with a colon, as that of a Rust panic does, has its message in the next.
+    /// The hit in the first of these lines, if there is one. The other lines are the rest of the log.
     pub(super) fn hit(&self, lines: &[&str]) -> Option<Hit> {
-        let line = lines.first()?;
-        let (text, is_first, is_forbidden) = self
-            .texts
-            .iter()
-            .find(|(text, is_first, _)| if *is_first { line.starts_with(text) } else { line.contains(text) })?;
-        let trace = (*is_first && text == HEADING).then(|| Trace::of(lines));
-        let mut lines: Vec<&str> = lines.iter().copied().take(LINES).collect();
-        // Python names the exception last.
-        let exception = trace.as_ref().and_then(Trace::exception).filter(|_| line.ends_with(':'));
-        let heading = exception.map(|exception| format!("{line} {exception}"));
-        lines[0] = heading.as_deref().unwrap_or(line);
-        let is_of_connection = trace.is_some_and(|trace| trace.may_be_of_connection());
-        let mut message = lines.iter().take(if line.ends_with(':') { 2 } else { 1 });
-        if message.any(|line| self.allowed.iter().any(|text| line.contains(text))) {
+        let line = *lines.first()?;
+        let rule = self.rules.iter().find(|rule| rule.matches(line))?;
+        let is_dead_thread = rule.position == Position::LineStart && rule.text == HEADING;
+        let trace = is_dead_thread.then(|| Trace::of(lines));
+        // A line that ends with a colon, as in a Rust panic, has its message in the next line.
+        let is_continued = line.ends_with(':');
+
+        let mut excerpt: Vec<String> = lines.iter().copied().take(LINES).map(str::to_owned).collect();
+        // Python names the exception at the end of the trace, which the excerpt may not reach.
+        if is_continued && let Some(exception) = trace.as_ref().and_then(Trace::exception) {
+            excerpt[0] = format!("{line} {exception}");
+        }
+        let message_lines = if is_continued { 2 } else { 1 };
+        if excerpt.iter().take(message_lines).any(|line| self.is_allowed(line)) {
             return None;
         }
-        let shown = |line: &&str| line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect();
-        let lines = lines.iter().map(shown).collect();
         Some(Hit {
             process: self.process.clone(),
-            text: text.clone(),
-            lines,
-            is_forbidden: *is_forbidden,
-            is_of_connection,
+            text: rule.text.clone(),
+            lines: excerpt.iter().map(|line| printable(line)).collect(),
+            is_forbidden: rule.is_forbidden,
+            is_of_connection: trace.is_some_and(|trace| trace.may_be_of_connection()),
         })
     }
+
+    fn is_allowed(&self, line: &str) -> bool {
+        self.allowed.iter().any(|text| line.contains(text))
+    }
+}
+
+/// The first [`WIDTH`] characters of a line, with spaces for control characters.
+fn printable(line: &str) -> String {
+    line.chars().map(|c| if c.is_control() { ' ' } else { c }).take(WIDTH).collect()
 }

@@ -1,11 +1,12 @@
-//! The parts of a description that say more about its promises: leases, progress of a majority, and recovery from errors.
+//! The keys of a description that refine its promises: `[lock]`, `[majority]`, `survives` and `recovers-from`.
+//!
+//! This file checks that the promises have the keys that they need, and builds the [`Guarantees`] that the judge gets.
 
 use serde::{Deserialize, Deserializer};
 use temblor_checkers::guarantees::{Guarantees, PartialFailure};
 use temblor_workloads::faults::FAULTS;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads::LEASES_MS;
-use toml::Spanned;
 
 use super::description::duration;
 use super::forbidden::Forbidden;
@@ -15,10 +16,10 @@ use crate::store::event_logs::texts::Key;
 
 /// The promise that needs `[majority]`.
 const MAJORITY: &str = "majority-serves";
-/// The shortest bound of a majority, in us.
+/// The smallest value of `majority.serves-within`, in us.
 const BOUND_MIN_US: u64 = 100_000;
 
-/// An error of a disk that passes.
+/// A temporary disk error, in `recovers-from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum DiskError {
@@ -49,21 +50,22 @@ pub(super) struct Majority {
 }
 
 impl Description {
-    /// What the judge has to know of it.
+    /// The guarantees that the judge holds the system to, in any run.
     pub(crate) fn guarantees(&self) -> Guarantees {
         let is_claimed = |name: &str| self.survives.iter().any(|claim| claim.get_ref() == name);
         let survived =
             FAULTS.iter().filter(|fault| fault.is_of_machines() && (is_claimed(fault.name) || is_claimed(fault.class)));
         let mut guarantees = Guarantees::default();
         guarantees.survives = survived.map(|fault| fault.name.to_owned()).collect();
-        // A full disk damages nothing, so to survive it means to come back.
-        let is_full_survived = guarantees.survives.iter().any(|name| name == "disk-full");
+        // A full disk damages nothing, so a system that survives it must also recover from it.
+        let survives_full_disk = guarantees.survives.iter().any(|name| name == "disk-full");
         let errors = [
             (DiskError::DiskFull, "disk-full"),
             (DiskError::FsyncError, "fsync-error"),
             (DiskError::ReadError, "read-error"),
         ];
-        let recovers = |error| self.recovers_from.contains(&error) || error == DiskError::DiskFull && is_full_survived;
+        let recovers =
+            |error| self.recovers_from.contains(&error) || (error == DiskError::DiskFull && survives_full_disk);
         guarantees.recovers_from =
             errors.into_iter().filter(|(error, _)| recovers(*error)).map(|(_, name)| name.to_owned()).collect();
         guarantees.serves_within_us = self.majority.as_ref().map(|majority| majority.serves_within);
@@ -71,33 +73,33 @@ impl Description {
         guarantees
     }
 
+    /// Checks that promises have the keys that they need, and that the `forbidden` and `allowed` texts are valid.
     pub(super) fn check_guarantees(&self) -> Result<(), Mistake> {
-        let unbounded = |name: &&Spanned<String>| name.get_ref() == MAJORITY && self.majority.is_none();
-        if let Some(promise) = self.promises.values().flatten().find(unbounded) {
+        let find_promise = |property: &str| self.promises.values().flatten().find(|name| name.get_ref() == property);
+        if self.majority.is_none()
+            && let Some(promise) = find_promise(MAJORITY)
+        {
             return Err(Mistake::at(
                 promise,
                 format!("{MAJORITY} needs a time limit; add [majority] with serves-within = \"10s\""),
             ));
         }
-        let is_blind = self.has_text("leader") && !self.has_text("steps-down") && !self.has_text("follows");
-        if let Some(promise) =
-            self.promises.values().flatten().find(|name| is_blind && name.get_ref() == "one-leader-in-the-end")
-        {
+        let misses_step_downs = self.has_text("leader") && !self.has_text("steps-down") && !self.has_text("follows");
+        if misses_step_downs && let Some(promise) = find_promise("one-leader-in-the-end") {
             return Err(Mistake::at(
                 promise,
                 "this property needs to know when a leader steps down; add a `steps-down` or `follows` pattern next \
                  to `leader`",
             ));
         }
-        let of_daemons = self.process.iter().flat_map(|process| process.forbidden.iter().chain(&process.allowed));
-        Forbidden::check(
-            of_daemons.chain(self.adapters().flat_map(|adapter| adapter.forbidden.iter().chain(&adapter.allowed))),
-        )
+        let daemon_texts = self.process.iter().flat_map(|process| process.forbidden.iter().chain(&process.allowed));
+        let adapter_texts = self.adapters().flat_map(|adapter| adapter.forbidden.iter().chain(&adapter.allowed));
+        Forbidden::check(daemon_texts.chain(adapter_texts))
     }
 }
 
 impl Real {
-    /// What the judge has to know of it in a run of this plan.
+    /// The guarantees for a run of this plan. They also list, for each kind of log pattern, the nodes that have one.
     pub(crate) fn guarantees_in(&self, plan: &Plan) -> Guarantees {
         let mut guarantees = self.description.guarantees();
         let nodes = |key| Vec::from_iter(plan.nodes.iter().filter(|node| self.has_text_on(node, key)).cloned());
@@ -108,12 +110,20 @@ impl Real {
     }
 }
 
+/// Reads `lock.lease`, in ms.
 fn lease<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let refusal = || serde::de::Error::custom("the lease must be between 100ms and 600s");
-    Some(duration(deserializer)? / 1_000).filter(|ms| LEASES_MS.contains(ms)).ok_or_else(refusal)
+    let lease_ms = duration(deserializer)? / 1_000;
+    if !LEASES_MS.contains(&lease_ms) {
+        return Err(serde::de::Error::custom("the lease must be between 100ms and 600s"));
+    }
+    Ok(lease_ms)
 }
 
+/// Reads `majority.serves-within`, in us.
 fn bound<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let refusal = || serde::de::Error::custom("temblor can't check a time limit below 100ms");
-    Some(duration(deserializer)?).filter(|us| *us >= BOUND_MIN_US).ok_or_else(refusal)
+    let bound_us = duration(deserializer)?;
+    if bound_us < BOUND_MIN_US {
+        return Err(serde::de::Error::custom("temblor can't check a time limit below 100ms"));
+    }
+    Ok(bound_us)
 }

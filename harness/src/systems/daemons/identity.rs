@@ -1,4 +1,4 @@
-//! What exactly was tested, for `run.json`: the version that the system names, and a hash of each file that takes part.
+//! Identifies the system under test for `run.json`: the version that it prints, and a hash of each file that takes part.
 
 use std::io::Read;
 use std::path::Path;
@@ -13,13 +13,13 @@ use super::placeholders::longest_plain_part;
 use super::programs::file_name;
 use crate::host::info;
 
-/// A program that has not said its version by then does something else.
+/// How long a program may take to print its version before it is killed.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// So many characters of its output are kept: Java's takes three lines.
-const SAID_MAX: usize = 300;
+/// How many characters of the version command's output are kept. Java's version takes three lines.
+const VERSION_MAX: usize = 300;
 /// The most that is read of any output, in bytes.
 const OUTPUT_MAX: u64 = 16 << 10;
-/// These know the installed version, not the one that was chosen.
+/// These programs print the installed version, which is wrong if the user chose another one.
 const PACKAGE_MANAGERS: [&str; 9] = ["dpkg", "dpkg-query", "apt", "apt-cache", "rpm", "dnf", "apk", "pacman", "brew"];
 
 impl Real {
@@ -30,7 +30,7 @@ impl Real {
 
     fn identify(&self) -> Value {
         let programs = self.description.programs.iter().filter_map(|name| self.located(name));
-        // An unreadable one is not the first thing to report: the run can't begin.
+        // An unreadable program is skipped here, because it keeps the run from starting anyway.
         let programs: Vec<Value> = programs.filter_map(|path| info::program(&path).ok()).collect();
         let mut identity = json!({
             "version": self.version(),
@@ -47,41 +47,49 @@ impl Real {
 
     /// For each daemon, the texts whose lines help to explain a violation.
     fn notable(&self) -> Value {
-        let texts = self.description.process.iter().map(|process| {
-            let texts = process.notable.iter().chain(process.events.values().flatten());
-            let texts = Vec::from_iter(texts.map(|text| longest_plain_part(text)).filter(|text| !text.is_empty()));
-            (process.name.clone(), json!(texts))
-        });
-        texts.collect::<serde_json::Map<String, Value>>().into()
+        let mut by_daemon = serde_json::Map::new();
+        for process in &self.description.process {
+            let patterns = process.notable.iter().chain(process.events.values().flatten());
+            let texts = Vec::from_iter(patterns.map(|text| longest_plain_part(text)).filter(|text| !text.is_empty()));
+            by_daemon.insert(process.name.clone(), json!(texts));
+        }
+        Value::Object(by_daemon)
     }
 
-    /// What the system says of its version, if its description has a command for that.
+    /// Runs the description's `version` command, and returns its output as one line.
     fn version(&self) -> Option<String> {
+        let command = self.version_command()?;
+        let (stdout, stderr) = output_of(self.prepared(command))?;
+        // Java prints its version to stderr.
+        let output: String = stdout.chars().chain(stderr.chars()).take(VERSION_MAX).collect();
+        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        if lines.is_empty() { None } else { Some(lines.join("; ")) }
+    }
+
+    /// The `version` command, unless there is none or it would print the version of something that is not under test.
+    fn version_command(&self) -> Option<Command> {
         let (program, arguments) = self.description.version.split_first()?;
         if !self.chosen.is_empty() && PACKAGE_MANAGERS.contains(&file_name(program)) {
             return None;
         }
-        // A script of the description can only speak of the host.
-        let is_on_host =
-            !self.in_image.is_empty() && !self.in_image.keys().any(|its| file_name(its) == file_name(program));
-        let in_image = self.in_main_image(&self.description.version);
-        if in_image.is_some() && (is_on_host || !info::is_temblor()) {
-            return None;
+        if let Some(words) = self.in_main_image(&self.description.version) {
+            // If the programs come from a chosen image, a script of the description would still report on the host.
+            let is_on_host =
+                !self.in_image.is_empty() && !self.in_image.keys().any(|name| file_name(name) == file_name(program));
+            // A container is started by this executable, which therefore has to be temblor itself.
+            if is_on_host || !info::is_temblor() {
+                return None;
+            }
+            let mut command = Command::new(&words[0]);
+            command.args(&words[1..]);
+            return Some(command);
         }
-        let mut command =
-            Command::new(in_image.as_ref().map_or_else(|| self.located(program), |of| Some(of[0].clone().into()))?);
-        match &in_image {
-            Some(words) => command.args(&words[1..]),
-            None => command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words()))),
-        };
-        // Java says it on stderr.
-        let said = output_of(self.prepared(command)).map(|(out, err)| out + &err)?;
-        let said = String::from_iter(said.chars().take(SAID_MAX));
-        let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        (!lines.is_empty()).then(|| lines.join("; "))
+        let mut command = Command::new(self.located(program)?);
+        command.args(arguments.iter().map(|word| self.with_chosen(word, &self.own_words())));
+        Some(command)
     }
 
-    /// A command with the environment of its programs.
+    /// Gives a command the environment that the system's programs get.
     pub(super) fn prepared(&self, mut command: Command) -> Command {
         let own = Vec::from_iter(command.get_envs().map(|(name, _)| name.to_owned()));
         for name in self.unset().iter().filter(|name| !own.contains(name)) {
@@ -91,7 +99,7 @@ impl Real {
         command
     }
 
-    /// The hashes of the adapter's files: those that it and the actions name, and the parts that several share.
+    /// The hashes of the adapter's files: the files that client commands name, and the modules that adapters share.
     fn adapter(&self) -> Value {
         let adapters = self.description.adapters().map(|adapter| &adapter.command);
         let words = adapters.chain(self.description.commands_of_clients()).flatten();
@@ -101,6 +109,7 @@ impl Real {
         files.collect::<serde_json::Map<String, Value>>().into()
     }
 
+    /// The hash of a file beside the description, if it can be read.
     fn hash_of(&self, name: &str) -> Option<Value> {
         let bytes = match &self.folder {
             Some(folder) => std::fs::read(folder.join(Path::new(name))).ok()?,
@@ -110,7 +119,7 @@ impl Real {
     }
 }
 
-/// What a program writes to stdout and to stderr, if it starts.
+/// Runs a program, and returns its stdout and stderr; `None` if it does not start.
 pub(super) fn output_of(mut command: Command) -> Option<(String, String)> {
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
     await_end(&mut child);
@@ -122,12 +131,12 @@ pub(super) fn output_of(mut command: Command) -> Option<(String, String)> {
     Some((text(&mut child.stdout.take()?), text(&mut child.stderr.take()?)))
 }
 
-/// Waits until a process has ended, and ends it if that takes too long.
+/// Waits until a process has ended, and kills it if that takes too long.
 fn await_end(child: &mut Child) {
     let begun = Instant::now();
     while let Ok(None) = child.try_wait() {
         if begun.elapsed() > PATIENCE {
-            // It may have ended by itself in this moment.
+            // Errors are ignored, because the process may just have ended by itself.
             let _ = child.kill().and_then(|()| child.wait());
             return;
         }

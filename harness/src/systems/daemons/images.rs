@@ -1,30 +1,37 @@
-//! The images of a real system: which ones it has, and which take their places for another version.
+//! The container images of a real system: opens and checks the images that its description names, and swaps in another image
+//! when `--bin` or `--upgrade-to` names one.
+//!
+//! If the description has images, the new image replaces some of them. If it has none, the commands that start one of its
+//! `programs` are rewritten to run in the new image.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf, absolute};
+use std::path::{Path, absolute};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use toml::Spanned;
 
-use super::Real;
-use super::containers::{Within, is_path};
+use super::containers::{Placement, Within, is_path};
+use super::description::Process;
 use super::programs::file_name;
+use super::{Description, Real};
 use crate::config::node_command::has_tag;
 use crate::host::exit::usage;
 use crate::testbed::images::{Image, is_image_file, is_reference, without_tag};
 
 impl Real {
-    /// The image that its description names so.
+    /// Opens an image, given as the description writes it.
     pub(super) fn image(&self, written: &Spanned<String>) -> Result<Arc<Image>> {
         let name = self.own_words().fill(written.get_ref());
-        if is_path(written.get_ref()) && !without_tag(Path::new(&name)).0.exists() {
-            anyhow::bail!("the image {name} does not exist; build it first");
-        }
-        if self.folder.as_ref().is_some_and(|here| {
-            !is_path(written.get_ref()) && here.join(&name).exists() && is_image_file(&here.join(&name))
-        }) {
+        if is_path(written.get_ref()) {
+            if !without_tag(Path::new(&name)).0.exists() {
+                anyhow::bail!("the image {name} does not exist; build it first");
+            }
+        } else if let Some(here) = &self.folder
+            && here.join(&name).exists()
+            && is_image_file(&here.join(&name))
+        {
             anyhow::bail!(
                 "the image {name} would be pulled from a registry; to use the local file, write {{here}}/{name}"
             );
@@ -32,68 +39,77 @@ impl Real {
         Image::open(&name)
     }
 
-    /// Fetches and unpacks its images, and checks what the description asks of them.
+    /// Fetches and unpacks all images, and checks what the description asks of them. Any failure is a usage error.
     pub(crate) fn check_images(&self) -> Result<()> {
-        let description = &self.description;
-        let check = || {
-            description.images().try_for_each(|written| self.image(written).map(drop))?;
-            let daemons = Vec::from_iter(description.all_daemons());
-            let all = (daemons.iter().map(|of| (of.placement(), &of.command[..])))
-                .chain(description.prepare.iter().flat_map(|of| of.commands(true).map(|it| (of.placement(), &it[..]))))
-                .chain(description.setup.iter().map(|of| (of.placement(), &of.command[..])))
-                .chain(description.test.iter().map(|of| (of.placement(), &of.command[..])));
-            let mut files = Vec::from_iter(&description.file);
-            for (placement, command) in all {
-                files.extend(placement.files);
-                placement.volumes.iter().try_for_each(|volume| self.root_of_volume(volume).map(drop))?;
-                placement
-                    .image
-                    .map(|written| self.check_start(&*self.image(written)?, &placement, command))
-                    .transpose()?;
-            }
-            let sources = files.into_iter().filter_map(|file| Some(self.own_words().fill(file.source.as_ref()?)));
-            let mut sources = sources.filter(|source| !source.contains('{'));
-            sources.try_for_each(|source| {
-                std::fs::metadata(&source).map(drop).with_context(|| format!("the source {source}"))
-            })
-        };
-        check().map_err(|error| usage(format!("{error:#}")))
+        self.check_images_and_sources().map_err(|error| usage(format!("{error:#}")))
     }
 
-    /// What each of its images is, by the name that it has in the description. One that can't be opened is left out.
+    fn check_images_and_sources(&self) -> Result<()> {
+        let description = &self.description;
+        for written in description.images() {
+            self.image(written)?;
+        }
+        let daemons = Vec::from_iter(description.all_daemons());
+        let mut files = Vec::from_iter(&description.file);
+        for (placement, command) in commands_that_may_have_images(description, &daemons) {
+            files.extend(placement.files);
+            for volume in placement.volumes {
+                self.root_of_volume(volume)?;
+            }
+            if let Some(written) = placement.image {
+                let image = self.image(written)?;
+                self.check_start(&image, &placement, command)?;
+            }
+        }
+        for source in files.into_iter().filter_map(|file| file.source.as_ref()) {
+            let source = self.own_words().fill(source);
+            // Placeholders other than `{here}` get their values only in a run.
+            if !source.contains('{') {
+                std::fs::metadata(&source).with_context(|| format!("the source {source}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The identity of each image, by its name in the description. An image that can't be opened is left out.
     pub(crate) fn image_identities(&self) -> BTreeMap<String, Value> {
         let identity =
             |written: &Spanned<String>| Some((written.get_ref().clone(), self.image(written).ok()?.identity()));
         self.description.images().filter_map(identity).collect()
     }
 
-    /// The image of its main daemon, if that has one.
+    /// The image of the first daemon that has one, if it can be opened.
     pub(crate) fn main_image(&self) -> Option<Arc<Image>> {
         self.image(&self.description.all_daemons().find_map(|daemon| daemon.image)?).ok()
     }
 
     /// Whether this value of `--bin` or `--upgrade-to` is an image.
     pub(crate) fn takes_as_image(&self, value: &Path) -> bool {
-        let is_program = self.description.programs.iter().any(|of| value.file_name() == Path::new(of).file_name());
-        match is_image_file(value) {
-            true => value.is_dir() || !is_program,
-            false => !value.exists() && has_tag(value) && value.to_str().is_some_and(is_reference),
+        if is_image_file(value) {
+            let programs = &self.description.programs;
+            let is_program = programs.iter().any(|program| value.file_name() == Path::new(program).file_name());
+            return value.is_dir() || !is_program;
         }
+        !value.exists() && has_tag(value) && value.to_str().is_some_and(is_reference)
     }
 
-    /// The same system with another image: for the daemons or the role with this name, or else in place of the main one.
+    /// A copy of this system with the image `value`. It goes to the daemons or the role called `name`; without a name, it
+    /// replaces the main image. `option` is the command-line option, for messages.
     pub(crate) fn with_image(&self, option: &str, name: Option<&str>, value: &Path) -> Result<Self> {
         let path = if is_image_file(value) { absolute(value)? } else { value.to_owned() };
         let new = Spanned::new(0..0, path.to_string_lossy().into_owned());
         let mut real = Self { identity: OnceLock::new(), ..self.clone() };
         let daemons = Vec::from_iter(self.description.all_daemons().filter(|daemon| daemon.image.is_some()));
-        let Some(main) = daemons.first() else { return real.run_programs_from(&new).map(|()| real) };
-        let is_meant = |daemon: &str, role: &str, image: &Within| match name {
-            Some(name) => name == daemon || name == role,
-            None => *image == main.image || daemon == main.name && role == main.role,
+        let Some(main) = daemons.first() else {
+            real.run_programs_from(&new)?;
+            return Ok(real);
         };
-        let meant = daemons.iter().filter(|of| is_meant(&of.name, &of.role, &of.image));
-        let old = Vec::from_iter(meant.map(|daemon| &daemon.image));
+        let is_selected = |daemon: &str, role: &str, image: &Option<Spanned<String>>| match name {
+            Some(name) => name == daemon || name == role,
+            None => *image == main.image || (daemon == main.name && role == main.role),
+        };
+        let selected = daemons.iter().filter(|daemon| is_selected(&daemon.name, &daemon.role, &daemon.image));
+        let old = Vec::from_iter(selected.map(|daemon| &daemon.image));
         if old.is_empty() {
             let name = name.unwrap_or_default();
             return Err(usage(format!(
@@ -101,80 +117,177 @@ impl Real {
                 main.name
             )));
         }
+
         let description = &mut real.description;
         for role in &mut description.roles {
-            let first = description.process.iter().find(|of| of.role == role.name).map_or("", |of| &of.name);
-            let images = role.listed.iter_mut().map(|node| &mut node.image);
-            images.filter(|of| of.is_some() && is_meant(first, &role.name, of)).for_each(|of| *of = Some(new.clone()));
+            // The image of a listed node counts as that of its role's first daemon.
+            let first_daemon = description.process.iter().find(|daemon| daemon.role == role.name);
+            let first_name = first_daemon.map_or("", |daemon| &daemon.name);
+            for node in &mut role.listed {
+                if node.image.is_some() && is_selected(first_name, &role.name, &node.image) {
+                    node.image = Some(new.clone());
+                }
+            }
         }
-        let daemons =
-            description.process.iter_mut().filter(|of| of.image.is_some() && is_meant(&of.name, &of.role, &of.image));
-        daemons.for_each(|daemon| daemon.image = Some(new.clone()));
-        let others = (description.prepare.iter_mut().map(|of| &mut of.image))
-            .chain(description.setup.iter_mut().map(|of| &mut of.image))
-            .chain(description.test.iter_mut().map(|of| &mut of.image));
-        others.filter(|image| old.contains(&&**image)).for_each(|image| *image = Some(new.clone()));
+        for daemon in &mut description.process {
+            if daemon.image.is_some() && is_selected(&daemon.name, &daemon.role, &daemon.image) {
+                daemon.image = Some(new.clone());
+            }
+        }
+        // Other commands follow the daemons whose image they share.
+        let preparations = description.prepare.iter_mut().map(|prepare| &mut prepare.image);
+        let steps = description.setup.iter_mut().map(|step| &mut step.image);
+        let tests = description.test.iter_mut().map(|test| &mut test.image);
+        for image in preparations.chain(steps).chain(tests) {
+            if old.contains(&&*image) {
+                *image = Some(new.clone());
+            }
+        }
         Ok(real)
     }
 
-    /// Lets a description without images start its `programs` from one, each with its usual command and without the entrypoint.
+    /// Rewrites a description without images so that its `programs` start from this image, each with its usual command and
+    /// without the image's entrypoint.
     fn run_programs_from(&mut self, written: &Spanned<String>) -> Result<()> {
         let image = self.image(written).map_err(|error| usage(format!("{error:#}")))?;
-        let description = &mut self.description;
-        let found = description.programs.iter().filter_map(|of| Some((of.clone(), image.program(file_name(of))?)));
-        let found: BTreeMap<String, String> = found.collect();
-        let path = |program: &str| found.iter().find(|(its, _)| file_name(its) == file_name(program)).map(|of| of.1);
-        let moved = |command: &mut Vec<String>| {
-            command.first().and_then(|first| path(first)).map(|path| command[0].clone_from(path)).is_some()
+        let mut paths = BTreeMap::new();
+        for program in &self.description.programs {
+            if let Some(path) = image.program(file_name(program)) {
+                paths.insert(program.clone(), path);
+            }
+        }
+        let programs = ImagePrograms { image: written, paths };
+        programs.move_daemons(&mut self.description)?;
+        programs.move_other_commands(&mut self.description);
+        let paths = programs.paths.into_iter();
+        self.in_image = paths.filter_map(|(program, path)| Some((program, image.find(path)?))).collect();
+        Ok(())
+    }
+
+    /// The roles in which some daemon has a different image in the `other` version. Empty if the description has no roles.
+    pub(crate) fn roles_with_other_images(&self, other: &Self) -> Vec<&str> {
+        if !self.description.has_roles() {
+            return Vec::new();
+        }
+        let images = |real: &Self, role| {
+            Vec::from_iter(real.description.daemons_in_all_forms(role).into_iter().map(|daemon| daemon.image))
         };
-        let (bare, data) = (Some(Vec::new()), Some("{data}".to_owned()));
+        let pairs = self.description.roles.iter().zip(&other.description.roles);
+        let changed = pairs.filter(|(ours, theirs)| images(self, ours) != images(other, theirs));
+        changed.map(|(role, _)| &*role.name).collect()
+    }
+}
+
+/// The `programs` of a description that an image has.
+struct ImagePrograms<'a> {
+    image: &'a Spanned<String>,
+    /// The path in the image for each entry of `programs`.
+    paths: BTreeMap<String, String>,
+}
+
+impl ImagePrograms<'_> {
+    /// Moves the daemons that start one of the programs into the image. At least one daemon has to move.
+    fn move_daemons(&self, description: &mut Description) -> Result<()> {
+        let written = self.image;
         for daemon in &mut description.process {
             let first = daemon.command.first().map_or("", |first| file_name(first)).to_owned();
-            if moved(&mut daemon.command) {
-                (daemon.image, daemon.entrypoint, daemon.folder) = (Some(written.clone()), bare.clone(), data.clone());
+            if self.redirect(&mut daemon.command) {
+                self.set_container_keys(&mut daemon.image, &mut daemon.entrypoint, &mut daemon.folder);
             } else if description.programs.iter().any(|program| file_name(program) == first && !program.contains('{')) {
                 return Err(usage(format!("the image {written} has no {first} in its PATH or next to its entrypoint")));
             }
         }
-        let daemon_of = |role: &str| {
-            let daemon = description.process.iter().find(|of| of.role == role && of.image.is_some());
-            daemon.map(|daemon| Spanned::new(0..0, daemon.name.clone()))
-        };
-        if description.roles.iter().all(|role| daemon_of(&role.name).is_none()) {
+        if description.roles.iter().all(|role| daemon_with_image(&description.process, &role.name).is_none()) {
             let remedy = "give its [[process]] an `image`";
             return Err(usage(format!(
                 "no daemon's command starts with one of the description's `programs`, so {written} would not run; \
                  {remedy}"
             )));
         }
-        for of in &mut description.prepare {
-            if [&mut of.all, &mut of.first, &mut of.others].map(moved).contains(&true) {
-                (of.image, of.entrypoint, of.folder) = (Some(written.clone()), bare.clone(), data.clone());
-            }
-        }
-        for of in &mut description.setup {
-            if moved(&mut of.command) {
-                (of.image, of.entrypoint, of.folder) = (Some(written.clone()), bare.clone(), data.clone());
-            }
-        }
-        let actions = description.action.iter_mut().map(|of| (&of.role, &mut of.command, &mut of.within));
-        let ready = description.roles.iter_mut().map(|of| (&of.name, &mut of.ready.command, &mut of.ready.within));
-        for (role, command, within) in actions.chain(ready) {
-            *within = daemon_of(role).filter(|_| moved(command));
-        }
-        moved(&mut description.version);
-        let on_host = |(program, path): (String, String)| Some((program, image.find(path)?));
-        self.in_image = found.into_iter().filter_map(on_host).collect::<BTreeMap<String, PathBuf>>();
         Ok(())
     }
 
-    /// The roles with a daemon whose image is not that of the other version.
-    pub(crate) fn roles_with_other_images(&self, other: &Self) -> Vec<&str> {
-        let images = |real: &Self, role| {
-            Vec::from_iter(real.description.daemons_in_all_forms(role).into_iter().map(|of| of.image))
-        };
-        let roles =
-            self.description.roles.iter().zip(&other.description.roles).filter(|_| self.description.has_roles());
-        roles.filter(|(ours, its)| images(self, ours) != images(other, its)).map(|(role, _)| &*role.name).collect()
+    /// Moves the other commands that start one of the programs. Preparations and set-up steps get containers of their own;
+    /// actions and readiness checks run in the container of their role's daemon.
+    fn move_other_commands(&self, description: &mut Description) {
+        for prepare in &mut description.prepare {
+            let mut is_moved = false;
+            for command in [&mut prepare.all, &mut prepare.first, &mut prepare.others] {
+                is_moved |= self.redirect(command);
+            }
+            if is_moved {
+                self.set_container_keys(&mut prepare.image, &mut prepare.entrypoint, &mut prepare.folder);
+            }
+        }
+        for step in &mut description.setup {
+            if self.redirect(&mut step.command) {
+                self.set_container_keys(&mut step.image, &mut step.entrypoint, &mut step.folder);
+            }
+        }
+        for action in &mut description.action {
+            action.within = self.move_into_daemon(&description.process, &action.role, &mut action.command);
+        }
+        for role in &mut description.roles {
+            role.ready.within = self.move_into_daemon(&description.process, &role.name, &mut role.ready.command);
+        }
+        self.redirect(&mut description.version);
     }
+
+    /// Redirects a command if its role has a daemon with an image. Returns the command's new value of `in`.
+    fn move_into_daemon(&self, daemons: &[Process], role: &str, command: &mut [String]) -> Within {
+        let daemon = daemon_with_image(daemons, role)?;
+        if !self.redirect(command) {
+            return None;
+        }
+        Some(Spanned::new(0..0, daemon.name.clone()))
+    }
+
+    /// Replaces a command's program with its path in the image. Returns whether the image has that program.
+    fn redirect(&self, command: &mut [String]) -> bool {
+        let Some(program) = command.first_mut() else { return false };
+        let found = self.paths.iter().find(|(name, _)| file_name(name) == file_name(program));
+        let Some((_, path)) = found else { return false };
+        program.clone_from(path);
+        true
+    }
+
+    /// Makes a command run in the image, without the entrypoint, and in its node's data directory.
+    fn set_container_keys(
+        &self,
+        image: &mut Option<Spanned<String>>,
+        entrypoint: &mut Option<Vec<String>>,
+        folder: &mut Option<String>,
+    ) {
+        *image = Some(self.image.clone());
+        *entrypoint = Some(Vec::new());
+        *folder = Some("{data}".to_owned());
+    }
+}
+
+/// The first daemon of this role that has an image.
+fn daemon_with_image<'a>(daemons: &'a [Process], role: &str) -> Option<&'a Process> {
+    daemons.iter().find(|daemon| daemon.role == role && daemon.image.is_some())
+}
+
+/// The commands of the daemons, the first node's preparations, the set-up steps and the tests, each with where it runs.
+fn commands_that_may_have_images<'a>(
+    description: &'a Description,
+    daemons: &'a [Process],
+) -> Vec<(Placement<'a>, &'a [String])> {
+    let mut commands = Vec::new();
+    for daemon in daemons {
+        commands.push((daemon.placement(), daemon.command.as_slice()));
+    }
+    for prepare in &description.prepare {
+        for command in prepare.commands(true) {
+            commands.push((prepare.placement(), command.as_slice()));
+        }
+    }
+    for step in &description.setup {
+        commands.push((step.placement(), step.command.as_slice()));
+    }
+    for test in &description.test {
+        commands.push((test.placement(), test.command.as_slice()));
+    }
+    commands
 }

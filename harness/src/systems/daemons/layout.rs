@@ -1,4 +1,7 @@
-//! The cluster of one run: which node has which role, what starts when, and who is a member.
+//! The cluster of one run: which node has which role, what starts when, and which nodes are members.
+//!
+//! A description speaks of roles and names. This file resolves them for the nodes of one run: into a [`Layout`] for the
+//! conductor, which drives the run, and into [`RoleSetting`]s for the planner, which chooses its faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,27 +17,27 @@ use crate::host::sort::SortCold;
 /// What the conductor has to know of a cluster. Nodes are given by their positions in the plan.
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
-    /// The main one comes first.
+    /// The roles. The main role comes first.
     pub roles: Vec<RoleLayout>,
     /// The set-up steps, in their order.
     pub setup: Vec<StepLayout>,
-    /// Whether the old version can't take over from this new one. Only a run knows that, because it has to ask both programs.
+    /// Whether the old version can't take over from the new one. The run sets this, because it has to ask both programs.
     pub refuses_downgrades: bool,
     /// The commands around an upgrade.
     pub upgrade: Upgrade,
     pub tests: Vec<TestLayout>,
-    /// Whether tests wait until the SDK says that the set-up is complete.
+    /// Whether tests wait until the Antithesis SDK reports that the set-up is complete.
     pub awaits_setup: bool,
-    /// Whether logs are judged whose events the conductor does not see.
+    /// Whether the judge reads events from logs that the conductor does not see.
     pub has_event_logs: bool,
-    /// What the description says about requests of its own, by their names.
+    /// The settings of the description's own requests, by their names.
     pub requests: BTreeMap<String, RequestLayout>,
 }
 
 /// One type of a description's own requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RequestLayout {
-    /// The only role that gets it.
+    /// The position of the only role that gets such requests.
     pub role: Option<usize>,
     pub timeout_us: Option<u64>,
 }
@@ -44,23 +47,24 @@ pub(crate) struct RequestLayout {
 pub(crate) struct RoleLayout {
     pub name: String,
     pub nodes: Vec<usize>,
-    /// Whether they take requests.
+    /// Whether the nodes take requests.
     pub serves: bool,
     pub has_daemons: bool,
-    /// Whether a command shows that they are ready.
+    /// Whether a command shows that the nodes are ready.
     pub has_ready: bool,
-    /// Whether each of them starts when the one before it is ready.
+    /// Whether each node starts only when the one before it is ready.
     pub in_turn: bool,
-    /// The positions of the roles that have to be ready and set up before it starts.
+    /// The positions of the roles that have to be ready and set up before this role starts.
     pub after: Vec<usize>,
-    /// Those that only have to have started.
+    /// The positions of the roles that only have to have started before this role starts.
     pub after_start: Vec<usize>,
-    /// The fewest members that it needs.
+    /// The fewest members that the role needs.
     pub min_members: usize,
-    /// Whether a join needs a command before the node starts, and one after that.
+    /// Whether a join runs the `add` command before the node starts.
     pub adds: bool,
+    /// Whether a join runs the `promote` command after the node has started.
     pub promotes: bool,
-    /// How long its actions may take, in us, if they say so.
+    /// The time limit of each action that has one, in us.
     pub action_limits: BTreeMap<String, u64>,
     pub actions: Vec<String>,
 }
@@ -68,20 +72,20 @@ pub(crate) struct RoleLayout {
 /// A set-up step on one node.
 #[derive(Clone, Debug)]
 pub(crate) struct StepLayout {
-    /// Its position in the description.
+    /// The position of the step in the description.
     pub step: usize,
     pub role: usize,
     pub node: usize,
-    /// The nodes that have to be ready before it begins.
+    /// The nodes that have to be ready before the step begins.
     pub awaits: Vec<usize>,
-    /// How long it is retried, in us, if that differs from the time to get ready.
+    /// How long the step is retried, in us, if that differs from the time to get ready.
     pub limit_us: Option<u64>,
 }
 
-/// What changes of the members have done so far.
+/// The result of the membership changes so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberView {
-    /// The nodes that lists leave out.
+    /// The nodes that are left out of the lists of members.
     pub absent: BTreeSet<usize>,
     /// The nodes that have begun to join, each with the number of machines that have had its name.
     pub joined: BTreeMap<usize, u32>,
@@ -95,7 +99,7 @@ impl MemberView {
 }
 
 impl Layout {
-    /// So many nodes that are all alike.
+    /// The layout of a cluster with one role, in which every node takes requests.
     pub fn uniform(nodes: usize) -> Self {
         Self {
             roles: vec![RoleLayout { nodes: (0..nodes).collect(), serves: true, ..RoleLayout::default() }],
@@ -116,84 +120,103 @@ impl Layout {
 }
 
 impl Description {
-    /// The names of all nodes, role by role in the order of their start, if the main role has so many.
+    /// The names of all nodes, role by role in the order in which they start. The main role gets `count` nodes.
     pub(crate) fn node_names(&self, count: u16) -> Vec<String> {
         let mut roles: Vec<(usize, &Role)> = self.roles.iter().enumerate().collect();
+        // Roles without daemons come last.
         roles.sort_cold_by_key(|(_, role)| (self.processes_of(role).next().is_none(), role.depth));
-        let size = |at: usize, role: &Role| if at == 0 { count } else { role.nodes.unwrap_or(3) };
-        roles.into_iter().flat_map(|(at, role)| (1..=size(at, role)).map(|number| role.node(number))).collect()
+        let mut names = Vec::new();
+        for (position, role) in roles {
+            let size = if position == 0 { count } else { role.nodes.unwrap_or(3) };
+            names.extend((1..=size).map(|number| role.node(number)));
+        }
+        names
     }
 
-    /// The positions among these nodes of those with the role at this position.
+    /// The positions in `names` of the nodes of a role. The role is given by its position too.
     pub(super) fn nodes_of(&self, role: usize, names: &[String]) -> Vec<usize> {
         (0..names.len()).filter(|node| self.role_of(&names[*node]) == Some(role)).collect()
     }
 
     /// The roles of these nodes, for the planner.
     pub(crate) fn role_settings(&self, names: &[String]) -> Vec<RoleSetting> {
-        let setting = |(at, role): (usize, &Role)| {
-            let (mut setting, processes) = (RoleSetting::default(), || self.processes_of(role).map(|(_, of)| of));
-            setting.name.clone_from(&role.name);
-            setting.nodes = self.nodes_of(at, names).into_iter().map(|node| names[node].clone()).collect();
-            setting.processes = processes().map(|process| process.name.clone()).collect();
-            // Without an adapter, tests send their requests to the main role.
-            setting.serves = role.adapter.is_some() || at == 0 && !self.adapter.is_given;
-            setting.leader = self.knows_leader(role);
-            setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
-            let actions = self.action.iter().filter(|action| action.role == role.name);
-            setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
-            setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
-            setting.events = self.events_of(role).into_iter().collect();
-            setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
-            setting
-        };
-        self.roles.iter().enumerate().map(setting).collect()
+        (0..self.roles.len()).map(|position| self.role_setting(position, names)).collect()
+    }
+
+    fn role_setting(&self, position: usize, names: &[String]) -> RoleSetting {
+        let role = &self.roles[position];
+        let mut setting = RoleSetting::default();
+        setting.name.clone_from(&role.name);
+        setting.nodes = self.nodes_of(position, names).into_iter().map(|node| names[node].clone()).collect();
+        setting.processes = self.processes_of(role).map(|(_, process)| process.name.clone()).collect();
+        // Without an adapter, tests send their requests to the main role.
+        setting.serves = role.adapter.is_some() || (position == 0 && !self.adapter.is_given);
+        setting.leader = self.knows_leader(role);
+        setting.faulty_max = role.faulty.max(setting.nodes.len()) as u32;
+        let actions = self.action.iter().filter(|action| action.role == role.name);
+        setting.own_actions = actions.map(|action| Action::new(action.name.get_ref(), action.on)).collect();
+        setting.actions = setting.own_actions.iter().map(|action| action.name.clone()).collect();
+        setting.events = self.events_of(role).into_iter().collect();
+        setting.min_members = role.membership.as_ref().map(|commands| commands.min_members);
+        setting
     }
 
     /// The cluster of a plan with these tests. The spares are not started at first.
     pub(crate) fn layout(&self, plan: &Plan, spares: &[String], tests: &[Test]) -> Layout {
-        let names = &plan.nodes;
-        let role = |(at, role): (usize, &Role)| RoleLayout {
+        let setup = self.setup_layouts(&plan.nodes, spares);
+        Layout {
+            roles: (0..self.roles.len()).map(|position| self.role_layout(position, plan)).collect(),
+            setup,
+            refuses_downgrades: false,
+            upgrade: self.upgrade.clone(),
+            tests: tests.iter().map(|test| self.test_layout(test)).collect(),
+            awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
+            has_event_logs: self.process.iter().any(|process| process.has_ordered_events()),
+            requests: self.request_layouts(&plan.workload),
+        }
+    }
+
+    fn role_layout(&self, position: usize, plan: &Plan) -> RoleLayout {
+        let role = &self.roles[position];
+        let membership = role.membership.as_ref();
+        let actions = || self.action.iter().filter(|action| action.role == role.name);
+        RoleLayout {
             name: role.name.clone(),
-            nodes: self.nodes_of(at, names),
+            nodes: self.nodes_of(position, &plan.nodes),
             serves: role.adapter.is_some() && !self.is_of_tests(&plan.workload),
             has_daemons: self.processes_of(role).next().is_some(),
             has_ready: role.all_ready().any(|ready| ready.is_given()),
             in_turn: role.in_turn,
             after: (0..self.roles.len()).filter(|other| role.after.contains(&self.roles[*other].name)).collect(),
             after_start: role.after_start.iter().filter_map(|name| self.find_role(name).ok()).collect(),
-            min_members: role.membership.as_ref().map_or(0, |commands| commands.min_members),
-            adds: role.membership.as_ref().is_some_and(|commands| !commands.add.is_empty()),
-            promotes: role.membership.as_ref().is_some_and(|commands| !commands.promote.is_empty()),
-            actions: self
-                .action
-                .iter()
-                .filter(|action| action.role == role.name)
-                .map(|action| action.name.get_ref().clone())
-                .collect(),
-            action_limits: (self.action.iter().filter(|action| action.role == role.name))
+            min_members: membership.map_or(0, |commands| commands.min_members),
+            adds: membership.is_some_and(|commands| !commands.add.is_empty()),
+            promotes: membership.is_some_and(|commands| !commands.promote.is_empty()),
+            actions: actions().map(|action| action.name.get_ref().clone()).collect(),
+            action_limits: actions()
                 .filter_map(|action| Some((action.name.get_ref().clone(), action.limit?)))
                 .collect(),
-        };
-        let nodes_at = |(role, which): (usize, Which)| {
+        }
+    }
+
+    /// One entry for each set-up step and each node on which it runs. Spares take no part in the set-up.
+    fn setup_layouts(&self, names: &[String], spares: &[String]) -> Vec<StepLayout> {
+        let selected_nodes = |role: usize, which: Which| -> Vec<usize> {
             let nodes = self.nodes_of(role, names).into_iter().filter(|node| !spares.contains(&names[*node]));
-            nodes.enumerate().filter(move |(nth, _)| which.has(*nth)).map(|(_, node)| node)
+            nodes.enumerate().filter(|(nth, _)| which.has(*nth)).map(|(_, node)| node).collect()
         };
-        let (mut setup, place) = (Vec::new(), |on| self.place(on).expect("the description was checked"));
+        let mut layouts = Vec::new();
         for (step, written) in self.setup.iter().enumerate() {
-            let (on @ (role, _), limit_us) = (place(written.on.as_ref()), written.limit);
-            let awaits = Vec::from_iter(written.awaits.iter().flat_map(|awaited| nodes_at(place(Some(awaited)))));
-            setup.extend(nodes_at(on).map(|node| StepLayout { step, role, node, awaits: awaits.clone(), limit_us }));
+            let (role, which) = self.place(written.on.as_ref()).expect("the description was checked");
+            let mut awaits = Vec::new();
+            for awaited in &written.awaits {
+                let (awaited_role, awaited_nodes) = self.place(Some(awaited)).expect("the description was checked");
+                awaits.extend(selected_nodes(awaited_role, awaited_nodes));
+            }
+            for node in selected_nodes(role, which) {
+                layouts.push(StepLayout { step, role, node, awaits: awaits.clone(), limit_us: written.limit });
+            }
         }
-        Layout {
-            roles: self.roles.iter().enumerate().map(role).collect(),
-            setup,
-            refuses_downgrades: false,
-            upgrade: self.upgrade.clone(),
-            tests: tests.iter().map(|test| self.test_layout(test)).collect(),
-            awaits_setup: self.antithesis.as_ref().is_some_and(Antithesis::awaits_setup),
-            has_event_logs: self.process.iter().any(|of| of.has_ordered_events()),
-            requests: self.request_layouts(&plan.workload),
-        }
+        layouts
     }
 }

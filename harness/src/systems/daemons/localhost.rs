@@ -1,4 +1,7 @@
-//! The key `localhost`: ports of servers that client machines have on their own localhost (`harness/docs/networks.md`).
+//! The key `localhost` of a description (`harness/docs/networks.md`).
+//!
+//! Each entry forwards a port on the localhost of every client machine to a server. This file reads and checks the entries,
+//! and turns them into the [`NetworkServices`] of a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,24 +14,28 @@ use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
 use crate::testbed::machines::{NetworkServices, Protocol, PublishedPort, Zone, address};
 
-/// Each port takes two descriptors on each client machine.
+/// The most entries. Each port takes two file descriptors on each client machine.
 const PORTS_MAX: usize = 256;
 
-/// One entry: a table, or only its port.
+/// One entry of `localhost`: a table, or only a port number.
 #[derive(Clone, Debug)]
 pub(super) struct LocalPort(Keys);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Keys {
+    /// The port on the client's localhost.
     port: i64,
+    /// The server; by default, the first node of the main role.
     node: Option<Spanned<String>>,
+    /// The port on the server; by default, the same as `port`.
     to: Option<i64>,
     #[serde(default)]
     protocol: Protocol,
 }
 
 impl Description {
+    /// Checks that the ports are valid and unique, and that each `node` names a server.
     pub(super) fn check_localhost(&self) -> Result<(), Mistake> {
         if let Some(entry) = self.localhost.get(PORTS_MAX) {
             return Err(Mistake::at(entry, format!("`localhost` can list at most {PORTS_MAX} ports")));
@@ -48,14 +55,16 @@ impl Description {
                     ),
                 ));
             }
-            node.iter().try_for_each(|node| self.daemons_of_server(node).map(drop))?;
+            if let Some(node) = node {
+                self.daemons_of_server(node)?;
+            }
         }
         Ok(())
     }
 }
 
 impl Real {
-    /// What these nodes find on their network. A port stays closed if the run has too few nodes for it.
+    /// The host names and forwarded ports of a run with these nodes. A port stays closed if its server is not in the run.
     pub(crate) fn network_services(&self, names: &[String]) -> NetworkServices {
         let description = &self.description;
         let published = |entry: &Spanned<LocalPort>| {
@@ -64,12 +73,17 @@ impl Real {
                 Some(node) => names.iter().position(|name| name == node.get_ref())?,
                 None => *description.nodes_of(0, names).first()?,
             };
-            let [port, to] =
-                [*port, to.unwrap_or(*port)].map(|of| u16::try_from(of).expect("the description was checked"));
-            Some(PublishedPort { protocol: *protocol, port, server: (address(server), to).into() })
+            let as_port = |number: i64| u16::try_from(number).expect("the description was checked");
+            let client_port = as_port(*port);
+            let server_port = as_port(to.unwrap_or(*port));
+            Some(PublishedPort {
+                protocol: *protocol,
+                port: client_port,
+                server: (address(server), server_port).into(),
+            })
         };
         let ports = Vec::from_iter(description.localhost.iter().filter_map(published));
-        // Without daemons, an adapter is itself the server.
+        // A client has no daemons. The main role never counts: without daemons, its adapter is itself the server.
         let is_client = |node: &usize| {
             description.processes_of(self.role(&names[*node])).next().is_none()
                 && description.role_of(&names[*node]) != Some(0)
@@ -84,8 +98,8 @@ impl Real {
 
 impl<'de> Deserialize<'de> for LocalPort {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
+        struct PortOrTable;
+        impl<'de> Visitor<'de> for PortOrTable {
             type Value = Keys;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -100,6 +114,6 @@ impl<'de> Deserialize<'de> for LocalPort {
                 Keys::deserialize(value::MapAccessDeserializer::new(map))
             }
         }
-        deserializer.deserialize_any(Either).map(Self)
+        deserializer.deserialize_any(PortOrTable).map(Self)
     }
 }

@@ -1,5 +1,7 @@
-//! Finds leaders, messages, named events and forbidden texts in the daemons' logs. Requests for their status would be late, and
-//! some daemons return an older term.
+//! Follows the log of a daemon or an adapter during a run, and finds leaders, messages, named events and forbidden texts.
+//!
+//! temblor learns the leader from logs because a status request would be answered late, and some daemons return an older
+//! term. The executor polls each [`Claims`] and acts on the [`Sign`]s in the new lines.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -17,26 +19,27 @@ use crate::testbed::disk::served::ServedDisk;
 const LINE_MAX: usize = 2_000;
 /// The size of a read, in bytes.
 const PIECE: u64 = 1 << 20;
-/// No buffer of a runtime is this small, in bytes.
+/// No runtime has an output buffer this small, in bytes. So a shorter piece of a log was flushed on purpose.
 const BUFFER_MIN: usize = 1_000;
 /// How long the causes of an exception may take to follow it.
 const TRACE_WAIT: Duration = Duration::from_millis(100);
 
-/// A daemon's log that shows when it leads, and its named events.
+/// A watcher of one log. It reports the program's claims to lead, and whatever else the description looks for.
 #[derive(Debug)]
 pub struct Claims {
     tail: Tail,
+    /// Matches the description's patterns, such as `leader`.
     reader: LineReader,
     /// The name of each event, with its texts.
     events: Vec<(String, LineReader)>,
     forbidden: Option<Forbidden>,
-    /// A text from whose line on nothing is forbidden.
+    /// The search for forbidden texts ends at the first line with this text.
     last: Option<&'static str>,
-    /// Whether it is stderr alone, which runtimes don't buffer.
+    /// Whether the log is stderr alone, which runtimes don't buffer.
     is_unbuffered: bool,
-    /// The number of lines before the position of the reading.
+    /// The number of lines before the read position.
     lines: u64,
-    /// Since when the reading has waited for the rest of a stack trace.
+    /// When the watcher began to wait for the rest of a stack trace.
     waiting_since: Option<Instant>,
 }
 
@@ -46,7 +49,7 @@ pub type Claim = Option<u64>;
 /// What a line of a log shows.
 #[derive(Debug)]
 pub(crate) enum Sign {
-    /// A pattern of the description.
+    /// The line matches a pattern of the description.
     Fact(Box<Match>),
     /// The event with this name.
     Event(String),
@@ -62,33 +65,34 @@ pub(crate) enum Sign {
 #[derive(Debug)]
 pub(crate) struct Match {
     pub fact: Fact,
-    /// Its number in its file, and its text.
+    /// The number of the line in its file, from 1.
     pub line: u64,
+    /// The text of the line, cut to a maximum length.
     pub text: String,
-    /// Whether it came in a way that shows that the program flushes such lines at once.
+    /// Whether the way in which the line arrived shows that the program flushes such lines at once.
     pub is_flushed: bool,
 }
 
 /// How much of a log to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
-    /// One piece. A line whose message follows waits for that.
+    /// One read. A possible hit whose message or stack trace is still to come is left for a later call.
     Piece,
     /// All complete lines.
     Lines,
-    /// All, because nobody writes any more. An unfinished last line says nothing: `term 1` may be the beginning of `term 12`.
+    /// Everything, because nobody writes any more. An unfinished last line may be cut short: `term 1` may be the beginning
+    /// of `term 12`.
     All,
-    /// All of a program that has ended in good order.
+    /// Everything, of a program that has exited cleanly. Its last line counts even without a newline.
     Finished,
 }
 
 impl Claims {
-    /// Begins at the current end of the log.
+    /// Watches a log for these `leader` patterns, from its current end.
     pub fn new(path: PathBuf, patterns: Vec<String>) -> Self {
-        let (tail, reader) = (Tail::new(path), like_leader(&patterns, &Words::default()));
         Self {
-            tail,
-            reader,
+            tail: Tail::new(path),
+            reader: like_leader(&patterns, &Words::default()),
             events: Vec::new(),
             forbidden: None,
             last: None,
@@ -98,7 +102,7 @@ impl Claims {
         }
     }
 
-    /// The same with all texts of a daemon, and the values of its node's words.
+    /// Watches a log for all texts of a daemon, from its current end. `words` fills in their placeholders.
     pub(super) fn of_daemon(path: PathBuf, daemon: &Process, words: &Words) -> Self {
         Self {
             reader: LineReader::new(&daemon.texts(), |text| words.fill(text)),
@@ -112,22 +116,23 @@ impl Claims {
         }
     }
 
-    /// It is the program's own file, with this path below the data directory.
+    /// Marks the log as a file that the program writes itself, at this path below the data directory.
     pub(super) fn on_disk(mut self, path: PathBuf) -> Self {
         self.tail.on_disk = Some(path);
         self
     }
 
+    /// Sets whether the log is stderr alone, so that each line arrives at once.
     pub(super) fn unbuffered(self, is_unbuffered: bool) -> Self {
         Self { is_unbuffered, ..self }
     }
 
-    /// Also looks for these texts.
+    /// Also looks for these forbidden texts.
     pub(super) fn forbidding(self, forbidden: Forbidden) -> Self {
         Self { forbidden: Some(forbidden), ..self }
     }
 
-    /// Does so only until a line has this text.
+    /// Stops looking for forbidden texts at the first line that contains `last`.
     pub(super) fn until(self, last: &'static str) -> Self {
         Self { last: Some(last), ..self }
     }
@@ -136,7 +141,7 @@ impl Claims {
         &self.tail.path
     }
 
-    /// Goes to the present end, because the program is about to start.
+    /// Skips to the current end of the log, because the program is about to start.
     pub(crate) fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.tail.skip(disk);
         self.reader.reset();
@@ -154,9 +159,12 @@ impl Claims {
         self.signs(Extent::Piece, None).into_iter().filter_map(term).collect()
     }
 
-    /// What the new lines show.
+    /// Reads the new lines, and returns what they show.
     pub(crate) fn signs(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Vec<Sign> {
-        let mut signs = Vec::from_iter(self.tail.follow_replacement(disk).then_some(Sign::Rotated));
+        let mut signs = Vec::new();
+        if self.tail.follow_replacement(disk) {
+            signs.push(Sign::Rotated);
+        }
         if self.tail.at == 0 {
             self.lines = 0;
         }
@@ -172,76 +180,113 @@ impl Claims {
         signs
     }
 
-    /// The next lines, if there are any.
+    /// Reads the next piece of the log, and advances past the part that is ready to be searched. Returns that part.
     fn next_piece(&mut self, extent: Extent, disk: Option<&ServedDisk>) -> Option<String> {
         let bytes = self.tail.read(self.tail.at, PIECE, disk);
-        let after_last = |bytes: &[u8]| memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1);
-        let (mut whole, is_full) = (after_last(&bytes), bytes.len() as u64 == PIECE);
-        let announces = bytes[..whole].ends_with(b":\n") && (extent == Extent::Piece || is_full);
-        let last_line = after_last(&bytes[..whole.saturating_sub(1)]);
-        let may_match = |of: &Forbidden| of.may_match(&String::from_utf8_lossy(&bytes[last_line..whole]));
-        if announces && self.forbidden.as_ref().is_some_and(may_match) {
-            whole = last_line;
+        let is_full = bytes.len() as u64 == PIECE;
+        let mut end = after_last_newline(&bytes);
+        let may_continue = extent == Extent::Piece || is_full;
+        if may_continue && let Some(start) = self.line_awaiting_message(&bytes[..end]) {
+            end = start;
         }
-        if extent == Extent::Piece && !is_full && self.forbidden.is_some() {
-            whole = self.unfinished_trace(&bytes[..whole]).unwrap_or(whole);
+        if extent == Extent::Piece
+            && !is_full
+            && self.forbidden.is_some()
+            && let Some(start) = self.wait_for_trace(&bytes[..end])
+        {
+            end = start;
         }
         // A line that is longer than one read is taken in parts.
-        if if is_full { whole == 0 } else { extent >= Extent::All } {
-            whole = bytes.len();
+        let is_overlong = is_full && end == 0;
+        let is_end_of_log = !is_full && extent >= Extent::All;
+        if is_overlong || is_end_of_log {
+            end = bytes.len();
         }
-        self.tail.advance(&bytes[..whole]);
-        (whole > 0).then(|| decoded(&bytes[..whole]).into_owned())
+        self.tail.advance(&bytes[..end]);
+        if end == 0 {
+            return None;
+        }
+        Some(decoded(&bytes[..end]).into_owned())
     }
 
-    /// Where a stack trace begins that may still be growing. Runtimes write one in many pieces.
-    fn unfinished_trace(&mut self, bytes: &[u8]) -> Option<usize> {
-        let mut begins = memchr::memmem::rfind_iter(bytes, HEADING).filter(|at| *at == 0 || bytes[at - 1] == b'\n');
+    /// Where the last of these lines starts, if it may be a hit whose message is in the next line. Such a line ends with a
+    /// colon, and has to be searched together with its message.
+    fn line_awaiting_message(&self, bytes: &[u8]) -> Option<usize> {
+        let forbidden = self.forbidden.as_ref()?;
+        let start = after_last_newline(bytes.strip_suffix(b":\n")?);
+        if forbidden.may_match(&String::from_utf8_lossy(&bytes[start..])) { Some(start) } else { None }
+    }
+
+    /// Returns where a stack trace starts that may still be growing, until the wait for it times out. Runtimes write a
+    /// trace in many pieces.
+    fn wait_for_trace(&mut self, bytes: &[u8]) -> Option<usize> {
+        let mut starts = memchr::memmem::rfind_iter(bytes, HEADING).filter(|at| *at == 0 || bytes[at - 1] == b'\n');
         let since = self.waiting_since.take();
-        let begin = begins.next()?;
+        let last_start = starts.next()?;
         let since = since.unwrap_or_else(Instant::now);
-        let text = String::from_utf8_lossy(&bytes[begin..]);
+        let text = String::from_utf8_lossy(&bytes[last_start..]);
         let is_unfinished = Trace::of(&Vec::from_iter(text.lines())).is_unfinished;
-        if since.elapsed() >= if is_unfinished { 20 * TRACE_WAIT } else { TRACE_WAIT } {
+        let timeout = if is_unfinished { 20 * TRACE_WAIT } else { TRACE_WAIT };
+        if since.elapsed() >= timeout {
             return None;
         }
         self.waiting_since = Some(since);
-        // The traces of two threads may be mixed.
-        Some(begins.last().unwrap_or(begin))
+        // The traces of two threads may be interleaved, so everything from the first trace on has to wait.
+        Some(starts.last().unwrap_or(last_start))
     }
 
+    /// Adds the signs in a piece of the log to `signs`.
     fn search(&mut self, text: &str, extent: Extent, signs: &mut Vec<Sign>) {
-        let raw = Vec::from_iter(text.lines());
+        let raw_lines = Vec::from_iter(text.lines());
         let text = &*without_colours(text);
         let lines = Vec::from_iter(text.lines());
-        let may_match = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
-        let whole = raw.len() - usize::from(extent != Extent::Finished && !text.ends_with('\n'));
-        // A program may flush after every few deliveries.
-        let is_alone = |key: Key| text.len() < BUFFER_MIN && (lines.len() == 1 || !key.is_of_messages());
+        let may_have_hit = self.forbidden.as_ref().is_some_and(|forbidden| forbidden.may_match(text));
+        let is_last_line_cut = extent != Extent::Finished && !text.ends_with('\n');
+        let complete_lines = raw_lines.len() - usize::from(is_last_line_cut);
+        // A program may flush after every few deliveries, so a line about a message shows a flush only if it came alone.
+        let shows_flush = |key: Key| text.len() < BUFFER_MIN && (lines.len() == 1 || !key.is_of_messages());
         for (at, line) in lines.iter().enumerate() {
             let mut is_message = false;
             let facts = line.split('\r').flat_map(|part| self.reader.read(part));
-            for fact in facts.filter(|fact| at < whole || !fact.is_open_ended) {
+            // A match that reaches the end of a cut line may be missing a part of its value.
+            for fact in facts.filter(|fact| at < complete_lines || !fact.is_open_ended) {
                 is_message |= fact.key.is_of_messages();
-                let is_flushed = extent < Extent::All && (self.is_unbuffered || is_alone(fact.key));
-                let text = line.chars().take(LINE_MAX).collect();
-                signs.push(Sign::Fact(Box::new(Match { fact, line: self.lines + at as u64 + 1, text, is_flushed })));
+                let is_flushed = extent < Extent::All && (self.is_unbuffered || shows_flush(fact.key));
+                let number = self.lines + at as u64 + 1;
+                signs.push(Sign::Fact(Box::new(Match { fact, line: number, text: shortened(line), is_flushed })));
             }
             for (name, reader) in &mut self.events {
                 if !reader.read(line).is_empty() {
                     signs.push(Sign::Event(name.clone()));
                 }
             }
-            self.forbidden.take_if(|_| self.last.is_some_and(|last| line.contains(last)));
-            let forbidden = self.forbidden.as_ref().filter(|_| may_match);
-            signs.extend(forbidden.and_then(|forbidden| forbidden.hit(&lines[at..])).map(Sign::Hit));
-            signs.extend((!is_message).then(|| Sign::Line(raw[at].chars().take(LINE_MAX).collect())));
+            if self.last.is_some_and(|last| line.contains(last)) {
+                self.forbidden = None;
+            }
+            if may_have_hit
+                && let Some(forbidden) = &self.forbidden
+                && let Some(hit) = forbidden.hit(&lines[at..])
+            {
+                signs.push(Sign::Hit(hit));
+            }
+            if !is_message {
+                signs.push(Sign::Line(shortened(raw_lines[at])));
+            }
         }
         self.lines += memchr::memchr_iter(b'\n', text.as_bytes()).count() as u64;
     }
 }
 
-/// Texts with the placeholders of `leader`.
+/// The position after the last newline, or 0 if there is none.
+fn after_last_newline(bytes: &[u8]) -> usize {
+    memchr::memrchr(b'\n', bytes).map_or(0, |at| at + 1)
+}
+
+fn shortened(line: &str) -> String {
+    line.chars().take(LINE_MAX).collect()
+}
+
+/// A reader for patterns that may use the same placeholders as `leader`.
 fn like_leader(texts: &[String], words: &Words) -> LineReader {
     LineReader::new(&Vec::from_iter(texts.iter().map(|text| (Key::Leader, &**text))), |text| words.fill(text))
 }

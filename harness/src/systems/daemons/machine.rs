@@ -1,4 +1,7 @@
 //! Turns a description into the machine of a node: its files, its daemons and its adapter.
+//!
+//! The result is a [`MachineSpec`], which the testbed starts. This file also builds what a run needs beside it: the commands
+//! of an operator, the environment of the programs, and the watchers of the node's logs.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -7,18 +10,19 @@ use std::sync::LazyLock;
 use std::{env, io};
 
 use super::containers::Placement;
-use super::description::Prepare;
+use super::description::Process;
 use super::folders::expanded;
 use super::forbidden::Forbidden;
 use super::placeholders::Words;
-use super::roles::{MemberCommands, Role};
+use super::ready::Ready;
+use super::roles::Role;
 use super::site::{Life, Site, Written};
 use super::{Claims, MemberView, Real};
 use crate::host::wildcard::Wildcard;
 use crate::testbed::machines::control::{STDOUT_LOG, STDOUT_VARIABLE};
 use crate::testbed::machines::{EXITED, MachineSpec, Program, address, seen_inside};
 
-/// The folder of daemons that are not in the usual `PATH`.
+/// The folders of daemons that are not in the usual `PATH`.
 const SYSTEM_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 /// The variables that name a proxy, in either case.
 const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
@@ -27,19 +31,19 @@ const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 const HERE: &str = "TEMBLOR_HERE";
 /// The variable with the paths that tests name, so that their machine sees them.
 const PATHS: &str = "TEMBLOR_PATHS";
-/// The same for the cache of images.
+/// The variable with a path in the image cache, so that the machine sees the cache.
 const IMAGES: &str = "TEMBLOR_IMAGES";
 /// A command that succeeds.
 static ALWAYS: LazyLock<Vec<String>> = LazyLock::new(|| vec!["true".to_owned()]);
 
-/// A node among the others.
+/// One node of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Membership<'a> {
-    /// All nodes.
+    /// The names of all nodes.
     pub names: &'a [String],
-    /// Its position.
+    /// The position of this node in `names`.
     pub node: usize,
-    /// Whether this is its first start.
+    /// Whether this is the node's first start.
     pub is_new: bool,
 }
 
@@ -50,26 +54,43 @@ pub(crate) enum AdminCommand {
     Action(String),
     /// The set-up step at this position.
     Setup(usize),
-    /// The `ready` of a role.
+    /// The node's readiness check, `ready`.
     Ready,
-    /// The commands that change the members.
+    /// The membership command that removes a node.
     Remove,
+    /// The membership command that adds a node, before it starts.
     Add,
+    /// The membership command that promotes a node, after it has started.
     Promote,
     /// The command of `[upgrade]` with this key.
     Upgrade(&'static str),
 }
 
+impl AdminCommand {
+    /// The name of the command in logs and messages.
+    fn log_name(&self) -> String {
+        match self {
+            Self::Action(name) => format!("action-{name}"),
+            Self::Setup(at) => format!("setup-{}", at + 1),
+            Self::Ready => "ready".to_owned(),
+            Self::Remove => "member-remove".to_owned(),
+            Self::Add => "member-add".to_owned(),
+            Self::Promote => "member-promote".to_owned(),
+            Self::Upgrade(key) => format!("upgrade-{key}"),
+        }
+    }
+}
+
 impl Real {
-    /// The machine of a node. At its first start, its files are written.
+    /// Builds the machine of a node. At the node's first start, this also writes its files.
     ///
     /// # Errors
-    /// They can't be written.
+    /// The files can't be written.
     pub fn machine_spec(&self, cluster: Membership<'_>, data: PathBuf, logs: PathBuf) -> io::Result<MachineSpec> {
         self.machine_spec_among(cluster, &MemberView::default(), data, logs)
     }
 
-    /// The same in a cluster whose members have changed.
+    /// Builds the machine of a node, like [`Self::machine_spec`], after the membership changes in `view`.
     pub(crate) fn machine_spec_among(
         &self,
         cluster: Membership<'_>,
@@ -78,66 +99,114 @@ impl Real {
         logs: PathBuf,
     ) -> io::Result<MachineSpec> {
         let Membership { names, node, is_new } = cluster;
-        let (role, here) = (self.role(&names[node]), self.unpack(&logs)?);
+        let role = self.role(&names[node]);
+        let here = self.unpack(&logs)?;
         let is_first = self.members(role, names, view, node).first() == Some(&node);
         let words = self.words(cluster, view, &seen_inside(&logs, &data), &seen_inside(&logs, &here));
         let site = Site { real: self, node: &names[node], data: &data, logs: &logs, words: &words, is_first, is_new };
         if is_new {
-            let outside = self.words(cluster, view, &data, &here);
-            // Daemons start in the data directory, so that is what a relative path means.
-            self.files_on(names, node).try_for_each(|file| site.write(file, &data.join(outside.fill(&file.path))))?;
+            let host_words = self.words(cluster, view, &data, &here);
+            for file in self.files_on(names, node) {
+                // Daemons start in the data directory, so that is what a relative path means.
+                site.write(file, &data.join(host_words.fill(&file.path)))?;
+            }
         }
+        // This folder has links to the chosen programs that `PATH` would not lead to.
         let renamed = self.link_renamed(&logs)?.map(|folder| seen_inside(&logs, &folder));
-        let base = |environment| with_first(environment, renamed.as_deref());
-        let (written, mut daemons) = (self.daemons_on(names, node), Vec::new());
-        for of in &written {
-            let joined = if view.joined.contains_key(&node) { &of.joined[..] } else { &[] };
-            let (name, command, placement) = (&*of.name, &[&of.command[..], joined].concat(), of.placement());
-            let mut environment = base(self.environment());
-            environment.extend(self.sdk_environment(&logs, &names[node], name));
-            environment.extend(of.has_ordered_events().then(|| (STDOUT_VARIABLE.to_owned(), "1".to_owned())));
-            let daemon = Written { name, command, environment: &of.environment, placement, life: Life::Daemon };
-            let mut program = site.program(&daemon, environment)?;
-            program.environment.extend(of.restart_variable());
-            daemons.push(program);
+        let environment = || with_first(self.environment(), renamed.as_deref());
+
+        let processes = self.daemons_on(names, node);
+        let mut daemons = Vec::new();
+        for process in &processes {
+            let joined: &[String] = if view.joined.contains_key(&node) { &process.joined } else { &[] };
+            daemons.push(self.daemon_program(&site, process, joined, environment())?);
         }
         daemons.extend(self.companion(&site, names)?);
-        let preparations =
-            self.preparations(&site, written.first().map_or("", |of| &of.name), &base(self.environment()))?;
-        let mut adapter = match &role.adapter {
-            Some(of) => self.program("adapter", &of.command, base(self.environment_of(role)), &of.environment, &words),
-            None => {
-                let mut environment = base(self.environment_of(role));
-                // A machine sees only those folders of /tmp that it names, and its actions may need the description's.
-                environment.insert(HERE.to_owned(), words.fill("{here}"));
-                self.check_of(names, node).stand_in(&site, environment)?
-            }
-        };
-        adapter.environment.extend(self.paths_of_tests().map(|paths| (PATHS.to_owned(), words.fill(&paths))));
-        let roots =
-            self.description.images().filter_map(|image| Some(self.image(image).ok()?.root().display().to_string()));
-        adapter.environment.extend(roots.last().map(|root| (IMAGES.to_owned(), root)));
+        let first_daemon = processes.first().map_or("", |process| &process.name);
+        let preparations = self.preparations(&site, first_daemon, &environment())?;
+        let adapter =
+            self.adapter_program(&site, cluster, with_first(self.environment_of(role), renamed.as_deref()))?;
         let hosts = names.iter().enumerate().map(|(at, name)| (name.clone(), address(at))).collect();
         Ok(MachineSpec { name: names[node].clone(), hosts, preparations, daemons, adapter, data, logs })
     }
 
-    /// What runs before the first start of a node whose first daemon has this name.
-    fn preparations(&self, site: &Site<'_>, daemon: &str, base: &BTreeMap<String, String>) -> io::Result<Vec<Program>> {
-        let role = &self.role(site.node).name;
-        let all = self.description.prepare.iter().filter(|prepare| site.is_new && prepare.role == *role);
-        let commands =
-            (1..).zip(all).flat_map(|(number, of)| of.commands(site.is_first).map(move |it| (number, of, it)));
-        let program = |(number, of, command): (usize, &Prepare, &Vec<String>)| {
-            let (name, life) = (&format!("prepare-{number}"), Life::Preparation(daemon));
-            site.program(
-                &Written { name, command, environment: &of.environment, placement: of.placement(), life },
-                base.clone(),
-            )
+    /// The program of one daemon. `joined` has the extra arguments of a node that joins a running cluster.
+    fn daemon_program(
+        &self,
+        site: &Site<'_>,
+        process: &Process,
+        joined: &[String],
+        mut environment: BTreeMap<String, String>,
+    ) -> io::Result<Program> {
+        environment.extend(self.sdk_environment(site.logs, site.node, &process.name));
+        if process.has_ordered_events() {
+            environment.insert(STDOUT_VARIABLE.to_owned(), "1".to_owned());
+        }
+        let command = [&process.command[..], joined].concat();
+        let written = Written {
+            name: &process.name,
+            command: &command,
+            environment: &process.environment,
+            placement: process.placement(),
+            life: Life::Daemon,
         };
-        commands.map(program).collect()
+        let mut program = site.program(&written, environment)?;
+        program.environment.extend(process.restart_variable());
+        Ok(program)
     }
 
-    /// An operator's command on a node with this data directory. It gets the adapter's environment.
+    /// The adapter of a node. If its role has none, the node's readiness check stands in for it.
+    fn adapter_program(
+        &self,
+        site: &Site<'_>,
+        cluster: Membership<'_>,
+        mut environment: BTreeMap<String, String>,
+    ) -> io::Result<Program> {
+        // A machine sees only the folders of /tmp that its programs name. `HERE`, `PATHS` and `IMAGES` name those that
+        // actions, tests and containers may need later.
+        let mut program = match &self.role(site.node).adapter {
+            Some(adapter) => self.program("adapter", &adapter.command, environment, &adapter.environment, site.words),
+            None => {
+                environment.insert(HERE.to_owned(), site.words.fill("{here}"));
+                self.check_of(cluster.names, cluster.node).stand_in(site, environment)?
+            }
+        };
+        if let Some(paths) = self.paths_of_tests() {
+            program.environment.insert(PATHS.to_owned(), site.words.fill(&paths));
+        }
+        let images = self.description.images().filter_map(|written| self.image(written).ok());
+        if let Some(image) = images.last() {
+            program.environment.insert(IMAGES.to_owned(), image.root().display().to_string());
+        }
+        Ok(program)
+    }
+
+    /// The programs that run before a node's first start. They share the volumes of `daemon`, the node's first daemon.
+    fn preparations(&self, site: &Site<'_>, daemon: &str, base: &BTreeMap<String, String>) -> io::Result<Vec<Program>> {
+        let role = self.role(site.node);
+        if !site.is_new {
+            return Ok(Vec::new());
+        }
+        let preparations = self.description.prepare.iter().filter(|prepare| prepare.role == role.name);
+        let mut programs = Vec::new();
+        for (at, prepare) in preparations.enumerate() {
+            let name = format!("prepare-{}", at + 1);
+            for command in prepare.commands(site.is_first) {
+                let written = Written {
+                    name: &name,
+                    command,
+                    environment: &prepare.environment,
+                    placement: prepare.placement(),
+                    life: Life::Preparation(daemon),
+                };
+                programs.push(site.program(&written, base.clone())?);
+            }
+        }
+        Ok(programs)
+    }
+
+    /// Builds an operator's command for a node with this data directory. `peer` is the node that `{peer.…}` stands for.
+    /// On the host, the command gets the adapter's environment.
     pub(crate) fn admin_command(
         &self,
         which: &AdminCommand,
@@ -145,37 +214,13 @@ impl Real {
         peer: usize,
         data: &Path,
     ) -> io::Result<Program> {
-        let (description, role) = (&self.description, self.role(&cluster.names[cluster.node]));
-        let changes = role.membership.as_ref();
-        let of_members = |command: fn(&MemberCommands) -> &Vec<String>| {
-            changes.map(|of| (command(of), Placement::within(&of.within)))
-        };
-        let step = if let AdminCommand::Setup(step) = which { description.setup.get(*step) } else { None };
+        let node = &cluster.names[cluster.node];
+        let role = self.role(node);
         let ready = self.check_of(cluster.names, cluster.node);
-        let (name, command) = match which {
-            AdminCommand::Action(name) => {
-                let action =
-                    description.action.iter().find(|action| action.name.get_ref() == name && action.role == role.name);
-                (format!("action-{name}"), action.map(|action| (&action.command, Placement::within(&action.within))))
-            }
-            AdminCommand::Setup(at) => {
-                (format!("setup-{}", at + 1), step.map(|step| (&step.command, step.placement())))
-            }
-            AdminCommand::Upgrade(key) => {
-                let placement = Placement::within(&description.upgrade.within);
-                (format!("upgrade-{key}"), description.upgrade.command(key).map(|command| (command, placement)))
-            }
-            AdminCommand::Ready => {
-                // Other nodes of its role have one.
-                let command = if ready.command.is_empty() { &*ALWAYS } else { &ready.command };
-                ("ready".to_owned(), Some((command, Placement::within(&ready.within))))
-            }
-            AdminCommand::Remove => ("member-remove".to_owned(), of_members(|of| &of.remove)),
-            AdminCommand::Add => ("member-add".to_owned(), of_members(|of| &of.add)),
-            AdminCommand::Promote => ("member-promote".to_owned(), of_members(|of| &of.promote)),
+        let name = which.log_name();
+        let Some((command, placement)) = self.find_admin_command(which, role, &ready) else {
+            return Err(io::Error::other(format!("the description has no command for {name}")));
         };
-        let (command, placement) =
-            command.ok_or_else(|| io::Error::other(format!("the description has no command for {name}")))?;
         let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
         let mut words = self
@@ -183,19 +228,51 @@ impl Real {
             .with("peer.name", &cluster.names[peer])
             .with("peer.number", self.number(cluster.names, peer).to_string())
             .with("peer.address", address(peer).to_string());
-        if changes.is_some() {
+        if role.membership.is_some() {
             words = words.with("peer.generation", view.generation(peer).to_string());
         }
-        let (mut base, node) = (self.client_environment(role, logs)?, &cluster.names[cluster.node]);
-        let adapter = role.adapter.as_ref().filter(|_| placement.is_on_host());
-        let mut own = adapter.map(|adapter| adapter.environment.clone()).unwrap_or_default();
-        if let Some(step) = step {
+        let mut base = self.client_environment(role, logs)?;
+        let mut own = match &role.adapter {
+            Some(adapter) if placement.is_on_host() => adapter.environment.clone(),
+            _ => BTreeMap::new(),
+        };
+        if let AdminCommand::Setup(at) = which {
             base.extend(self.sdk_environment(logs, node, &name));
-            own.extend(step.environment.clone());
+            own.extend(self.description.setup[*at].environment.clone());
         }
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
         let program = site.program(&Written { environment: &own, ..Written::once(&name, command, placement) }, base)?;
         if *which == AdminCommand::Ready { ready.limited(program) } else { Ok(program) }
+    }
+
+    /// Looks up an operator's command, and where it runs, for a node with this role and this readiness check.
+    fn find_admin_command<'a>(
+        &'a self,
+        which: &AdminCommand,
+        role: &'a Role,
+        ready: &'a Ready,
+    ) -> Option<(&'a Vec<String>, Placement<'a>)> {
+        let description = &self.description;
+        let membership = role.membership.as_ref();
+        match which {
+            AdminCommand::Action(name) => {
+                let mut actions = description.action.iter();
+                let action = actions.find(|action| action.name.get_ref() == name && action.role == role.name)?;
+                Some((&action.command, Placement::within(&action.within)))
+            }
+            AdminCommand::Setup(at) => description.setup.get(*at).map(|step| (&step.command, step.placement())),
+            AdminCommand::Upgrade(key) => {
+                Some((description.upgrade.command(key)?, Placement::within(&description.upgrade.within)))
+            }
+            AdminCommand::Ready => {
+                // This node may have no check, although other nodes of its role have one.
+                let command = if ready.command.is_empty() { &*ALWAYS } else { &ready.command };
+                Some((command, Placement::within(&ready.within)))
+            }
+            AdminCommand::Remove => membership.map(|table| (&table.remove, Placement::within(&table.within))),
+            AdminCommand::Add => membership.map(|table| (&table.add, Placement::within(&table.within))),
+            AdminCommand::Promote => membership.map(|table| (&table.promote, Placement::within(&table.within))),
+        }
     }
 
     /// The environment of an operator or a test on a node of this role.
@@ -204,6 +281,7 @@ impl Real {
         Ok(with_first(self.environment_of(role), renamed.as_deref()))
     }
 
+    /// Builds a program that runs among the host's files. The description's variables, `own`, override `environment`.
     pub(super) fn program(
         &self,
         name: &str,
@@ -218,7 +296,7 @@ impl Real {
         Program { name: name.to_owned(), command, environment }
     }
 
-    /// The environment of its programs.
+    /// The base environment of all programs: a `PATH` in which the programs that the user chose come first.
     pub(super) fn environment(&self) -> BTreeMap<String, String> {
         let chosen = self.description.programs.iter().filter_map(|name| self.chosen.get(name)?.parent());
         let mut folders: Vec<String> = chosen.map(|folder| folder.display().to_string()).collect();
@@ -229,12 +307,12 @@ impl Real {
         BTreeMap::from([("PATH".to_owned(), folders.join(":"))])
     }
 
-    /// The same within the virtual environment of the main role's adapter, or of the first one.
+    /// The base environment, within the Python virtual environment of the main role, if it has one.
     pub(super) fn adapter_environment(&self) -> BTreeMap<String, String> {
         self.environment_of(&self.description.roles[0])
     }
 
-    /// The same for any role.
+    /// The base environment, within the Python virtual environment of this role, if it has one.
     pub(super) fn environment_of(&self, role: &Role) -> BTreeMap<String, String> {
         let Some(venv) = self.venv(role) else { return self.environment() };
         let mut environment = with_first(self.environment(), Some(&venv.join("bin")));
@@ -242,16 +320,22 @@ impl Real {
         environment
     }
 
+    /// The Python virtual environment of a role's adapter. A role without an adapter uses that of the first adapter.
     pub(super) fn venv(&self, role: &Role) -> Option<PathBuf> {
-        Some(self.own_words().fill(role.adapter.as_ref().unwrap_or(&self.description.adapter).venv.as_ref()?).into())
+        let adapter = role.adapter.as_ref().unwrap_or(&self.description.adapter);
+        let venv = adapter.venv.as_ref()?;
+        Some(self.own_words().fill(venv).into())
     }
 
-    /// The words that are known before a run.
+    /// The placeholders that are known before a run: only `{here}`, and only for the user's own description.
     pub(super) fn own_words(&self) -> Words {
-        self.folder.iter().fold(Words::default(), |words, here| words.with("here", here.to_string_lossy()))
+        match &self.folder {
+            Some(here) => Words::default().with("here", here.to_string_lossy()),
+            None => Words::default(),
+        }
     }
 
-    /// The user's variables that must not reach its programs. No machine can reach a proxy.
+    /// The user's variables that must not reach the programs: those in `unset`, and proxies, which no machine can reach.
     pub(crate) fn unset(&self) -> Vec<OsString> {
         let is_unset = |name: &str| {
             let matches = |text: &String| Wildcard::new(text).matches(name);
@@ -260,44 +344,54 @@ impl Real {
         env::vars_os().map(|(name, _)| name).filter(|name| is_unset(&name.to_string_lossy())).collect()
     }
 
-    /// The logs of a node's daemons, from now on. Of the words in its texts, only `{name}` is known here.
+    /// Watchers of the logs of a node's daemons, from now on. Of the placeholders in patterns, only `{name}` is filled in.
     pub fn claims(&self, logs: &Path, node: &str) -> Vec<Claims> {
-        let (words, daemons) = (Words::default().with("name", node), self.description.processes_of(self.role(node)));
-        daemons.map(|(_, of)| Claims::of_daemon(logs.join(format!("{node}.{}.log", of.name)), of, &words)).collect()
+        let words = Words::default().with("name", node);
+        let mut watchers = Vec::new();
+        for (_, daemon) in self.description.processes_of(self.role(node)) {
+            watchers.push(Claims::of_daemon(logs.join(format!("{node}.{}.log", daemon.name)), daemon, &words));
+        }
+        watchers
     }
 
-    /// The logs of a node with this data directory, from now on: those of each daemon with its position in the description, and the
-    /// node's stderr if it has an adapter.
+    /// Watchers of all logs of a node with this data directory, from now on. A daemon's logs come with the daemon's position
+    /// in the description. If the node has an adapter, its `stderr` comes last, without a position.
     pub(crate) fn logs_of(
         &self,
         (cluster, view): (Membership<'_>, &MemberView),
         data: &Path,
         stderr: PathBuf,
     ) -> Vec<(Option<usize>, Claims)> {
-        let (node, data) = (&cluster.names[cluster.node], absolute(data).unwrap_or_else(|_| data.to_owned()));
+        let node = &cluster.names[cluster.node];
+        let data = absolute(data).unwrap_or_else(|_| data.to_owned());
         let logs = data.parent().unwrap_or(Path::new("/"));
         let here = self.folder.clone().unwrap_or_default();
         let words = self.words(cluster, view, &seen_inside(logs, &data), &seen_inside(logs, &here));
-        let of_adapter = self.role(node).adapter.as_ref().map(|adapter| {
+        let adapter_watcher = self.role(node).adapter.as_ref().map(|adapter| {
             let forbidden = Forbidden::new("adapter", &adapter.forbidden, &adapter.allowed, &words);
-            // From there on the machine quotes a daemon.
-            (None, Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED))
+            // After it reports that a daemon exited, the machine quotes that daemon's log, which is not the adapter's output.
+            Claims::new(stderr, Vec::new()).forbidding(forbidden).until(EXITED)
         });
-        let mut all = Vec::new();
+        let mut watchers = Vec::new();
         for (at, daemon) in self.description.processes_of(self.role(node)) {
-            let (log, open) =
-                (logs.join(format!("{node}.{}.log", daemon.name)), |path| Claims::of_daemon(path, daemon, &words));
-            let stdout = daemon.has_ordered_events().then(|| open(log.with_extension(STDOUT_LOG)));
-            let file = daemon.log_path(&words).map(|path| open(data.join(&path)).on_disk(path));
-            let stderr = open(log).unbuffered(stdout.is_some());
-            all.extend([stderr].into_iter().chain(stdout).chain(file).map(|log| (Some(at), log)));
+            let watch = |path: PathBuf| Claims::of_daemon(path, daemon, &words);
+            let log = logs.join(format!("{node}.{}.log", daemon.name));
+            // If stdout has a log of its own, the main log is stderr alone.
+            let stdout = daemon.has_ordered_events().then(|| watch(log.with_extension(STDOUT_LOG)));
+            let own_file = daemon.log_path(&words).map(|path| watch(data.join(&path)).on_disk(path));
+            let main = watch(log).unbuffered(stdout.is_some());
+            for watcher in [Some(main), stdout, own_file].into_iter().flatten() {
+                watchers.push((Some(at), watcher));
+            }
         }
-        all.extend(of_adapter);
-        all
+        if let Some(watcher) = adapter_watcher {
+            watchers.push((None, watcher));
+        }
+        watchers
     }
 }
 
-/// An environment in which the programs of this folder are found first.
+/// Puts a folder first in the `PATH` of an environment.
 fn with_first(mut environment: BTreeMap<String, String>, folder: Option<&Path>) -> BTreeMap<String, String> {
     if let Some((folder, path)) = folder.zip(environment.get_mut("PATH")) {
         *path = format!("{}:{path}", folder.display());

@@ -1,4 +1,6 @@
-//! Gives the mistakes in a description their lines, and suggests what was meant.
+//! Makes the errors in a description helpful: finds their place in the source, and suggests what was meant.
+//!
+//! Where a parsed value has no position, the checks locate its mistake by searching the source for a pattern.
 
 use regex_lite::{Regex, escape};
 use temblor_workloads::draw::nearest;
@@ -27,40 +29,56 @@ const SYNONYMS: [(&str, &str); 17] = [
     ("description", "about"),
 ];
 
-/// An error of the TOML reader. For an unknown key or value, the nearest known one replaces the list of all.
+/// Turns an error of the TOML reader into a mistake. For an unknown key or value, a suggestion replaces the reader's list
+/// of all known ones.
 pub(super) fn of_reader(error: &toml::de::Error, text: &str) -> Mistake {
     let message = error.message().trim();
-    let mut names = message.split('`').skip(1).step_by(2);
-    let unknown = names.next().filter(|_| message.starts_with("unknown "));
-    // `node` is a table, and nearly the same word as `nodes`.
-    let is_header = error.span().and_then(|span| text.get(span.end..)).is_some_and(|rest| rest.starts_with(']'));
-    let names = names.filter(|name| is_header || *name != "node");
-    let meant = unknown.and_then(|word| {
-        let synonym =
-            SYNONYMS.iter().find(|(foreign, ours)| *foreign == word && names.clone().any(|name| name == *ours));
-        synonym.map(|(_, ours)| *ours).or_else(|| nearest(word, names))
-    });
-    let message = match (meant, message.split_once(", expected")) {
-        (Some(meant), Some((what, _))) => format!("{what}; did you mean `{meant}`?"),
-        _ => {
-            let message = message.replace("expected u16", "expected a whole number");
-            advice(error, text).map_or(message.clone(), |advice| format!("{message}; {advice}"))
-        }
-    };
+    if let Some(meant) = suggestion(error, text)
+        && let Some((complaint, _)) = message.split_once(", expected")
+    {
+        return Mistake { message: format!("{complaint}; did you mean `{meant}`?"), span: error.span() };
+    }
+    let mut message = message.replace("expected u16", "expected a whole number");
+    if let Some(advice) = advice(error, text) {
+        message = format!("{message}; {advice}");
+    }
     Mistake { message, span: error.span() }
+}
+
+/// For an unknown key or value, the known one that was probably meant.
+fn suggestion<'a>(error: &'a toml::de::Error, text: &str) -> Option<&'a str> {
+    let message = error.message().trim();
+    if !message.starts_with("unknown ") {
+        return None;
+    }
+    // The message has the unknown word in backticks, followed by the known words, also in backticks.
+    let mut quoted = message.split('`').skip(1).step_by(2);
+    let unknown = quoted.next()?;
+    // `node` is a table, and nearly the same word as `nodes`, so it is suggested only for a table header.
+    let is_header = error.span().and_then(|span| text.get(span.end..)).is_some_and(|rest| rest.starts_with(']'));
+    let known: Vec<&str> = quoted.filter(|name| is_header || *name != "node").collect();
+    for (foreign, ours) in SYNONYMS {
+        if foreign == unknown && known.contains(&ours) {
+            return Some(ours);
+        }
+    }
+    nearest(unknown, known.into_iter())
 }
 
 /// What to write in place of a value of the wrong type, or of a key in the wrong table.
 fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
-    let (message, span) = (error.message().trim(), error.span()?);
-    let (written, before) = (text.get(span.clone())?, text.get(..span.start)?.trim_end_matches([' ', '=']));
+    let message = error.message().trim();
+    let span = error.span()?;
+    let written = text.get(span.clone())?;
+    let before = text.get(..span.start)?.trim_end_matches([' ', '=']);
     let key = before.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '-').next()?;
+    let (_, expected) = message.rsplit_once(", expected ")?;
+    if message.starts_with("unknown field `setup`") {
+        return Some("write [[setup]] at the top level, with on = \"ROLE.first\"");
+    }
     let is_text = written.starts_with(['"', '\'']);
     let is_duration = is_text && parse_us(written.trim_matches(['"', '\''])).is_ok();
-    Some(match (message.rsplit_once(", expected ")?.1, key) {
-        _ if message.starts_with("unknown field `setup`") => {
-            "write [[setup]] at the top level, with on = \"ROLE.first\""
-        }
+    Some(match (expected, key) {
         ("a sequence", "node") if written.parse::<u16>().is_ok() => "did you mean `nodes`?",
         ("a sequence", "ready") if is_duration => {
             "this key takes a command; set the startup timeout with `adapter.ready`"
@@ -75,10 +93,11 @@ fn advice(error: &toml::de::Error, text: &str) -> Option<&'static str> {
     })
 }
 
-/// The line of a text in which a word first stands, as a remark in a message.
+/// The remark ` (line N)` for the first use of a word in a text, preferring a quoted use; empty if there is none.
 pub(super) fn line_of(text: &str, word: &str) -> String {
     let place = find(text, 0, &format!(r#"["']{}["']"#, escape(word))).or_else(|| find(text, 0, &escape(word)));
-    place.map_or(String::new(), |place| format!(" (line {})", text[..place.start].matches('\n').count() + 1))
+    let Some(place) = place else { return String::new() };
+    format!(" (line {})", text[..place.start].matches('\n').count() + 1)
 }
 
 /// A mistake at the first place that matches a pattern, outside of comments.
@@ -86,15 +105,19 @@ pub(super) fn near(text: &str, pattern: &str, message: String) -> Mistake {
     Mistake { message, span: find(text, 0, pattern) }
 }
 
-/// A mistake in the text that a variant has produced, at the place of the description that it comes from.
+/// Moves a mistake from `varied`, the text that the variant `name` produced, to the description's own `text`. It lands on
+/// the same word after the variant's header, or else on that header.
 pub(super) fn within_variant(mistake: &Mistake, varied: &str, name: &str, text: &str) -> Mistake {
-    let head = find(text, 0, &format!(r#"variant\.["']?{}["']?[\].\s=]"#, escape(name)));
+    let header = find(text, 0, &format!(r#"variant\.["']?{}["']?[\].\s=]"#, escape(name)));
     let written = mistake.span.clone().and_then(|span| varied.get(span)).map(|word| word.trim_matches(['"', '\'']));
-    let place = head.as_ref().zip(written.filter(|word| !word.is_empty()));
-    let span = place.and_then(|(head, word)| find(text, head.end, &escape(word))).or(head);
-    Mistake { message: format!("variant {name}: {}", mistake.message), span }
+    let place_of_word = match (&header, written) {
+        (Some(header), Some(word)) if !word.is_empty() => find(text, header.end, &escape(word)),
+        _ => None,
+    };
+    Mistake { message: format!("variant {name}: {}", mistake.message), span: place_of_word.or(header) }
 }
 
+/// The first match of a regular expression from the byte `from` on, outside of comment lines.
 fn find(text: &str, from: usize, pattern: &str) -> Option<std::ops::Range<usize>> {
     let pattern = Regex::new(pattern).ok()?;
     let mut places = pattern.find_iter(&text[from..]).map(|found| from + found.start()..from + found.end());
@@ -103,5 +126,6 @@ fn find(text: &str, from: usize, pattern: &str) -> Option<std::ops::Range<usize>
 
 /// Whether this position is in a line that is a comment.
 pub(super) fn is_comment(text: &str, at: usize) -> bool {
-    text[text[..at].rfind('\n').map_or(0, |end| end + 1)..].trim_start().starts_with('#')
+    let line_start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
+    text[line_start..].trim_start().starts_with('#')
 }

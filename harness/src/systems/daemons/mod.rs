@@ -1,7 +1,10 @@
 //! Real systems: unmodified daemons, with a separate machine for each node ([`crate::testbed::machines`]).
 //!
 //! A system is a description, which says how its nodes start and what it promises, and an adapter, which turns requests into
-//! calls (`harness/docs/systems.md`). Some are bundled; any other comes from a file.
+//! calls (`harness/docs/systems.md`). Some systems are bundled with temblor; the others come from the user's files.
+//!
+//! Start with `description`, which parses and checks the file. `catalogue` finds a system and wraps it in a [`Real`].
+//! For a run, `layout` plans the cluster, `machine` builds each node's machine, and `log_watch` follows the logs.
 
 mod antithesis;
 mod catalogue;
