@@ -1,4 +1,7 @@
-//! Nodes that differ: the entries `[[node]]` of a role.
+//! The `[[node]]` entries of a description, which give single nodes of a role their own settings.
+//!
+//! The nodes of a role normally all run the same daemons. The n-th entry overrides the role's first daemon on the n-th
+//! node, and can give that node host names and its own `ready` check. This file validates the entries and applies them.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +16,16 @@ use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
 use crate::host::text::suggested;
 
-/// The longest host name that Linux takes, and the longest further name.
-const HOST_MAX: [usize; 2] = [64, 253];
+/// The longest host name that Linux accepts.
+const HOST_NAME_MAX: usize = 64;
+/// The longest additional name of a node.
+const ALIAS_MAX: usize = 253;
 
-/// What one node has of its own. The keys of a daemon are for the first one of its role.
+/// One `[[node]]` entry. The keys that it shares with `[[process]]` apply to the first daemon of the role.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ListedNode {
-    /// Its host name, and further names.
+    /// The node's host name, followed by its aliases.
     hosts: Vec<Spanned<String>>,
     pub(super) image: Option<Spanned<String>>,
     entrypoint: Option<Vec<String>>,
@@ -31,64 +36,75 @@ pub(crate) struct ListedNode {
     data: Vec<String>,
     tmpfs: Vec<String>,
     init: Option<bool>,
-    /// In the image, if that daemon has one.
+    /// Files for this node. They go into the first daemon's image if it has one.
     file: Vec<File>,
     pub(super) ready: Option<Ready>,
     restart: Option<Restart>,
 }
 
 impl ListedNode {
-    /// The first daemon of its role, as it runs here.
+    /// Returns the role's first daemon, `usual`, with this node's settings applied.
     fn applied(&self, usual: &Process) -> Process {
-        let (own, mut daemon) = (self.clone(), usual.clone());
+        let own = self.clone();
+        let mut daemon = usual.clone();
         daemon.restart = own.restart.or(daemon.restart);
         daemon.image = own.image.or(daemon.image);
         daemon.entrypoint = own.entrypoint.or(daemon.entrypoint);
         daemon.command = own.command.unwrap_or(daemon.command);
-        (daemon.user, daemon.folder) = (own.user.or(daemon.user), own.folder.or(daemon.folder));
+        daemon.user = own.user.or(daemon.user);
+        daemon.folder = own.folder.or(daemon.folder);
         daemon.environment.extend(own.environment);
         daemon.data.extend(own.data);
         daemon.tmpfs.extend(own.tmpfs);
         daemon.init = own.init.unwrap_or(daemon.init);
         if daemon.image.is_some() {
-            daemon.file.retain(|file| own.file.iter().all(|its| its.path != file.path));
+            daemon.file.retain(|file| own.file.iter().all(|own_file| own_file.path != file.path));
             daemon.file.extend(own.file);
         }
         daemon
     }
 
+    /// The node's host name, followed by its aliases.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
         self.hosts.iter().map(|host| host.get_ref().as_str())
     }
 }
 
 impl Role {
-    /// Its `ready`, and those of its nodes.
+    /// The role's `ready` check, followed by the checks of its listed nodes.
     pub(crate) fn all_ready(&self) -> impl Iterator<Item = &Ready> {
         std::iter::once(&self.ready).chain(self.listed.iter().flat_map(|node| &node.ready))
     }
 }
 
 impl Description {
+    /// Whether any role has `[[node]]` entries.
     pub(super) fn lists_nodes(&self) -> bool {
         self.roles.iter().any(|role| !role.listed.is_empty())
     }
 
-    /// The daemons of a node of this role.
+    /// The daemons on a node of `role`. `node` is the node's entry, if it has one.
     pub(super) fn daemons_on(&self, role: &Role, node: Option<&ListedNode>) -> Vec<Process> {
-        let daemon = |(nth, (_, usual)): (usize, (usize, &Process))| {
-            node.filter(|_| nth == 0).map_or_else(|| usual.clone(), |node| node.applied(usual))
-        };
-        self.processes_of(role).enumerate().map(daemon).collect()
+        let mut daemons: Vec<Process> = self.processes_of(role).map(|(_, daemon)| daemon.clone()).collect();
+        if let Some(node) = node
+            && let Some(first) = daemons.first_mut()
+        {
+            *first = node.applied(first);
+        }
+        daemons
     }
 
-    /// The daemons of the node that a key names, which must be no client machine.
+    /// The daemons on the server with this name. Fails for an unknown name, and for a client machine.
     pub(super) fn daemons_of_server(&self, node: &Spanned<String>) -> Result<Vec<Process>, Mistake> {
         let mut known = Vec::new();
-        for (_, role) in
-            self.roles.iter().enumerate().filter(|(at, role)| *at == 0 || self.processes_of(role).next().is_some())
-        {
-            for number in 1..=role.nodes.unwrap_or(3).max(role.max_nodes.or(role.min_nodes).unwrap_or(0)) {
+        for (position, role) in self.roles.iter().enumerate() {
+            let is_server = position == 0 || self.processes_of(role).next().is_some();
+            if !is_server {
+                continue;
+            }
+            let default_size = role.nodes.unwrap_or(3);
+            let largest_size = default_size.max(role.max_nodes.or(role.min_nodes).unwrap_or(0));
+            for number in 1..=largest_size {
                 if role.node(number) == *node.get_ref() {
                     return Ok(self.daemons_on(role, role.listed.get(usize::from(number) - 1)));
                 }
@@ -99,19 +115,26 @@ impl Description {
         Err(Mistake::at(node, format!("unknown server {node}{meant} (known: {})", known.join(", "))))
     }
 
-    /// The daemons of a role, in each form that they have on some node.
+    /// The daemons of a role in every form: as on each listed node, and unchanged if the role can have unlisted nodes.
     pub(super) fn daemons_in_all_forms(&self, role: &Role) -> Vec<Process> {
-        let has_usual =
+        let mut daemons = Vec::new();
+        for node in &role.listed {
+            daemons.extend(self.daemons_on(role, Some(node)));
+        }
+        let can_have_unlisted_nodes =
             role.listed.is_empty() || role.max_nodes.is_none_or(|most| usize::from(most) > role.listed.len());
-        let nodes = role.listed.iter().map(Some).chain(has_usual.then_some(None));
-        nodes.flat_map(|node| self.daemons_on(role, node)).collect()
+        if can_have_unlisted_nodes {
+            daemons.extend(self.daemons_on(role, None));
+        }
+        daemons
     }
 
-    /// The same for all roles.
+    /// The daemons of all roles, in every form that they have on some node.
     pub(super) fn all_daemons(&self) -> impl Iterator<Item = Process> {
         self.roles.iter().flat_map(|role| self.daemons_in_all_forms(role))
     }
 
+    /// Validates the `[[node]]` entries. `text` is the description's source, in which mistakes are located.
     pub(super) fn check_nodes(&self, text: &str) -> Result<(), Mistake> {
         for role in self.roles.iter().filter(|role| !role.listed.is_empty()) {
             let refused = |why: String| Err(super::mistakes::near(text, r"\bnode\s*(=|\]\])", why));
@@ -129,16 +152,21 @@ impl Description {
                 return refused("these nodes are ready when their adapter answers `init`; remove `ready`".to_owned());
             }
             for node in &role.listed {
-                node.file.iter().try_for_each(|file| file.check(text))?;
-                (0..).zip(&node.hosts).try_for_each(|(at, host)| check_host(host, at))?;
+                for file in &node.file {
+                    file.check(text)?;
+                }
+                for (position, host) in node.hosts.iter().enumerate() {
+                    check_host(host, if position == 0 { HOST_NAME_MAX } else { ALIAS_MAX })?;
+                }
             }
         }
         Ok(())
     }
 }
 
-fn check_host(host: &Spanned<String>, position: usize) -> Result<(), Mistake> {
-    let (name, most) = (host.get_ref(), HOST_MAX[position.min(1)]);
+/// Checks that `host` is a valid host name of at most `most` characters.
+fn check_host(host: &Spanned<String>, most: usize) -> Result<(), Mistake> {
+    let name = host.get_ref();
     let is_plain = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     if !is_plain || name.len() > most || name == "localhost" || name.parse::<std::net::Ipv4Addr>().is_ok() {
@@ -150,41 +178,53 @@ fn check_host(host: &Spanned<String>, position: usize) -> Result<(), Mistake> {
     Ok(())
 }
 
+// In these methods, `names` lists all nodes of the run, and `node` is a position in that list.
 impl Real {
-    /// The entry of a node, if its role lists it.
+    /// The `[[node]]` entry of a node, if it has one.
     fn listed(&self, names: &[String], node: usize) -> Option<&ListedNode> {
         let role = self.role(&names[node]);
-        role.listed.first().and_then(|_| role.listed.get(self.number(names, node) - 1))
+        if role.listed.is_empty() {
+            return None;
+        }
+        role.listed.get(self.number(names, node) - 1)
     }
 
+    /// The daemons on a node, with its entry applied.
     pub(super) fn daemons_on(&self, names: &[String], node: usize) -> Vec<Process> {
         self.description.daemons_on(self.role(&names[node]), self.listed(names, node))
     }
 
+    /// The `ready` check of a node as written: the one in its entry, or else its role's.
     pub(super) fn ready_of(&self, names: &[String], node: usize) -> &Ready {
-        self.listed(names, node).and_then(|of| of.ready.as_ref()).unwrap_or(&self.role(&names[node]).ready)
+        let own = self.listed(names, node).and_then(|entry| entry.ready.as_ref());
+        own.unwrap_or(&self.role(&names[node]).ready)
     }
 
     /// The files of a node that belong to no image.
     pub(super) fn files_on(&self, names: &[String], node: usize) -> impl Iterator<Item = &File> {
         let role = &self.role(&names[node]).name;
-        let own = self.listed(names, node).filter(|_| self.daemons_on(names, node)[0].image.is_none());
-        self.description
-            .file
-            .iter()
-            .filter(move |file| file.role == *role)
-            .chain(own.into_iter().flat_map(|of| &of.file))
+        let role_files = self.description.file.iter().filter(move |file| file.role == *role);
+        let own_files: &[File] = match self.listed(names, node) {
+            Some(entry) if self.daemons_on(names, node)[0].image.is_none() => &entry.file,
+            _ => &[],
+        };
+        role_files.chain(own_files)
     }
 
-    /// The host names of a node that has some of its own.
+    /// The host names that a node's entry gives it, if any.
     pub(super) fn hosts_of(&self, names: &[String], node: usize) -> impl Iterator<Item = &str> {
         self.listed(names, node).into_iter().flat_map(ListedNode::hosts)
     }
 
-    /// Those of all such nodes.
+    /// The host names of every node whose entry gives it some, by node name.
     pub(crate) fn hosts(&self, names: &[String]) -> BTreeMap<String, Vec<String>> {
-        let all = (0..names.len())
-            .map(|node| (names[node].clone(), Vec::from_iter(self.hosts_of(names, node).map(str::to_owned))));
-        all.filter(|(_, hosts)| !hosts.is_empty()).collect()
+        let mut by_node = BTreeMap::new();
+        for (node, name) in names.iter().enumerate() {
+            let hosts: Vec<String> = self.hosts_of(names, node).map(str::to_owned).collect();
+            if !hosts.is_empty() {
+                by_node.insert(name.clone(), hosts);
+            }
+        }
+        by_node
     }
 }

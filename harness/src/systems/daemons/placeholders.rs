@@ -1,16 +1,20 @@
-//! The words in braces in a description. Other text in braces stays as it is.
+//! Placeholders such as `{address}` in the commands and files of a description (`harness/docs/descriptions.md`).
+//!
+//! [`Words`] replaces placeholders with their values, which `values.rs` computes for each node. Any other text in braces
+//! is left as it is, because it may be JSON or shell code. A misspelt placeholder would therefore reach the daemon
+//! unchanged, so this file also looks for likely typos when a description is read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use temblor_workloads::draw::nearest;
-use toml::Value;
+use toml::{Table, Value};
 
 use super::Description;
 use super::mistakes::is_comment;
-use super::roles::TOP;
+use super::roles::{Role, TOP};
 use crate::config::diagnostic::Mistake;
 
-/// The words, beside the keys of `[each]`.
+/// The built-in placeholders of every description. Each key of `[each]` defines one more, which is called a list.
 const KNOWN: [&str; 13] = [
     "name",
     "number",
@@ -33,55 +37,28 @@ const SPREAD: &str = "...";
 /// Before the name of a list, this leaves out the node's own entry: `{others.peers}`.
 pub(super) const OTHERS: &str = "others";
 
-/// The words of a role that other roles can use too, beside its lists: `{db.majority}`.
+/// The placeholders of a role that other roles can use too, besides its lists: `{db.majority}`.
 const OF_ROLES: [&str; 3] = ["first.address", "first.name", "majority"];
 
+/// A key of `[each]`, with the role that defines it.
+struct List<'a> {
+    role: &'a str,
+    key: &'a str,
+}
+
 impl Description {
-    /// Refuses a word that is nearly a known one, or that is known elsewhere: `{adress}`. The daemon would get it as it stands.
+    /// Rejects a placeholder that is misspelt, such as `{adress}`, or that names a list of another role.
     pub(super) fn check_words(&self, text: &str) -> Result<(), Mistake> {
-        let mut lists: BTreeSet<(&str, &str)> = self.each.keys().map(|key| (TOP, &**key)).collect();
-        lists.extend(self.roles.iter().flat_map(|role| role.each.keys().map(|key| (&*role.name, &**key))));
-        let mut roles: BTreeSet<&str> = self.roles.iter().map(|role| &*role.name).collect();
-        for changes in self.variant.values() {
-            let tables = changes.get("role").and_then(Value::as_table).into_iter().flatten();
-            for (role, table) in
-                tables.filter_map(|(role, table)| Some((&**role, table.as_table()?))).chain([(TOP, changes)])
-            {
-                roles.extend((role != TOP).then_some(role));
-                lists.extend(
-                    table.get("each").and_then(Value::as_table).into_iter().flatten().map(|(key, _)| (role, &**key)),
-                );
-            }
-        }
-        let both = |list: String| [format!("{list}{SPREAD}"), list];
-        let mut known: Vec<String> =
-            lists.iter().flat_map(|(_, key)| both((*key).to_owned())).chain(KNOWN.map(str::to_owned)).collect();
-        known.extend(lists.iter().flat_map(|(_, key)| both(format!("{OTHERS}.{key}"))));
-        // Older descriptions may have such texts for their own purposes.
-        roles.retain({
-            let has_roles = roles.len() > 1 || self.has_roles();
-            move |_| has_roles
-        });
-        known.extend(roles.iter().flat_map(|role| OF_ROLES.map(|word| format!("{role}.{word}"))));
-        known.extend(
-            lists.iter().filter(|(role, _)| roles.contains(role)).flat_map(|(role, key)| both(format!("{role}.{key}"))),
-        );
-        known.extend((!roles.is_empty()).then(|| "role".to_owned()));
-        known.extend(
-            text.contains("membership")
-                .then_some(["generation", "peer.generation"].map(str::to_owned))
-                .into_iter()
-                .flatten(),
-        );
-        let has_tests = self.has_tests() || self.variant.values().any(|changes| changes.contains_key("test"));
-        known.extend(["seed", "junit"].map(str::to_owned).into_iter().filter(|_| has_tests));
-        // Only descriptions with the keys for images or listed nodes have these words.
-        known.extend(self.lists_nodes().then(|| "host".to_owned()));
-        let hosts = self.roles.iter().flat_map(|role| &role.listed).flat_map(|node| node.hosts());
-        known.extend(hosts.map(|host| format!("{host}.address")));
-        known.extend(self.has_braces().then(|| "brace".to_owned()));
+        let roles = self.placeholder_roles();
+        let known = self.known_placeholders(text, &roles);
         let known: Vec<&str> = known.iter().map(String::as_str).collect();
-        misspelt(text, &known, &roles).or_else(|| self.misplaced(text)).map_or(Ok(()), Err)
+        if let Some(mistake) = find_misspelt(text, &known, &roles) {
+            return Err(mistake);
+        }
+        match self.roles.iter().find_map(|role| self.find_foreign_list(role, text)) {
+            Some(mistake) => Err(mistake),
+            None => Ok(()),
+        }
     }
 
     /// Whether `{brace}` stands for an opening brace.
@@ -89,141 +66,253 @@ impl Description {
         self.lists_nodes() || self.has_images()
     }
 
-    /// The first list that a role uses without having it.
-    fn misplaced(&self, text: &str) -> Option<Mistake> {
-        self.roles.iter().find_map(|role| {
-            let daemons = self.processes_of(role).flat_map(|(_, of)| of.command.iter().chain(of.environment.values()));
-            let files =
-                self.file.iter().filter(|file| file.role == role.name).flat_map(|file| [&file.text, &file.others]);
-            let adapter = role.adapter.iter().flat_map(|of| of.command.iter().chain(of.environment.values()));
-            let mut words = daemons.chain(files).chain(adapter).chain(&role.ready.command).flat_map(|written| {
-                in_braces(written)
-                    .filter(|(at, _)| !written[..*at].ends_with('$'))
-                    .map(move |(_, word)| (written, word))
-            });
-            words.find_map(|(written, word)| {
-                let key = word.trim_end_matches(SPREAD);
-                let is_own = role.each.contains_key(key) || self.each.contains_key(key) || is_known(word);
-                let owner =
-                    self.roles.iter().find(|other| !is_own && other.each.contains_key(key) && other.name != TOP)?;
-                let message = format!("{} has no list {key}; did you mean {{{}.{word}}}?", role.name, owner.name);
-                let word = format!("{{{word}}}");
-                let line = written.lines().find(|line| line.contains(&word))?;
-                let at = text.rfind(line).map(|at| at + line.find(&word).unwrap_or(0)).or_else(|| text.find(&word));
-                Some(Mistake { message, span: at.map(|at| at..at + word.len()) })
-            })
-        })
+    /// The names of the roles that can prefix a placeholder, including roles that only a variant defines.
+    fn placeholder_roles(&self) -> BTreeSet<&str> {
+        let mut roles: BTreeSet<&str> = self.roles.iter().map(|role| role.name.as_str()).collect();
+        for changes in self.variant.values() {
+            roles.extend(role_tables(changes).map(|(role, _)| role).filter(|role| *role != TOP));
+        }
+        // An older description without roles may use a text such as `{node.majority}` for its own purposes.
+        let has_roles = roles.len() > 1 || self.has_roles();
+        if !has_roles {
+            roles.clear();
+        }
+        roles
+    }
+
+    /// The lists that the description or any of its variants defines.
+    fn defined_lists(&self) -> Vec<List<'_>> {
+        let mut lists: Vec<List<'_>> = self.each.keys().map(|key| List { role: TOP, key }).collect();
+        for role in &self.roles {
+            lists.extend(role.each.keys().map(|key| List { role: &role.name, key }));
+        }
+        for changes in self.variant.values() {
+            for (role, table) in role_tables(changes).chain([(TOP, changes)]) {
+                if let Some(each) = table.get("each").and_then(Value::as_table) {
+                    lists.extend(each.keys().map(|key| List { role, key }));
+                }
+            }
+        }
+        lists
+    }
+
+    /// Every placeholder that has a value somewhere in the description or in a variant, in no particular order.
+    fn known_placeholders(&self, text: &str, roles: &BTreeSet<&str>) -> Vec<String> {
+        let mut known = Vec::from(KNOWN.map(str::to_owned));
+        let with_spread_form = |list: String| [format!("{list}{SPREAD}"), list];
+        for List { role, key } in self.defined_lists() {
+            known.extend(with_spread_form(key.to_owned()));
+            known.extend(with_spread_form(format!("{OTHERS}.{key}")));
+            if roles.contains(role) {
+                known.extend(with_spread_form(format!("{role}.{key}")));
+            }
+        }
+        for role in roles {
+            known.extend(OF_ROLES.map(|name| format!("{role}.{name}")));
+        }
+        for node in self.roles.iter().flat_map(|role| &role.listed) {
+            known.extend(node.hosts().map(|host| format!("{host}.address")));
+        }
+
+        // The remaining placeholders exist only in descriptions that use the matching feature.
+        if !roles.is_empty() {
+            known.push("role".to_owned());
+        }
+        if text.contains("membership") {
+            known.extend(["generation", "peer.generation"].map(str::to_owned));
+        }
+        if self.has_tests() || self.variant.values().any(|changes| changes.contains_key("test")) {
+            known.extend(["seed", "junit"].map(str::to_owned));
+        }
+        if self.lists_nodes() {
+            known.push("host".to_owned());
+        }
+        if self.has_braces() {
+            known.push("brace".to_owned());
+        }
+        known
+    }
+
+    /// Finds the first place where `role` uses another role's list without that role's name as a prefix.
+    fn find_foreign_list(&self, role: &Role, text: &str) -> Option<Mistake> {
+        for written in self.templates_of_role(role) {
+            for (at, name) in in_braces(written) {
+                let is_shell_variable = written[..at].ends_with('$');
+                let key = name.trim_end_matches(SPREAD);
+                let is_own = role.each.contains_key(key) || self.each.contains_key(key) || is_known(name);
+                if is_shell_variable || is_own {
+                    continue;
+                }
+                let owner = self.roles.iter().find(|other| other.each.contains_key(key) && other.name != TOP);
+                let Some(owner) = owner else { continue };
+                let placeholder = format!("{{{name}}}");
+                let Some(line) = written.lines().find(|line| line.contains(&placeholder)) else { continue };
+                let start = match text.rfind(line) {
+                    Some(line_start) => Some(line_start + line.find(&placeholder).unwrap_or(0)),
+                    None => text.find(&placeholder),
+                };
+                let message = format!("{} has no list {key}; did you mean {{{}.{name}}}?", role.name, owner.name);
+                return Some(Mistake { message, span: start.map(|start| start..start + placeholder.len()) });
+            }
+        }
+        None
+    }
+
+    /// The texts of a role's daemons, files, adapter and `ready` check in which placeholders are replaced.
+    fn templates_of_role<'a>(&'a self, role: &'a Role) -> Vec<&'a String> {
+        let mut texts: Vec<&String> = Vec::new();
+        for (_, daemon) in self.processes_of(role) {
+            texts.extend(&daemon.command);
+            texts.extend(daemon.environment.values());
+        }
+        for file in self.file.iter().filter(|file| file.role == role.name) {
+            texts.extend([&file.text, &file.others]);
+        }
+        if let Some(adapter) = &role.adapter {
+            texts.extend(&adapter.command);
+            texts.extend(adapter.environment.values());
+        }
+        texts.extend(&role.ready.command);
+        texts
     }
 }
 
-fn misspelt(text: &str, known: &[&str], roles: &BTreeSet<&str>) -> Option<Mistake> {
-    // `${HOME}` is the shell's, and a comment is nobody's.
-    let is_ours = |at: usize| !text[..at].ends_with('$') && !is_comment(text, at);
-    in_braces(text).filter(|(at, word)| is_ours(*at) && !known.contains(word)).find_map(|(at, word)| {
-        let meant = nearest(word, known.iter().copied()).filter(|known| known.bytes().next() == word.bytes().next());
-        let is_plain = |key: &str| key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
-        let message = match (meant, word.split_once('.')) {
-            (Some(meant), _) => format!("unknown placeholder {{{word}}}; did you mean {{{meant}}}?"),
-            (None, Some((role, key))) if roles.contains(role) && is_plain(key) => {
-                format!(
-                    "unknown placeholder {{{word}}}; to define it, add `each.{key} = \"{{address}}\"` to the \
-                    role {role}"
-                )
-            }
-            (None, Some((other, key))) if is_plain(other) && known.contains(&key) => {
-                let role = roles.iter().find(|role| other.len() > 1 && role.get(..2) == other.get(..2))?;
-                let meant = [format!("{role}.{key}"), format!("{role}.first.{key}")]
-                    .into_iter()
-                    .find(|it| known.contains(&&**it))?;
-                format!("unknown placeholder {{{word}}}; did you mean {{{meant}}}?")
-            }
-            _ => return None,
-        };
-        Some(Mistake { message, span: Some(at..at + word.len() + 2) })
-    })
+/// The `[role.NAME]` tables of a variant, with their names.
+fn role_tables(variant: &Table) -> impl Iterator<Item = (&str, &Table)> {
+    let roles = variant.get("role").and_then(Value::as_table).into_iter().flatten();
+    roles.filter_map(|(name, table)| Some((name.as_str(), table.as_table()?)))
 }
 
-/// The texts in braces, each with the position of its first brace.
+/// Finds the first text in braces that is not a known placeholder, but looks as if it was meant to be one.
+fn find_misspelt(text: &str, known: &[&str], roles: &BTreeSet<&str>) -> Option<Mistake> {
+    for (at, name) in in_braces(text) {
+        let is_shell_variable = text[..at].ends_with('$');
+        if is_shell_variable || is_comment(text, at) || known.contains(&name) {
+            continue;
+        }
+        if let Some(message) = explain_typo(name, known, roles) {
+            return Some(Mistake { message, span: Some(at..at + name.len() + 2) });
+        }
+    }
+    None
+}
+
+/// The error message for the unknown placeholder `{name}`; `None` if it doesn't look like a mistake.
+fn explain_typo(name: &str, known: &[&str], roles: &BTreeSet<&str>) -> Option<String> {
+    if let Some(meant) = nearest(name, known.iter().copied())
+        && meant.bytes().next() == name.bytes().next()
+    {
+        return Some(format!("unknown placeholder {{{name}}}; did you mean {{{meant}}}?"));
+    }
+    let (prefix, key) = name.split_once('.')?;
+    let is_plain = |part: &str| part.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    // The role exists, but has no such list.
+    if roles.contains(prefix) && is_plain(key) {
+        return Some(format!(
+            "unknown placeholder {{{name}}}; to define it, add `each.{key} = \"{{address}}\"` to the role {prefix}"
+        ));
+    }
+    if !is_plain(prefix) || !known.contains(&key) {
+        return None;
+    }
+    // The key exists, so the prefix may be a misspelt role.
+    let role = roles.iter().find(|role| prefix.len() > 1 && role.get(..2) == prefix.get(..2))?;
+    let candidates = [format!("{role}.{key}"), format!("{role}.first.{key}")];
+    let meant = candidates.into_iter().find(|candidate| known.contains(&candidate.as_str()))?;
+    Some(format!("unknown placeholder {{{name}}}; did you mean {{{meant}}}?"))
+}
+
+/// The texts in braces, each with the position of its opening brace.
 pub fn in_braces(text: &str) -> impl Iterator<Item = (usize, &str)> {
     text.match_indices('{').filter_map(|(at, _)| Some((at, text[at + 1..].split_once('}')?.0)))
 }
 
-/// The longest part of a text that is the same on every node.
+/// The longest part of a text that has no built-in placeholder, and so is the same on every node.
 pub fn longest_plain_part(text: &str) -> &str {
-    let words = Vec::from_iter(in_braces(text).filter(|(_, word)| is_known(word)));
-    let begins = [0].into_iter().chain(words.iter().map(|(at, word)| at + word.len() + 2));
-    let ends = words.iter().map(|(at, _)| *at).chain([text.len()]);
-    begins.zip(ends).map(|(begin, end)| &text[begin..end]).max_by_key(|part| part.len()).unwrap_or(text)
+    let mut parts = Vec::new();
+    let mut begin = 0;
+    for (at, name) in in_braces(text).filter(|(_, name)| is_known(name)) {
+        parts.push(&text[begin..at]);
+        begin = at + name.len() + 2;
+    }
+    parts.push(&text[begin..]);
+    parts.into_iter().max_by_key(|part| part.len()).unwrap_or(text)
 }
 
-/// Whether temblor fills this word in somewhere.
-pub fn is_known(word: &str) -> bool {
-    KNOWN.contains(&word)
+/// Whether `{name}` is one of the built-in placeholders of every description.
+pub fn is_known(name: &str) -> bool {
+    KNOWN.contains(&name)
 }
 
-/// The values of the words on one node.
+/// The values of the placeholders on one node.
 #[derive(Clone, Debug, Default)]
 pub struct Words {
     values: BTreeMap<String, String>,
-    /// The entries of each list, by its word with the dots.
+    /// The entries of each list, by the spread form of its name: `peers...`.
     lists: BTreeMap<String, Vec<String>>,
 }
 
 impl Words {
-    /// Sets the value of the word `{name}`.
+    /// Sets the value of the placeholder `{name}`.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         self.values.insert(name.to_owned(), value.into());
         self
     }
 
-    /// Sets the entries of the list `{name}`.
+    /// Defines a list. `{name}` joins its entries with commas, and `{name...}` with spaces.
     #[must_use]
     pub fn with_list(mut self, name: &str, entries: &[String]) -> Self {
-        // Lines need no commas.
-        let joined = entries.join(if entries.iter().all(|entry| entry.ends_with('\n')) { "" } else { "," });
+        // Entries that are whole lines need no commas.
+        let separator = if entries.iter().all(|entry| entry.ends_with('\n')) { "" } else { "," };
+        let joined = entries.join(separator);
         let entries = Vec::from_iter(entries.iter().map(|entry| entry.trim_end().to_owned()));
-        let (dotted, spaced) = (format!("{name}{SPREAD}"), entries.join(" "));
-        self.lists.insert(dotted.clone(), entries);
-        self.with(name, joined).with(&dotted, spaced)
+        let spread_name = format!("{name}{SPREAD}");
+        let spaced = entries.join(" ");
+        self.lists.insert(spread_name.clone(), entries);
+        self.with(name, joined).with(&spread_name, spaced)
     }
 
-    /// The arguments for one of a command. `{peers...}` alone gives the words of all entries, and with more text, that text for each
-    /// entry. A text with spaces is a script, and stays one argument.
+    /// Expands one argument of a command, which becomes several if it has a list such as `{peers...}`.
+    ///
+    /// `{peers...}` alone gives all entries, split at whitespace. With more text around it, that text is repeated for
+    /// each entry. An argument with whitespace is a script, and stays one argument. `fill` replaces the placeholders in
+    /// `argument` with the values that it is given.
     pub fn spread(&self, argument: &str, fill: impl Fn(&Words) -> String) -> Vec<String> {
-        let list = in_braces(argument).find_map(|(_, word)| self.lists.get_key_value(word));
-        match list.filter(|_| !argument.contains(char::is_whitespace)) {
-            None => vec![fill(self)],
-            Some((word, entries)) if argument.len() == word.len() + 2 => {
-                entries.iter().flat_map(|entry| entry.split_whitespace()).map(str::to_owned).collect()
-            }
-            Some((word, entries)) => entries.iter().map(|entry| fill(&self.clone().with(word, entry))).collect(),
+        if argument.contains(char::is_whitespace) {
+            return vec![fill(self)];
+        }
+        let Some((name, entries)) = in_braces(argument).find_map(|(_, name)| self.lists.get_key_value(name)) else {
+            return vec![fill(self)];
+        };
+        let is_whole_argument = argument.len() == name.len() + 2;
+        if is_whole_argument {
+            entries.iter().flat_map(|entry| entry.split_whitespace()).map(str::to_owned).collect()
+        } else {
+            entries.iter().map(|entry| fill(&self.clone().with(name, entry))).collect()
         }
     }
 
-    /// Replaces the words in a text. The new values are not searched again.
+    /// Replaces the placeholders in a text. The inserted values are not searched for further placeholders.
     pub fn fill(&self, text: &str) -> String {
-        let (mut filled, mut rest) = (String::with_capacity(text.len()), text);
+        let mut filled = String::with_capacity(text.len());
+        let mut rest = text;
         while let Some(begin) = rest.find('{') {
             filled.push_str(&rest[..begin]);
-            rest = &rest[begin..];
-            let word = rest.find('}').and_then(|end| Some((end, self.values.get(&rest[1..end])?)));
-            let length = match word {
-                Some((end, value)) => {
-                    filled.push_str(value);
-                    end + 1
-                }
-                None => {
-                    filled.push('{');
-                    1
-                }
-            };
-            rest = &rest[length..];
+            rest = &rest[begin + 1..];
+            if let Some((name, after)) = rest.split_once('}')
+                && let Some(value) = self.values.get(name)
+            {
+                filled.push_str(value);
+                rest = after;
+            } else {
+                filled.push('{');
+            }
         }
         filled + rest
     }
 
-    /// The same for each argument of a command.
+    /// Replaces the placeholders in each of these texts.
     pub fn fill_all(&self, texts: &[String]) -> Vec<String> {
         texts.iter().map(|text| self.fill(text)).collect()
     }

@@ -1,4 +1,8 @@
-//! A daemon of a description, `[[process]]`, and the texts that show events in its log.
+//! A daemon of a description, `[[process]]`: how it starts, and what the lines in its log mean.
+//!
+//! An unmodified daemon reports nothing to temblor. Instead, the description lists *texts*: patterns of log lines that
+//! show an event, such as `leader = ["became leader at term <term>"]` (`harness/docs/order-and-leaders.md`). This file
+//! validates the texts, and sets up the [`EventLogs`] that collect the events of a run.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -16,32 +20,32 @@ use crate::store::event_logs::EventLogs;
 use crate::store::event_logs::texts::{Key, Naming};
 use crate::testbed::machines::{address, address6};
 
-/// A daemon.
+/// One `[[process]]` entry: a daemon that runs on every node of a role.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Process {
-    /// Its name in logs.
+    /// The daemon's name in logs.
     pub name: String,
     /// The program and its arguments. With an image, it replaces that image's command.
     #[serde(default)]
     pub command: Vec<String>,
-    /// The image in which it runs, and what differs from that image's settings.
+    /// The image in which the daemon runs. The next four keys override the image's settings.
     pub(super) image: Option<Spanned<String>>,
     pub(super) entrypoint: Option<Vec<String>>,
     pub(super) user: Option<String>,
     pub(super) folder: Option<String>,
     #[serde(rename = "stop-signal")]
     pub(super) stop_signal: Option<String>,
-    /// The paths of the image that lie on the node's disk, beside its volumes.
+    /// The paths of the image that are stored on the node's disk, in addition to the image's volumes.
     #[serde(default)]
     pub(super) data: Vec<String>,
     /// The folders of the image that are empty at each start.
     #[serde(default)]
     pub(super) tmpfs: Vec<String>,
-    /// Whether it is a child of its container's process 1.
+    /// Whether the daemon is a child of its container's process 1.
     #[serde(default)]
     pub(super) init: bool,
-    /// The files that it finds in the image.
+    /// Files that are added to the image.
     #[serde(default)]
     pub(super) file: Vec<File>,
     /// Environment variables.
@@ -50,7 +54,7 @@ pub struct Process {
     /// Texts in its log that mean that this node leads.
     #[serde(default)]
     pub leader: Vec<String>,
-    /// The texts of its other events.
+    /// Texts that show a broadcast. Each key from here to `term` lists the texts for the event of its name.
     #[serde(default)]
     pub(super) broadcast: Vec<String>,
     #[serde(default)]
@@ -69,10 +73,10 @@ pub struct Process {
     pub(super) start: Vec<String>,
     #[serde(default)]
     pub(super) term: Vec<String>,
-    /// Texts in which it says what logs call this node.
+    /// Texts in which the daemon states the name that logs use for this node.
     #[serde(default)]
     pub(super) identity: Vec<String>,
-    /// A file that it logs to, beside stdout and stderr.
+    /// A file that the daemon logs to, in addition to stdout and stderr.
     #[serde(rename = "log-file")]
     pub(super) log_file: Option<Spanned<String>>,
     /// The texts in its log that show each named event.
@@ -84,20 +88,23 @@ pub struct Process {
     /// Texts that must never be in its log.
     #[serde(default)]
     pub(super) forbidden: Vec<Spanned<String>>,
-    /// Texts whose lines are exceptions to that.
+    /// Texts whose lines are exempt from `forbidden`.
     #[serde(default)]
     pub(super) allowed: Vec<Spanned<String>>,
-    /// After which exits it is started again.
+    /// The exits after which the daemon is started again.
     pub(super) restart: Option<super::restart::Restart>,
     /// Further arguments on a node that has joined the running cluster.
     #[serde(default)]
     pub(crate) joined: Vec<String>,
+    /// The name of the role whose nodes run the daemon.
     #[serde(skip, default = "top")]
     pub(crate) role: String,
 }
 
 impl Process {
+    /// The daemon's texts, each with the key that lists it.
     pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
+        // The order must match `Key::ALL`.
         let lists = [
             &self.broadcast,
             &self.deliver,
@@ -114,82 +121,99 @@ impl Process {
         Key::ALL.into_iter().zip(lists).flat_map(|(key, texts)| texts.iter().map(move |text| (key, &**text))).collect()
     }
 
-    /// Whether the order of its lines matters. Then its stdout and its stderr need a log each.
+    /// Whether the order of the daemon's log lines matters. If so, its stdout and its stderr need a log each.
     pub(super) fn has_ordered_events(&self) -> bool {
         self.texts().iter().any(|(key, _)| *key != Key::Leader)
     }
 
-    /// Where its own log file is below the data directory. The volumes of an image lie there under the daemon's name.
+    /// The path of the daemon's `log-file`, relative to the node's data directory.
     pub(super) fn log_path(&self, words: &Words) -> Option<PathBuf> {
         let written = self.log_file.as_ref()?.get_ref();
         let path = PathBuf::from(words.fill(written.strip_prefix("{data}/").unwrap_or(written)));
-        Some(path.strip_prefix("/").map_or(path.clone(), |within| Path::new(&self.name).join(within)))
+        match path.strip_prefix("/") {
+            // An absolute path is in a volume of the image. Volumes are stored under the daemon's name.
+            Ok(in_image) => Some(Path::new(&self.name).join(in_image)),
+            Err(_) => Some(path.clone()),
+        }
     }
 
+    /// Checks that `log-file` names a file on the node's disk.
     fn check_log_file(&self) -> Result<(), Mistake> {
         let Some(file) = &self.log_file else { return Ok(()) };
         let path = file.get_ref();
         let is_outside = path.starts_with('/') && self.image.is_none()
             || path.starts_with("{here}")
             || Path::new(path).components().any(|part| part == Component::ParentDir);
-        match is_outside || Path::new(path).file_name().is_none() {
-            true => Err(Mistake::at(file, "the log file must be under {data}, or in a volume of the daemon's image")),
-            false => Ok(()),
+        if is_outside || Path::new(path).file_name().is_none() {
+            return Err(Mistake::at(file, "the log file must be under {data}, or in a volume of the daemon's image"));
         }
+        Ok(())
     }
 }
 
 impl Description {
-    /// The texts of all its daemons.
+    /// The texts of all daemons, each with the key that lists it.
     pub(crate) fn texts(&self) -> Vec<(Key, &str)> {
         self.process.iter().flat_map(Process::texts).collect()
     }
 
     /// Whether some daemon has a text with this key.
     pub(super) fn has_text(&self, key: &str) -> bool {
-        self.texts().iter().any(|(its, _)| its.name() == key)
+        self.texts().iter().any(|(text_key, _)| text_key.name() == key)
     }
 
-    /// Whether a run stops its daemons in the end, to read what they write then.
+    /// Whether a run stops the daemons at its end, to read what they log while they shut down.
     pub(super) fn reads_logs_to_the_end(&self) -> bool {
         let has_only_logs = self.adapters().next().is_none() && (!self.has_tests() || self.script.is_some());
-        self.process
-            .iter()
-            .any(|of| of.has_ordered_events() || !of.leader.is_empty() && (has_only_logs || of.log_file.is_some()))
+        self.process.iter().any(|daemon| {
+            let logs_leader = !daemon.leader.is_empty();
+            daemon.has_ordered_events() || (logs_leader && (has_only_logs || daemon.log_file.is_some()))
+        })
     }
 
+    /// Validates the texts and log files of all daemons. Mistakes are located in `source`, the description's text.
     pub(super) fn check_texts(&self, source: &str) -> Result<(), Mistake> {
         let texts = self.texts();
-        let place = |(key, text): (Key, &str)| {
-            if source.contains(text) && !text.trim().is_empty() { escape(text) } else { format!(r"{}\s*=", key.name()) }
-        };
-        Naming::of(&texts).map_err(|(at, why)| near(source, &place(texts[at]), why))?;
+        if let Err((position, why)) = Naming::of(&texts) {
+            // Point at the text itself if the source has it verbatim, and otherwise at its key.
+            let (key, text) = texts[position];
+            let is_verbatim = source.contains(text) && !text.trim().is_empty();
+            let pattern = if is_verbatim { escape(text) } else { format!(r"{}\s*=", key.name()) };
+            return Err(near(source, &pattern, why));
+        }
         self.process.iter().try_for_each(Process::check_log_file)
     }
 }
 
 impl Real {
-    /// What collects the events in the logs of these nodes, if a run has to.
+    /// The collector for the events in the logs of these nodes; `None` if a run needs none.
     pub(crate) fn event_logs(&self, names: &[String]) -> Option<EventLogs> {
-        let description = Some(&self.description).filter(|of| of.reads_logs_to_the_end())?;
+        let description = &self.description;
+        if !description.reads_logs_to_the_end() {
+            return None;
+        }
         let naming = Naming::of(&description.texts()).expect("the description was checked");
         let mut logs = EventLogs::new(names, naming, description.settled);
-        // Each role counts from 1. A number means a node that broadcasts, or else one that has any texts.
+        // Each role counts from 1, so a number in a log is ambiguous. The last alias wins: with the keys reversed, a
+        // number means a node that broadcasts, or else one that has any texts.
         for key in Key::ALL.into_iter().rev() {
             for node in (0..names.len()).filter(|node| self.has_text_on(&names[*node], key)) {
                 logs.alias(node, &self.number(names, node).to_string());
             }
         }
         for node in 0..names.len() {
-            let addresses = [address(node).to_string(), address6(node).to_string()];
-            self.hosts_of(names, node)
-                .chain(addresses.iter().map(String::as_str))
-                .for_each(|name| logs.alias(node, name));
+            for host in self.hosts_of(names, node) {
+                logs.alias(node, host);
+            }
+            logs.alias(node, &address(node).to_string());
+            logs.alias(node, &address6(node).to_string());
         }
         Some(logs)
     }
 
+    /// Whether some daemon on this node has a text with this key.
     pub(crate) fn has_text_on(&self, node: &str, key: Key) -> bool {
-        self.description.processes_of(self.role(node)).any(|(_, of)| of.texts().iter().any(|(its, _)| *its == key))
+        let mut daemons = self.description.processes_of(self.role(node));
+        daemons.any(|(_, daemon)| daemon.texts().iter().any(|(text_key, _)| *text_key == key))
     }
 }

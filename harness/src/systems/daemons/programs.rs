@@ -1,4 +1,7 @@
-//! The programs of a real system: where they are, whether they can start, and which files take their places for another version.
+//! The programs of a real system on the host: where they are, and whether they can start.
+//!
+//! To test another version, the user can replace entries of the description's `programs` with other files (`--bin`).
+//! These replacements are the *chosen* files. This file also substitutes them into commands and texts.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,11 +21,11 @@ use crate::host::exit::usage;
 use crate::host::programs::file_in;
 use crate::host::text::{quoted_path, suggested};
 
-/// The part of a script that is read, in bytes.
+/// How much of a script is read, in bytes.
 const SCRIPT_MAX: u64 = 256 << 10;
 
 impl Real {
-    /// The same with this program and those beside it in place of the description's programs with the same file names: another version.
+    /// Returns another version of the system: `program` and the files beside it replace the programs of the same names.
     ///
     /// # Errors
     /// The description has no program with this name.
@@ -30,9 +33,11 @@ impl Real {
         self.with_programs(&[(file_name(&program.to_string_lossy()).to_owned(), program.to_owned())])
     }
 
-    /// The same with each file in place of the program with this name. The other programs come from beside it, if they are there.
+    /// Returns the system with each named program replaced by its file. Other programs are replaced by files beside that
+    /// one, if there are any.
     pub(crate) fn with_programs(&self, files: &[(String, PathBuf)]) -> Result<Self> {
-        let (programs, mut chosen) = (&self.description.programs, self.chosen.clone());
+        let programs = &self.description.programs;
+        let mut chosen = self.chosen.clone();
         for (name, file) in files {
             let program = self.program_named("--bin", name, file)?;
             for other in programs {
@@ -45,7 +50,7 @@ impl Real {
         Ok(Self { chosen, identity: OnceLock::new(), python: OnceLock::new(), ..self.clone() })
     }
 
-    /// The entry of `programs` with this file name, which an option replaces with `file`.
+    /// The entry of `programs` with this file name. `option` and `file`, its replacement, are for the error message.
     pub(crate) fn program_named(&self, option: &str, name: &str, file: &Path) -> Result<&String> {
         let programs = &self.description.programs;
         programs.iter().find(|program| file_name(program) == name).ok_or_else(|| {
@@ -62,222 +67,311 @@ impl Real {
         })
     }
 
-    /// The files that take the places of some of its programs.
+    /// The files that replace programs of the description.
     pub(crate) fn chosen_files(&self) -> impl Iterator<Item = &PathBuf> {
         self.chosen.values()
     }
 
-    /// Whether a file in place of the program with this name would be used: the description names the program, or a script looks it
-    /// up in `PATH`.
+    /// Whether a replacement for the program with this name would be used: the description mentions the program, or a
+    /// script looks it up in `PATH`.
     pub(crate) fn uses(&self, name: &str) -> bool {
+        self.commands().any(|command| file_name(&command[0]) == name)
+            || self.description_mentions(name)
+            || self.script_mentions(name)
+    }
+
+    /// Whether a command, an environment variable or a file mentions a program, by its name or its listed path.
+    fn description_mentions(&self, name: &str) -> bool {
         let description = &self.description;
-        let variables = description.process.iter().map(|process| &process.environment);
-        let variables =
-            variables.chain(description.adapters().map(|adapter| &adapter.environment)).flat_map(BTreeMap::values);
-        let files = description.file.iter().flat_map(|file| [&file.text, &file.others]);
-        let texts: Vec<&String> = self.commands().flatten().chain(variables).chain(files).collect();
+        let mut texts: Vec<&String> = self.commands().flatten().collect();
+        texts.extend(description.process.iter().flat_map(|process| process.environment.values()));
+        texts.extend(description.adapters().flat_map(|adapter| adapter.environment.values()));
+        texts.extend(description.file.iter().flat_map(|file| [&file.text, &file.others]));
         let listed = description.programs.iter().map(String::as_str).filter(|program| file_name(program) == name);
-        let neighbours = self.folder.iter().flat_map(fs::read_dir).flatten().flatten();
-        let neighbours =
-            neighbours.map(|entry| entry.path().display().to_string()).filter(|path| !path.ends_with(".toml"));
+        listed.chain([name]).any(|program| texts.iter().any(|text| mention(text, program).is_some()))
+    }
+
+    /// Whether a program is mentioned in a script that a command names, or that lies beside the description.
+    fn script_mentions(&self, name: &str) -> bool {
+        let arguments = self.commands().flatten().filter(|argument| argument.contains('/')).cloned();
         let started =
             self.commands().filter_map(|command| self.located(&command[0])).map(|path| path.display().to_string());
-        let scripts =
-            self.commands().flatten().filter(|word| word.contains('/')).cloned().chain(started).chain(neighbours);
-        self.commands().any(|command| file_name(&command[0]) == name)
-            || listed.chain([name]).any(|program| texts.iter().any(|text| mention(text, program).is_some()))
-            || scripts.filter_map(|word| self.script(&word)).any(|script| mention(&script, name).is_some())
+        let entries = self.folder.iter().flat_map(fs::read_dir).flatten().flatten();
+        let neighbours =
+            entries.map(|entry| entry.path().display().to_string()).filter(|path| !path.ends_with(".toml"));
+        let paths = arguments.chain(started).chain(neighbours);
+        paths.filter_map(|path| self.script(&path)).any(|script| mention(&script, name).is_some())
     }
 
-    /// Where a program or a file that it needs is.
+    /// The path of a program or file that the system needs: in its image, among the chosen files, or on the host.
     pub fn located(&self, name: &str) -> Option<PathBuf> {
-        self.in_image
-            .get(name)
-            .or(self.chosen.get(name))
-            .cloned()
-            .or_else(|| search(&self.own_words().fill(name), &self.environment()))
+        if let Some(file) = self.in_image.get(name).or(self.chosen.get(name)) {
+            return Some(file.clone());
+        }
+        search(&self.own_words().fill(name), &self.environment())
     }
 
-    /// The path of its first daemon.
+    /// The path of the first entry of `programs`.
     pub fn first_program(&self) -> Option<PathBuf> {
         self.located(self.description.programs.first()?)
     }
 
-    /// The missing programs and files.
+    /// The programs, files and Python modules that the system needs and the host lacks.
     pub fn missing(&self) -> Vec<String> {
         self.missing_files().into_iter().chain(self.missing_modules()).collect()
     }
 
-    /// The same without Python's modules, so no program starts.
+    /// The missing programs and files. Unlike [`Self::missing`], this starts no Python to look for modules.
     pub(crate) fn missing_files(&self) -> Vec<String> {
         let missing = self.description.programs.iter().filter(|name| self.located(name).is_none());
         let missing = missing.map(|name| self.own_words().fill(name));
         missing.filter(|name| !(name.starts_with('/') && Path::new(name).exists())).collect()
     }
 
-    /// Why one of its commands can't start, as far as its files show that. The text follows the name of the system.
+    /// Why one of the system's commands can't start, as far as files show. The text follows the name of the system.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        let description = &self.description;
-        let mut venvs = description.roles.iter().filter_map(|role| self.venv(role));
-        if let Some(venv) = venvs.find(|venv| !venv.join("bin/python3").exists()) {
-            return Some(format!(
-                "needs a virtual environment for its adapter; try: python3 -m venv {}",
-                quoted_path(&venv)
-            ));
-        }
-        let none = BTreeMap::new();
-        let prepared = description.prepare.iter().filter(|prepare| prepare.image.is_none());
-        let prepared =
-            prepared.flat_map(|of| [&of.all, &of.first, &of.others].map(|command| (command, &of.environment)));
-        let prepared = prepared.map(|(command, own)| (command, self.environment(), own));
-        let daemons = Vec::from_iter(description.all_daemons().filter(|daemon| daemon.image.is_none()));
-        let daemons = daemons.iter().map(|of| (&of.command, self.environment(), &of.environment));
-        let is_on_host =
-            |command: &&Vec<String>| description.commands_of_clients().any(|its| std::ptr::eq(its, *command));
-        let clients = description.roles.iter().enumerate().flat_map(|(at, role)| {
-            let (adapter, actions) =
-                (role.adapter.as_ref(), description.action.iter().filter(|of| of.role == role.name));
-            let steps =
-                description.setup.iter().filter(move |step| description.place_of(step).is_ok_and(|(its, _)| its == at));
-            let commands = (adapter.map(|adapter| &adapter.command).into_iter())
-                .chain(role.all_ready().map(|ready| &ready.command))
-                .chain(actions.map(|action| &action.command))
-                .chain(steps.map(|step| &step.command))
-                .chain(role.membership.iter().flat_map(|of| [&of.remove, &of.add, &of.promote]))
-                .chain(description.upgrade.commands().filter(move |_| at == 0));
-            let own = adapter.map_or(&none, |adapter| &adapter.environment);
-            commands.filter(is_on_host).map(move |command| (command, self.environment_of(role), own))
-        });
-        // A relative path counts from the folder of its test.
-        let tests = description.test.iter().filter(|of| of.placement().is_on_host() && !is_relative(&of.command[0]));
-        let tests = tests.map(|test| (&test.command, self.adapter_environment(), &test.environment));
-        let unstartable =
-            prepared.chain(daemons).chain(clients).chain(tests).find_map(|(command, mut environment, own)| {
-                environment.extend(own.iter().map(|(name, value)| (name.clone(), self.own_words().fill(value))));
-                self.cannot_start(self.command(command, &self.own_words()).first()?, &environment)
-            });
-        unstartable.or_else(|| self.tests(0).err())
+        self.obstacle_to_venvs()
+            .or_else(|| self.obstacle_to_preparations())
+            .or_else(|| self.obstacle_to_daemons())
+            .or_else(|| self.obstacle_to_clients())
+            .or_else(|| self.obstacle_to_tests())
     }
 
-    fn cannot_start(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {
+    /// Reports an adapter's virtual environment that has not been created.
+    fn obstacle_to_venvs(&self) -> Option<String> {
+        let mut venvs = self.description.roles.iter().filter_map(|role| self.venv(role));
+        let venv = venvs.find(|venv| !venv.join("bin/python3").exists())?;
+        Some(format!("needs a virtual environment for its adapter; try: python3 -m venv {}", quoted_path(&venv)))
+    }
+
+    /// Why a `[[prepare]]` command without an image can't start.
+    fn obstacle_to_preparations(&self) -> Option<String> {
+        for prepare in self.description.prepare.iter().filter(|prepare| prepare.image.is_none()) {
+            for command in [&prepare.all, &prepare.first, &prepare.others] {
+                if let Some(why) = self.obstacle_to_command(command, self.environment(), &prepare.environment) {
+                    return Some(why);
+                }
+            }
+        }
+        None
+    }
+
+    /// Why a daemon without an image can't start.
+    fn obstacle_to_daemons(&self) -> Option<String> {
+        let mut daemons = self.description.all_daemons().filter(|daemon| daemon.image.is_none());
+        daemons.find_map(|daemon| self.obstacle_to_command(&daemon.command, self.environment(), &daemon.environment))
+    }
+
+    /// Why an adapter, or another command on the host that gets an adapter's environment, can't start.
+    fn obstacle_to_clients(&self) -> Option<String> {
+        let no_variables = BTreeMap::new();
+        for (position, role) in self.description.roles.iter().enumerate() {
+            let own = role.adapter.as_ref().map_or(&no_variables, |adapter| &adapter.environment);
+            for command in self.host_client_commands(position) {
+                if let Some(why) = self.obstacle_to_command(command, self.environment_of(role), own) {
+                    return Some(why);
+                }
+            }
+        }
+        None
+    }
+
+    /// The commands of the role at this position that get its adapter's environment and run outside any container.
+    fn host_client_commands(&self, position: usize) -> Vec<&Vec<String>> {
+        let description = &self.description;
+        let role = &description.roles[position];
+        let mut commands: Vec<&Vec<String>> = Vec::new();
+        if let Some(adapter) = &role.adapter {
+            commands.push(&adapter.command);
+        }
+        commands.extend(role.all_ready().map(|ready| &ready.command));
+        for action in &description.action {
+            if action.role == role.name {
+                commands.push(&action.command);
+            }
+        }
+        for step in &description.setup {
+            if description.place_of(step).is_ok_and(|(step_role, _)| step_role == position) {
+                commands.push(&step.command);
+            }
+        }
+        if let Some(membership) = &role.membership {
+            commands.extend([&membership.remove, &membership.add, &membership.promote]);
+        }
+        if position == 0 {
+            commands.extend(description.upgrade.commands());
+        }
+        // Compare addresses: an equal command may run in a container elsewhere.
+        commands.retain(|command| description.commands_of_clients().any(|on_host| std::ptr::eq(on_host, *command)));
+        commands
+    }
+
+    /// Why a test on the host can't start, or why the tests can't be listed.
+    fn obstacle_to_tests(&self) -> Option<String> {
+        for test in &self.description.test {
+            // A relative path counts from the folder of its test, so it is not checked here.
+            if !test.placement().is_on_host() || is_relative(&test.command[0]) {
+                continue;
+            }
+            if let Some(why) = self.obstacle_to_command(&test.command, self.adapter_environment(), &test.environment) {
+                return Some(why);
+            }
+        }
+        self.tests(0).err()
+    }
+
+    /// Why a command can't start in `environment`, to which it adds its `own` variables. An empty command is fine.
+    fn obstacle_to_command(
+        &self,
+        command: &[String],
+        mut environment: BTreeMap<String, String>,
+        own: &BTreeMap<String, String>,
+    ) -> Option<String> {
+        let words = self.own_words();
+        environment.extend(own.iter().map(|(name, value)| (name.clone(), words.fill(value))));
+        let command = self.command(command, &words);
+        self.obstacle_to_program(command.first()?, &environment)
+    }
+
+    /// Why a program can't start: it is missing or not executable, or it is a script whose interpreter is missing.
+    fn obstacle_to_program(&self, program: &str, environment: &BTreeMap<String, String>) -> Option<String> {
         let script = match search(program, environment) {
             Some(file) if file.metadata().ok()?.permissions().mode() & 0o111 == 0 => {
                 return Some(format!("needs {program}, which is not executable; try chmod +x {}", quoted_path(&file)));
             }
             Some(file) => self.script(&file.to_string_lossy())?,
-            // It is bundled, or differs from node to node.
+            // A placeholder is left, so the program is bundled, or differs from node to node.
             None if program.contains('{') => self.script(program)?,
             None if !program.contains('/') => {
                 let listed = self.description.programs.iter().map(|listed| file_name(listed));
-                let (line, meant) = (self.line_of(program), suggested(program, listed));
+                let line = self.line_of(program);
+                let meant = suggested(program, listed);
                 return Some(format!("needs {program}{line}, which is not in PATH{meant}"));
             }
-            // A preparation may build it.
-            None => {
-                return self
-                    .description
-                    .prepare
-                    .is_empty()
-                    .then(|| format!("needs {program}{}, which does not exist", self.line_of(file_name(program))));
-            }
+            // A `[[prepare]]` command may build the program.
+            None if !self.description.prepare.is_empty() => return None,
+            None => return Some(format!("needs {program}{}, which does not exist", self.line_of(file_name(program)))),
         };
-        let mut words = script.strip_prefix("#!")?.lines().next()?.split_whitespace();
-        let interpreter =
-            words.find(|word| file_name(word) != "env" && !word.starts_with('-') && !word.contains('='))?;
-        let is_there = self.chosen.contains_key(interpreter) || search(interpreter, environment).is_some();
-        (!is_there).then(|| format!("needs {interpreter} to run {}, but it is not installed", file_name(program)))
+        let interpreter = interpreter_of(&script)?;
+        if self.chosen.contains_key(interpreter) || search(interpreter, environment).is_some() {
+            return None;
+        }
+        Some(format!("needs {interpreter} to run {}, but it is not installed", file_name(program)))
     }
 
-    /// The text of the file that a word names; `None` for a compiled program.
-    fn script(&self, word: &str) -> Option<String> {
-        if let (None, Some(name)) = (&self.folder, word.strip_prefix("{here}/")) {
+    /// The text of the file that an argument names; `None` if there is no such file, or it is a compiled program.
+    fn script(&self, argument: &str) -> Option<String> {
+        // A bundled system has no folder: its files are compiled into temblor.
+        if self.folder.is_none()
+            && let Some(name) = argument.strip_prefix("{here}/")
+        {
             return catalogue::text(name).map(str::to_owned);
         }
-        let path = Some(PathBuf::from(self.own_words().fill(word))).filter(|path| path.is_file())?;
+        let path = PathBuf::from(self.own_words().fill(argument));
+        if !path.is_file() {
+            return None;
+        }
         let mut text = String::new();
         File::open(path).ok()?.take(SCRIPT_MAX).read_to_string(&mut text).ok()?;
         Some(text)
     }
 
-    /// A command with its words filled in, and with the chosen programs.
+    /// Returns a command with its placeholders filled in, and its programs replaced by the chosen files.
     pub(super) fn command(&self, command: &[String], words: &Words) -> Vec<String> {
-        let placed = |(at, word): (usize, &String)| {
-            let is_meant = |program: &String| program == word || at == 0 && file_name(program) == file_name(word);
-            let chosen = self.chosen.iter().find(|(program, _)| is_meant(program));
-            let filled = || words.spread(word, |words| self.with_chosen(word, words));
-            chosen.map_or_else(filled, |(_, file)| vec![file.display().to_string()])
-        };
-        command.iter().enumerate().flat_map(placed).collect()
+        let mut filled = Vec::new();
+        for (position, argument) in command.iter().enumerate() {
+            // The program itself also matches by its file name alone.
+            let is_meant =
+                |program: &String| program == argument || (position == 0 && file_name(program) == file_name(argument));
+            match self.chosen.iter().find(|(program, _)| is_meant(program)) {
+                Some((_, file)) => filled.push(file.display().to_string()),
+                None => filled.extend(words.spread(argument, |words| self.with_chosen(argument, words))),
+            }
+        }
+        filled
     }
 
-    /// A text with its words filled in, and with the chosen files in place of paths, as in a class path.
+    /// Returns a text with its placeholders filled in, and the paths of programs (as in a class path) replaced by the
+    /// chosen files.
     pub(super) fn with_chosen(&self, text: &str, words: &Words) -> String {
         let paths = self.chosen.iter().filter(|(program, _)| program.contains('/'));
-        match paths.filter_map(|(program, file)| Some((mention(text, program)?, program.len(), file))).min() {
-            Some((at, length, file)) => {
-                format!(
-                    "{}{}{}",
-                    words.fill(&text[..at]),
-                    file.display(),
-                    self.with_chosen(&text[at + length..], words)
-                )
-            }
-            None => words.fill(text),
-        }
+        let mentions = paths.filter_map(|(program, file)| Some((mention(text, program)?, program.len(), file)));
+        let Some((at, length, file)) = mentions.min() else { return words.fill(text) };
+        let before = words.fill(&text[..at]);
+        let after = self.with_chosen(&text[at + length..], words);
+        format!("{before}{}{after}", file.display())
     }
 
-    /// A folder in `logs` in which scripts find the chosen files that `PATH` would not lead to; `None` if there are none.
+    /// Creates a folder in `logs` with links to the chosen files that scripts would not find in `PATH` under their old
+    /// names. Returns that folder, or `None` if no link is needed.
     pub(super) fn link_renamed(&self, logs: &Path) -> io::Result<Option<PathBuf>> {
         let environment = self.environment();
         let chosen = self.chosen.iter().map(|(program, file)| (file_name(program), file));
         let links: Vec<_> = chosen.filter(|(name, file)| search(name, &environment).as_ref() != Some(*file)).collect();
-        // A run may have two versions.
+        if links.is_empty() {
+            return Ok(None);
+        }
+        // A run may have two versions, so each set of links gets its own folder.
         let folder = logs.join(format!("programs-{:016x}.d", of_bytes(format!("{links:?}").as_bytes())));
         for (name, file) in links.iter().filter(|(name, _)| !folder.join(name).is_symlink()) {
             fs::create_dir_all(&folder)?;
             symlink(file, folder.join(name))?;
         }
-        Ok((!links.is_empty()).then_some(folder))
+        Ok(Some(folder))
     }
 
     /// The roles whose daemons start the program with this name; the main role if no command shows it. Empty without roles.
     pub(crate) fn roles_using(&self, name: &str) -> Vec<&str> {
         let description = &self.description;
-        let servers = description.roles.iter().filter(|role| description.processes_of(role).next().is_some());
-        let servers = servers.filter(|_| description.has_roles());
-        let mentions = |word: &String| {
-            file_name(word) == name
-                || mention(word, name).is_some()
-                || self.script(word).is_some_and(|script| mention(&script, name).is_some())
+        if !description.has_roles() {
+            return Vec::new();
+        }
+        let mentions_program = |argument: &String| {
+            file_name(argument) == name
+                || mention(argument, name).is_some()
+                || self.script(argument).is_some_and(|script| mention(&script, name).is_some())
         };
-        let starts = |role: &&Role| description.processes_of(role).any(|(_, of)| of.command.iter().any(mentions));
-        let mut roles: Vec<&Role> = servers.clone().filter(starts).collect();
-        // A daemon may start it by itself, as Patroni starts postgres.
-        roles.extend(servers.take(usize::from(roles.is_empty())));
+        let starts_program = |role: &&Role| {
+            description.processes_of(role).any(|(_, daemon)| daemon.command.iter().any(mentions_program))
+        };
+        let mut roles: Vec<&Role> = description.roles.iter().filter(starts_program).collect();
+        if roles.is_empty() {
+            // A daemon may start the program by itself, as Patroni starts postgres.
+            let main_role = description.roles.iter().find(|role| description.processes_of(role).next().is_some());
+            roles.extend(main_role);
+        }
         roles.into_iter().map(|role| &*role.name).collect()
     }
 }
 
+/// The last component of a program's path.
 pub(super) fn file_name(program: &str) -> &str {
     program.rsplit('/').next().unwrap_or(program)
 }
 
-/// A file by its absolute path, or by its name as in a shell.
+/// The interpreter in a script's `#!` line. `env` is skipped, with its options and variables.
+fn interpreter_of(script: &str) -> Option<&str> {
+    let mut arguments = script.strip_prefix("#!")?.lines().next()?.split_whitespace();
+    arguments.find(|argument| file_name(argument) != "env" && !argument.starts_with('-') && !argument.contains('='))
+}
+
+/// Finds a file by its absolute path, or by its name in the `PATH` of `environment`.
 fn search(name: &str, environment: &BTreeMap<String, String>) -> Option<PathBuf> {
     file_in(name.as_ref(), environment.get("PATH")?.as_ref())
 }
 
-/// The program `other` beside the file that replaces `name`. If redis-server becomes valkey-server, redis-sentinel becomes
-/// valkey-sentinel.
+/// Finds the program `other` beside the file that replaces `name`. If redis-server becomes valkey-server,
+/// redis-sentinel becomes valkey-sentinel.
 fn beside(name: &str, file: &Path, other: &str) -> Option<PathBuf> {
     let renamed = || {
-        let ((old, _), (new, _)) = (name.split_once('-')?, file.file_name()?.to_str()?.split_once('-')?);
+        let (old, _) = name.split_once('-')?;
+        let (new, _) = file.file_name()?.to_str()?.split_once('-')?;
         Some(format!("{new}{}", other.strip_prefix(old)?))
     };
     renamed().into_iter().chain([other.to_owned()]).map(|other| file.with_file_name(other)).find(|file| file.is_file())
 }
 
-/// Where a text has a name as a whole, and not as a part of a longer name or path.
+/// The first position at which a text has `name` as a whole, and not as a part of a longer name or path.
 fn mention(text: &str, name: &str) -> Option<usize> {
     let goes_on = |c: char| c.is_alphanumeric() || "/._-".contains(c);
     let mut places = text.match_indices(name).map(|(at, _)| at);

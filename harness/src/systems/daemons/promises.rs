@@ -1,4 +1,7 @@
-//! Which of a description's promises a run has to keep.
+//! Selects the properties that a run is checked for, from the `[promises]` table of its description.
+//!
+//! `[promises]` lists properties by workload. A run without requests to an adapter (it has only tests, a script or logs)
+//! can still check some promises of other workloads, if logs or scripts report the events that they need.
 
 use std::collections::BTreeSet;
 
@@ -8,52 +11,71 @@ use temblor_workloads::workloads::TESTS;
 
 use super::{ASSERTIONS_HOLD, Description};
 
-/// The key of `[promises]` for those that hold whichever workload runs.
+/// The key of `[promises]` for the properties that hold in every workload.
 pub(super) const LOGS: &str = "logs";
 
 impl Description {
-    /// The written promises that a run of this workload owes. Leaders are elected without any workload.
+    /// The written promises that a run of this workload has to keep.
     pub(crate) fn owed(&self, workload: &str) -> impl Iterator<Item = &str> {
-        let is_of_tests = self.is_of_tests(workload);
-        let of_elections =
-            self.promises_of_logs().filter(move |name| is_of_tests && report_of(name) != Some("deliver"));
-        self.promised(workload)
-            .chain(self.promised(LOGS).filter(|_| self.own_workload(LOGS).is_none()))
-            .chain(of_elections)
+        let mut owed: Vec<&str> = self.promised(workload).collect();
+        // If the description defines a workload named `logs`, that key belongs to the workload.
+        if self.own_workload(LOGS).is_none() {
+            owed.extend(self.promised(LOGS));
+        }
+        // Leaders are elected without any workload, so promises about elections hold here too.
+        if self.is_of_tests(workload) {
+            owed.extend(self.promises_of_logs().filter(|name| report_of(name) != Some("deliver")));
+        }
+        owed.into_iter()
     }
 
-    /// The promises of any workload that its texts can feed.
+    /// The promises, of any workload, whose events the daemons' logs show.
     pub(crate) fn promises_of_logs(&self) -> impl Iterator<Item = &str> {
-        self.all_promises()
-            .filter(|name| report_of(name).is_some_and(|f| self.has_text(if f == "term" { "vote" } else { f })))
+        self.all_promises().filter(|name| match report_of(name) {
+            Some("term") => self.has_text("vote"),
+            Some(report) => self.has_text(report),
+            None => false,
+        })
     }
 
-    /// Those of other workloads that are judged if a script or an adapter records their events.
+    /// The promises of other workloads that are checked if a script or an adapter records their events.
     pub(crate) fn recordable(&self, workload: &str) -> Vec<&str> {
+        if !self.is_of_tests(workload) {
+            return Vec::new();
+        }
         let is_scripted = self.script.is_some();
-        // Workloads may run at different isolation levels, and a script gets the first one.
-        let mut levels = self
-            .adapter
-            .asks
-            .iter()
-            .map(|name| Vec::from_iter(self.promised(name.get_ref()).filter(|name| is_level(name))));
-        let levels = levels.find(|levels| is_scripted && !levels.is_empty()).unwrap_or_default();
-        let others =
-            self.all_promises().filter(|name| report_of(name).is_some() || is_scripted && *name == "linearizable");
-        others.chain(levels).filter(|_| self.is_of_tests(workload)).collect()
+        let is_recordable = |name: &&str| report_of(name).is_some() || (is_scripted && *name == "linearizable");
+        let mut promises: Vec<&str> = self.all_promises().filter(is_recordable).collect();
+        if is_scripted {
+            // Workloads may promise different isolation levels. A script gets those of the first one that has any.
+            for asked in &self.adapter.asks {
+                let levels: Vec<&str> = self.promised(asked.get_ref()).filter(|name| is_level(name)).collect();
+                if !levels.is_empty() {
+                    promises.extend(levels);
+                    break;
+                }
+            }
+        }
+        promises
     }
 
-    /// What only other workloads promise, if this one has just tests, a script or logs.
+    /// The properties that only other workloads promise; `None` unless this workload has just tests, a script or logs.
     pub(super) fn of_other_workloads(&self, workload: &str) -> Option<Vec<String>> {
+        if !self.is_of_tests(workload) {
+            return None;
+        }
+        let mut others: BTreeSet<&str> = self.all_promises().collect();
         // Test commands may judge by their exit codes alone, and a script need not reach an assertion.
-        let implied =
-            self.antithesis.iter().filter(|key| key.tests.is_some() || self.script.is_some()).map(|_| ASSERTIONS_HOLD);
-        let is_implied = |name: &str| ["survives", "recovers", "tests-pass"].contains(&name);
-        let others = self
-            .all_promises()
-            .chain(implied)
-            .filter(|name| !is_implied(name) && self.owed(workload).all(|owed| owed != *name));
-        self.is_of_tests(workload).then(|| BTreeSet::from_iter(others).into_iter().map(str::to_owned).collect())
+        if let Some(antithesis) = &self.antithesis
+            && (antithesis.tests.is_some() || self.script.is_some())
+        {
+            others.insert(ASSERTIONS_HOLD);
+        }
+        let implied = ["survives", "recovers", "tests-pass"];
+        for name in self.owed(workload).chain(implied) {
+            others.remove(name);
+        }
+        Some(others.into_iter().map(str::to_owned).collect())
     }
 
     /// The line of `[promises]` that would add these properties to a workload.
@@ -65,16 +87,18 @@ impl Description {
         format!("{key} = {:?}", Vec::from_iter(self.promised(key).chain(more.iter().copied())))
     }
 
-    /// Whether some promise rests on this kind of report.
+    /// Whether some promise is checked from this kind of report, such as `deliver` or `leader`.
     pub(super) fn promises_about(&self, report: &str) -> bool {
         self.all_promises().any(|name| report_of(name) == Some(report))
     }
 
+    /// The built-in properties that any workload promises. A name may occur several times.
     fn all_promises(&self) -> impl Iterator<Item = &str> {
         self.promises.values().flatten().map(|name| name.get_ref().as_str()).filter(|name| find(name).is_some())
     }
 }
 
+/// The kind of report from which a property is checked, such as `deliver`; `None` if it needs no reports of nodes.
 fn report_of(property: &str) -> Option<&'static str> {
     // A real system shows its committed entries by applying them.
     if property == "state-machine-safety" { Some("deliver") } else { find(property)?.report() }

@@ -1,4 +1,7 @@
-//! The key `ready`: what shows that a node without an adapter serves, and when that is checked.
+//! The key `ready`: the check that shows when a node without an adapter has started to serve.
+//!
+//! A node normally counts as ready when its adapter answers `init`. Without an adapter, a stand-in program answers once
+//! the check succeeds. The check is a command, a shell script, a TCP port, or the health check of a daemon's image.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,13 +12,13 @@ use serde::{Deserialize, Deserializer};
 use super::Real;
 use super::containers::{Placement, Within};
 use super::process::Process;
-use super::roles::{Role, some_duration};
+use super::roles::some_duration;
 use super::site::{Site, Written};
 use crate::host::text::{abridged, quoted};
 use crate::testbed::machines::Program;
 use crate::testbed::machines::probe::{Probe, RETRIES, Timing};
 
-/// The script of a node that has neither an adapter nor a check.
+/// The stand-in for a node that has neither an adapter nor a check. It answers `init` at once.
 const READY_AT_ONCE: &str = r#"read -r init
 echo '{"dest":"c0","body":{"type":"init_ok","in_reply_to":1}}'
 while read -r line; do :; done"#;
@@ -30,22 +33,24 @@ const OF_DOCKER: Timing = Timing {
 /// The most time to get ready that intervals and retries can ask for, in us. `limit` can give more.
 const SPAN_MAX_US: u64 = 600_000_000;
 
-/// A list of words, or a table.
+/// A readiness check. A description writes it as a command, or as a table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ready {
     pub command: Vec<String>,
+    /// The daemon in whose container the command runs.
     pub within: Within,
-    /// How long a node may take until it succeeds, in us.
+    /// How long a node may take until the check succeeds, in us.
     limit: Option<u64>,
-    /// Whether the last word of the command is a script for the shell of the image.
+    /// Whether the last argument of the command is a script. In an image, that image's shell runs it.
     is_script: bool,
-    /// Whether the image's health check, and then Docker's defaults, supply what it leaves out.
+    /// Whether omitted settings come from the image's health check, and then from Docker's defaults.
     inherits: bool,
     /// The port that has to accept a connection, if there is no command.
     port: Option<u16>,
     timing: Timing,
 }
 
+/// The table form of `ready`, before it is validated.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 struct Table {
@@ -69,12 +74,12 @@ struct Table {
 }
 
 impl Ready {
-    /// Whether it may check anything.
+    /// Whether the description asks for any check.
     pub(super) fn is_given(&self) -> bool {
         !self.command.is_empty() || self.inherits || self.port.is_some()
     }
 
-    /// What takes the place of an adapter. It answers `init` once the command has succeeded.
+    /// The program that runs in place of an adapter. It answers `init` once the command has succeeded.
     pub(super) fn stand_in(&self, site: &Site<'_>, base: BTreeMap<String, String>) -> io::Result<Program> {
         let mut program =
             site.program(&Written::once("ready", &self.command, Placement::within(&self.within)), base)?;
@@ -85,45 +90,55 @@ impl Ready {
         // A node that has data initialises nothing, so its first success can be trusted.
         let timing =
             if site.is_new { self.timing } else { Timing { timeout: self.timing.timeout, ..Timing::default() } };
-        let words = Vec::from_iter(self.command.iter().map(|word| quoted(&site.words.fill(word).replace('\n', " "))));
-        Probe::Repeated { timing, shown: abridged(&words.join(" "), 200) }.wrap(&mut program.command)?;
+        let arguments =
+            Vec::from_iter(self.command.iter().map(|argument| quoted(&site.words.fill(argument).replace('\n', " "))));
+        Probe::Repeated { timing, shown: abridged(&arguments.join(" "), 200) }.wrap(&mut program.command)?;
         Ok(program)
     }
 
-    /// Lets a single check end at its timeout.
+    /// Wraps the program of a single check, so that it ends at the check's timeout.
     pub(super) fn limited(&self, mut program: Program) -> io::Result<Program> {
-        self.timing.timeout.map_or(Ok(()), |timeout_us| Probe::Once(timeout_us).wrap(&mut program.command))?;
+        if let Some(timeout_us) = self.timing.timeout {
+            Probe::Once(timeout_us).wrap(&mut program.command)?;
+        }
         Ok(program)
     }
 }
 
 impl Real {
-    /// The check of a node, with what its image adds.
+    /// The readiness check of a node, completed with the settings of its image.
     pub(super) fn check_of(&self, names: &[String], node: usize) -> Ready {
         self.completed(self.ready_of(names, node), &self.daemons_on(names, node))
     }
 
-    /// The longest time that a check gives its node, in us.
+    /// The longest time that any check gives its node to get ready, in us.
     pub(crate) fn longest_check_us(&self) -> Option<u64> {
-        let of_role = |role: &Role| {
-            let each = role.listed.iter().map(Some).chain([None]).map(|node| {
+        let mut limits_us = Vec::new();
+        for role in &self.description.roles {
+            // `None` stands for the nodes without a `[[node]]` entry.
+            for node in role.listed.iter().map(Some).chain([None]) {
                 let ready = node.and_then(|node| node.ready.as_ref()).unwrap_or(&role.ready);
                 let timing = self.completed(ready, &self.description.daemons_on(role, node)).timing;
-                timing.span_us().min(SPAN_MAX_US).max(ready.limit.unwrap_or(0))
-            });
-            each.max()
-        };
-        self.description.roles.iter().filter_map(of_role).max()
+                limits_us.push(timing.span_us().min(SPAN_MAX_US).max(ready.limit.unwrap_or(0)));
+            }
+        }
+        limits_us.into_iter().max()
     }
 
+    /// Completes a check with the shell or health check of its daemon's image, and turns a `port` into a command.
     fn completed(&self, written: &Ready, daemons: &[Process]) -> Ready {
         let mut ready = written.clone();
-        let name = written.within.as_ref().filter(|_| written.is_script || written.inherits);
-        let daemon = name.and_then(|name| daemons.iter().find(|daemon| daemon.name == *name.get_ref()));
-        // The daemon's own start reports an image that can't be opened.
-        if let Some(image) = daemon.and_then(|daemon| self.image(daemon.image.as_ref()?).ok()) {
+        // An image that can't be opened is ignored here, because the daemon's own start reports it.
+        if (written.is_script || written.inherits)
+            && let Some(name) = &written.within
+            && let Some(daemon) = daemons.iter().find(|daemon| daemon.name == *name.get_ref())
+            && let Some(reference) = &daemon.image
+            && let Ok(image) = self.image(reference)
+        {
             let health = &image.config.health;
-            let literal = |words: &[String]| Vec::from_iter(words.iter().map(|word| word.replace('{', "{brace}")));
+            // Braces in the image's commands are not placeholders.
+            let literal =
+                |command: &[String]| Vec::from_iter(command.iter().map(|argument| argument.replace('{', "{brace}")));
             if written.is_script {
                 ready.command.splice(..written.command.len() - 1, literal(&health.shell));
             } else if ready.command.is_empty() {
@@ -133,28 +148,37 @@ impl Real {
                 ready.timing = written.timing.or(health.timing).or(OF_DOCKER);
             }
         }
-        if let Some(port) = ready.port.filter(|_| ready.command.is_empty()) {
+        if let Some(port) = ready.port
+            && ready.command.is_empty()
+        {
             let script = format!("exec 3<>/dev/tcp/{{address}}/{port}");
-            (ready.command, ready.within) = (vec!["bash".to_owned(), "-c".to_owned(), script], None);
+            ready.command = vec!["bash".to_owned(), "-c".to_owned(), script];
+            ready.within = None;
         }
         ready
     }
 }
 
 impl Table {
+    /// Validates the table, and turns it into a check.
     fn checked(self) -> Result<Ready, &'static str> {
         let Table { interval, timeout, retries, start_period, start_interval, port, limit, .. } = self;
-        match [self.command.is_some(), self.shell.is_some(), port.is_some()].into_iter().filter(|is| *is).count() {
-            0 if !self.healthcheck => return Err("`ready` needs `command`, `shell`, `port` or `healthcheck = true`"),
-            2.. => return Err("`ready` can have only one of `command`, `shell` and `port`"),
-            _ if self.healthcheck && self.within.is_none() => {
-                return Err("`healthcheck` requires `in`, set to a daemon that has an image");
-            }
-            _ if [interval, timeout, start_interval].contains(&Some(0)) => {
-                return Err("intervals and timeouts must be greater than 0");
-            }
-            _ if port == Some(0) => return Err("the port must be between 1 and 65535"),
-            _ => {}
+        let kinds = [self.command.is_some(), self.shell.is_some(), port.is_some()];
+        let kinds_given = kinds.into_iter().filter(|is_given| *is_given).count();
+        if kinds_given == 0 && !self.healthcheck {
+            return Err("`ready` needs `command`, `shell`, `port` or `healthcheck = true`");
+        }
+        if kinds_given > 1 {
+            return Err("`ready` can have only one of `command`, `shell` and `port`");
+        }
+        if self.healthcheck && self.within.is_none() {
+            return Err("`healthcheck` requires `in`, set to a daemon that has an image");
+        }
+        if [interval, timeout, start_interval].contains(&Some(0)) {
+            return Err("intervals and timeouts must be greater than 0");
+        }
+        if port == Some(0) {
+            return Err("the port must be between 1 and 65535");
         }
         let script = self.shell.map(|script| vec!["/bin/sh".to_owned(), "-c".to_owned(), script]);
         Ok(Ready {
@@ -171,22 +195,23 @@ impl Table {
 
 impl<'de> Deserialize<'de> for Ready {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
+        struct CommandOrTable;
+        impl<'de> Visitor<'de> for CommandOrTable {
             type Value = Ready;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str("a sequence")
             }
 
-            fn visit_seq<S: SeqAccess<'de>>(self, words: S) -> Result<Ready, S::Error> {
-                Ok(Ready { command: Vec::deserialize(value::SeqAccessDeserializer::new(words))?, ..Ready::default() })
+            fn visit_seq<S: SeqAccess<'de>>(self, arguments: S) -> Result<Ready, S::Error> {
+                let command = Vec::deserialize(value::SeqAccessDeserializer::new(arguments))?;
+                Ok(Ready { command, ..Ready::default() })
             }
 
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Ready, M::Error> {
                 Table::deserialize(value::MapAccessDeserializer::new(map))?.checked().map_err(Error::custom)
             }
         }
-        deserializer.deserialize_any(Either)
+        deserializer.deserialize_any(CommandOrTable)
     }
 }

@@ -1,4 +1,8 @@
-//! Turns a command of a description into a program of a machine: on the host's files, in a new container, or in that of a daemon.
+//! Turns a command of a description ([`Written`]) into a [`Program`] that the machine of a node ([`Site`]) can start.
+//!
+//! A command runs in one of three places: among the host's files, in a new container if it has an `image`, or in the
+//! container of a running daemon if it has `in` (`harness/docs/images.md`). For a new container, this file also prepares
+//! the volumes, files and other mounts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Permissions};
@@ -27,17 +31,21 @@ const OF_HOST: [&str; 4] = ["PATH", "VIRTUAL_ENV", "TEMBLOR_HERE", SDK_VARIABLE]
 pub(super) struct Site<'a> {
     pub real: &'a Real,
     pub node: &'a str,
+    /// The node's data directory.
     pub data: &'a Path,
+    /// The run's folder for the logs of all nodes.
     pub logs: &'a Path,
+    /// The values of the placeholders on this node.
     pub words: &'a Words,
-    /// Whether it is the first of its role, and whether its data directory is new.
+    /// Whether the node is the first of its role.
     pub is_first: bool,
+    /// Whether the node's data directory is new.
     pub is_new: bool,
 }
 
-/// A command of a description.
+/// A command as the description has it, with its placeholders not yet filled in.
 pub(super) struct Written<'a> {
-    /// Its name in logs.
+    /// The command's name in logs.
     pub name: &'a str,
     pub command: &'a [String],
     pub environment: &'a BTreeMap<String, String>,
@@ -48,18 +56,18 @@ pub(super) struct Written<'a> {
 /// What outlasts one start of a command in an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Life<'a> {
-    /// Nothing.
+    /// Nothing is kept.
     Once,
-    /// The volumes of the daemon with this name.
+    /// The command writes to the volumes of the daemon with this name, which are kept.
     Preparation(&'a str),
-    /// Its volumes and its writable layer.
+    /// The command's volumes and its writable layer are kept.
     Daemon,
-    /// Its writable layer; and its container stays when it ends.
+    /// The writable layer is kept, and the container stays when the command ends.
     Companion,
 }
 
 impl<'a> Written<'a> {
-    /// One without variables of its own, which leaves nothing.
+    /// A command that has no environment variables of its own, and of which nothing is kept.
     pub fn once(name: &'a str, command: &'a [String], placement: Placement<'a>) -> Self {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         Self { name, command, environment: &NONE, placement, life: Life::Once }
@@ -67,131 +75,184 @@ impl<'a> Written<'a> {
 }
 
 impl Site<'_> {
-    /// The program for a command. `base` has temblor's own variables for it.
+    /// Builds the program for a command. `base` holds the environment variables that temblor itself sets.
     pub fn program(&self, written: &Written<'_>, mut base: BTreeMap<String, String>) -> io::Result<Program> {
         let Written { name, command, environment, placement, .. } = *written;
-        base.extend(self.volume_variables(&placement).map_err(|error| io::Error::other(format!("{error:#}")))?);
+        base.extend(self.volume_variables(&placement).map_err(to_io_error)?);
         if placement.is_on_host() {
             return Ok(self.real.program(name, command, base, environment, self.words));
         }
-        let mut inside = base.clone();
-        inside.retain(|name, _| !OF_HOST.contains(&name.as_str()));
-        inside
-            .entry("ANTITHESIS_STOP_FAULTS".to_owned())
-            .and_modify(|path| *path = format!("{OWN_PROGRAMS}/{STOP_FAULTS}"));
-        inside.extend(environment.iter().map(|(name, value)| (name.clone(), self.words.fill(value))));
-        let spread = |words: &[String]| {
-            Vec::from_iter(words.iter().flat_map(|word| self.words.spread(word, |words| words.fill(word))))
-        };
-        let (invocation, command) = match (placement.image, placement.within) {
-            (Some(image), _) => {
-                let built = self.real.image(image).and_then(|image| {
-                    let command = whole_command(&image, placement.entrypoint.map(spread), spread(command));
-                    Ok((Invocation::New(Box::new(self.container(&image, written, inside, &command)?)), command))
-                });
-                built.map_err(|error| io::Error::other(format!("{error:#}")))?
-            }
-            (None, daemon) => {
-                let daemon = daemon.expect("it is not on the host").get_ref().clone();
-                let folder = placement.folder.map(|folder| self.words.fill(folder));
-                (Invocation::Beside(Beside { daemon, environment: inside, folder, is_known: true }), spread(command))
-            }
+        let inside = self.container_environment(&base, environment);
+        let mut command = self.expand(command);
+        let invocation = if let Some(image) = placement.image {
+            let image = self.real.image(image).map_err(to_io_error)?;
+            let entrypoint = placement.entrypoint.map(|entrypoint| self.expand(entrypoint));
+            command = whole_command(&image, entrypoint, command);
+            let container = self.build_container(&image, written, inside, &command).map_err(to_io_error)?;
+            Invocation::New(Box::new(container))
+        } else {
+            let daemon = placement.within.expect("it is not on the host").get_ref().clone();
+            let folder = placement.folder.map(|folder| self.words.fill(folder));
+            Invocation::Beside(Beside { daemon, environment: inside, folder, is_known: true })
         };
         let command = invocation.command(&std::env::current_exe()?, &command);
         Ok(Program { name: name.to_owned(), command, environment: base })
     }
 
-    fn container(
+    /// Fills in the placeholders of a command, and spreads its lists over separate arguments.
+    fn expand(&self, command: &[String]) -> Vec<String> {
+        command.iter().flat_map(|argument| self.words.spread(argument, |words| words.fill(argument))).collect()
+    }
+
+    /// The environment of a command in a container: `base` without the host's paths, and then its `own` variables.
+    fn container_environment(
+        &self,
+        base: &BTreeMap<String, String>,
+        own: &BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        let mut environment = base.clone();
+        environment.retain(|name, _| !OF_HOST.contains(&name.as_str()));
+        if let Some(path) = environment.get_mut("ANTITHESIS_STOP_FAULTS") {
+            *path = format!("{OWN_PROGRAMS}/{STOP_FAULTS}");
+        }
+        environment.extend(own.iter().map(|(name, value)| (name.clone(), self.words.fill(value))));
+        environment
+    }
+
+    /// Describes the container for a command with an image, and creates the files and folders that it mounts.
+    fn build_container(
         &self,
         image: &Image,
-        Written { name, placement, life, .. }: &Written<'_>,
+        written: &Written<'_>,
         environment: BTreeMap<String, String>,
         command: &[String],
     ) -> Result<Container> {
-        let (description, layers) = (&self.real.description, WritableLayers::of(self.logs, self.node));
+        let Written { name, placement, life, .. } = *written;
+        let description = &self.real.description;
         let data = Vec::from_iter(placement.data.iter().map(|path| self.words.fill(path)));
-        let mut container =
-            Container::of(image, image.account(placement.user, image.config.volumes.iter().chain(&data))?);
+        let account = image.account(placement.user, image.config.volumes.iter().chain(&data))?;
+        let mut container = Container::of(image, account);
         container.environment.extend(environment);
-        container.folder = placement.folder.map_or(container.folder, |folder| self.words.fill(folder));
-        container.stop_signal = placement.stop_signal.map_or(container.stop_signal, str::to_owned);
+        if let Some(folder) = placement.folder {
+            container.folder = self.words.fill(folder);
+        }
+        if let Some(signal) = placement.stop_signal {
+            container.stop_signal = signal.to_owned();
+        }
         container.has_init = placement.has_init;
-        let in_memory = Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.words.fill(path))));
-        container.mounts.extend(in_memory.iter().map(|path| self.mount(Path::new(""), path, MountKind::Memory)));
-        for volume in placement.volumes {
-            container.mounts.push(self.volume_mount(volume)?);
-        }
-        let owner = match life {
-            // Programs that were written for the host know nothing of the image's volumes.
-            _ if !self.real.in_image.is_empty() => None,
-            Life::Daemon => Some(name),
-            Life::Preparation(daemon) => Some(daemon),
-            Life::Once | Life::Companion => None,
-        };
-        let paths =
-            image.config.volumes.iter().chain(&data).map(PathBuf::from).filter(|path| !in_memory.contains(path));
-        let (volumes, all) =
-            (BTreeSet::from_iter(paths.filter(|_| owner.is_some())), self.data.join(owner.unwrap_or(name)));
-        for path in &volumes {
-            self.fill_volume(image, path, &all).with_context(|| format!("failed to populate {}", path.display()))?;
-            container.mounts.push(self.mount(&all, path, MountKind::Volume));
-        }
-        for file in placement.files {
-            let path = PathBuf::from(self.words.fill(&file.path));
-            if !volumes.contains(&path) {
-                let copy = layers.copy(of_bytes(format!("{name} {file:?}").as_bytes()))?;
-                copy.exists().then_some(()).map_or_else(|| self.write(file, &copy), Ok)?;
-                container.mounts.push(self.mount(&copy, &path, MountKind::Writable));
-            } else if self.is_new {
-                self.write(file, &resolve(&all, &path)?)?;
-            }
-        }
+        container.mounts.extend(self.prepare_mounts(image, written, &data)?);
         if matches!(life, Life::Daemon | Life::Companion) {
-            container.name = Some((*name).to_owned());
-            container.layer = Some(self.inside(&layers.layer(name, image, &container.mounts)?));
-            container.stays = *life == Life::Companion;
+            let layer = WritableLayers::of(self.logs, self.node).layer(name, image, &container.mounts)?;
+            container.name = Some(name.to_owned());
+            container.layer = Some(self.inside(&layer));
+            container.stays = life == Life::Companion;
         }
         if description.antithesis.is_some() {
             container.move_voidstar(image);
         }
-        // Commands with `in` get no mounts of their own.
+        // Commands with `in` get no mounts of their own, so the container that they join must have what they need.
         let is_joined = description.test.iter().any(|test| test.within.is_some()) || description.antithesis.is_some();
         container.has_control = is_joined || container.environment.contains_key("TEMBLOR_SOCKET");
         if container.has_control {
             container.environment.entry("PATH".to_owned()).and_modify(|path| *path += &format!(":{OWN_PROGRAMS}"));
         }
-        self.show_named(&mut container, command);
+        self.mount_mentioned_folders(&mut container, command);
         Ok(container)
     }
 
-    /// Shows the run's folder and the description's in a container that speaks of them.
-    fn show_named(&self, container: &mut Container, command: &[String]) {
-        let (logs, here) = (self.inside(self.logs), PathBuf::from(self.words.fill("{here}")));
+    /// Prepares a command's mounts: tmpfs folders, volumes of other nodes, its own volumes, and the description's files.
+    ///
+    /// `data` lists the paths that are volumes in addition to those of the image.
+    fn prepare_mounts(&self, image: &Image, written: &Written<'_>, data: &[String]) -> Result<Vec<Mount>> {
+        let Written { name, placement, .. } = *written;
+        let mut mounts = Vec::new();
+        let in_memory = Vec::from_iter(placement.tmpfs.iter().map(|path| PathBuf::from(self.words.fill(path))));
+        for path in &in_memory {
+            mounts.push(self.mount(Path::new(""), path, MountKind::Memory));
+        }
+        for volume in placement.volumes {
+            mounts.push(self.volume_mount(volume)?);
+        }
+
+        let owner = self.volume_owner(written);
+        let root = self.data.join(owner.unwrap_or(name));
+        let mut volumes: BTreeSet<PathBuf> = BTreeSet::new();
+        if owner.is_some() {
+            let paths = image.config.volumes.iter().chain(data).map(PathBuf::from);
+            volumes.extend(paths.filter(|path| !in_memory.contains(path)));
+        }
+        for path in &volumes {
+            self.fill_volume(image, path, &root).with_context(|| format!("failed to populate {}", path.display()))?;
+            mounts.push(self.mount(&root, path, MountKind::Volume));
+        }
+
+        let layers = WritableLayers::of(self.logs, self.node);
+        for file in placement.files {
+            let path = PathBuf::from(self.words.fill(&file.path));
+            if !volumes.contains(&path) {
+                let copy = layers.copy(of_bytes(format!("{name} {file:?}").as_bytes()))?;
+                if !copy.exists() {
+                    self.write(file, &copy)?;
+                }
+                mounts.push(self.mount(&copy, &path, MountKind::Writable));
+            } else if self.is_new {
+                // The path is itself a volume, so this entry provides the volume's initial content.
+                self.write(file, &resolve(&root, &path)?)?;
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// The name of the daemon whose volumes a command uses; `None` if it gets no volumes on the node's disk.
+    fn volume_owner<'a>(&self, written: &Written<'a>) -> Option<&'a str> {
+        // Programs that were written for the host know nothing of the image's volumes.
+        if !self.real.in_image.is_empty() {
+            return None;
+        }
+        match written.life {
+            Life::Daemon => Some(written.name),
+            Life::Preparation(daemon) => Some(daemon),
+            Life::Once | Life::Companion => None,
+        }
+    }
+
+    /// Mounts the run's folder and the description's folder, each only if the container's commands may refer to it.
+    fn mount_mentioned_folders(&self, container: &mut Container, command: &[String]) {
+        let logs = self.inside(self.logs);
+        let here = PathBuf::from(self.words.fill("{here}"));
+        // The run's folder may lie below the description's. Mask it with NUL, so that it doesn't count as both.
         let texts = command.iter().chain(container.environment.values()).chain([&container.folder]);
         let texts = Vec::from_iter(texts.map(|text| text.replace(&*logs.to_string_lossy(), "\0")));
-        let is_named = |path: &str| texts.iter().any(|text| text.contains(path));
-        let may_name = |word: &str| self.real.description.has_commands_within(word);
-        if is_named("\0") || container.has_control || may_name("{data}") {
+        let is_mentioned = |path: &str| texts.iter().any(|text| text.contains(path));
+        let others_use = |placeholder: &str| self.real.description.has_commands_within(placeholder);
+        if is_mentioned("\0") || container.has_control || others_use("{data}") {
             container.mounts.push(Mount { source: logs.clone(), target: logs.clone(), kind: MountKind::Writable });
         }
-        if !here.starts_with(&logs) && (is_named(&format!("{}/", here.display())) || may_name("{here}")) {
+        if !here.starts_with(&logs) && (is_mentioned(&format!("{}/", here.display())) || others_use("{here}")) {
             container.mounts.push(Mount { source: here.clone(), target: here, kind: MountKind::ReadOnly });
         }
     }
 
-    /// A new volume gets what the image has at its path. The disk then takes that as durable.
-    fn fill_volume(&self, image: &Image, path: &Path, all: &Path) -> io::Result<()> {
-        let place = resolve(all, path)?;
+    /// Creates a new volume below `root`, with what the image has at `path`. The disk treats that content as durable.
+    fn fill_volume(&self, image: &Image, path: &Path, root: &Path) -> io::Result<()> {
+        let place = resolve(root, path)?;
         if !self.is_new || place.exists() {
             return Ok(());
         }
         fs::create_dir_all(&place)?;
-        image.find(path).filter(|folder| folder.is_dir()).map_or(Ok(()), |folder| copy(&folder, &place))
+        if let Some(folder) = image.find(path)
+            && folder.is_dir()
+        {
+            copy(&folder, &place)?;
+        }
+        Ok(())
     }
 
     /// Writes a file of the description, or copies its source.
     pub fn write(&self, file: &File, path: &Path) -> io::Result<()> {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if let Some(parent) = path.parent() {
+            fs::create_dir_all(parent)?;
+        }
         match &file.source {
             Some(source) => {
                 let source = self.words.fill(&self.real.own_words().fill(source));
@@ -203,13 +264,18 @@ impl Site<'_> {
                 fs::write(path, self.real.with_chosen(&text, self.words))?;
             }
         }
-        file.mode.map_or(Ok(()), |mode| fs::set_permissions(path, Permissions::from_mode(mode)))
+        if let Some(mode) = file.mode {
+            fs::set_permissions(path, Permissions::from_mode(mode))?;
+        }
+        Ok(())
     }
 
+    /// A mount of the host's path `source` at the container's path `target`.
     fn mount(&self, source: &Path, target: &Path, kind: MountKind) -> Mount {
         Mount { source: self.inside(source), target: target.to_owned(), kind }
     }
 
+    /// The name under which the machine's programs see a path of the host.
     fn inside(&self, path: &Path) -> PathBuf {
         seen_inside(self.logs, path)
     }
@@ -224,16 +290,16 @@ impl Real {
             bail!("the image {} has no default command; set `command`", image.name)
         };
         // A file of the description may be the program, or a preparation may put it into a volume.
-        let mut mounted =
-            image.config.volumes.iter().chain(placement.data).chain(placement.files.iter().map(|of| &of.path));
-        let is_known = program.starts_with('/')
+        let file_paths = placement.files.iter().map(|file| &file.path);
+        let mut mounted = image.config.volumes.iter().chain(placement.data).chain(file_paths);
+        let must_be_in_image = program.starts_with('/')
             && !program.contains('{')
             && !mounted.any(|path| Path::new(program).starts_with(path));
-        ensure!(!is_known || image.find(program).is_some(), "the image {} has no {program}", image.name);
+        ensure!(!must_be_in_image || image.find(program).is_some(), "the image {} has no {program}", image.name);
         Ok(())
     }
 
-    /// The command that runs this one in the image of its main daemon, outside of any machine.
+    /// Wraps a command so that it runs in the image of the main daemon, outside of any machine.
     pub(super) fn in_main_image(&self, command: &[String]) -> Option<Vec<String>> {
         let image = self.main_image()?;
         let container = Container::of(&image, image.account(None, image.config.volumes.iter()).ok()?);
@@ -241,10 +307,16 @@ impl Real {
     }
 }
 
-/// As in Docker, another entrypoint does away with the image's command.
+/// Joins the entrypoint and the command, with the image's defaults for both.
+///
+/// As in Docker, overriding the entrypoint also discards the image's default command.
 fn whole_command(image: &Image, entrypoint: Option<Vec<String>>, command: Vec<String>) -> Vec<String> {
-    let usual = Some(&image.config.command).filter(|_| entrypoint.is_none() && command.is_empty());
+    let command = if entrypoint.is_none() && command.is_empty() { image.config.command.clone() } else { command };
     let entrypoint = entrypoint.unwrap_or_else(|| image.config.entrypoint.clone());
-    let entrypoint = entrypoint.into_iter().skip_while(String::is_empty);
-    entrypoint.chain(usual.cloned().unwrap_or(command)).collect()
+    entrypoint.into_iter().skip_while(String::is_empty).chain(command).collect()
+}
+
+/// Converts an error, and keeps all its causes in the message.
+fn to_io_error(error: anyhow::Error) -> io::Error {
+    io::Error::other(format!("{error:#}"))
 }

@@ -1,4 +1,7 @@
-//! Follows a log while it grows. A program's own file may be on a served disk, and may be emptied, rotated or written anew.
+//! Follows a growing log, like `tail -F`, so that `log_watch.rs` can match its new lines.
+//!
+//! The log is either output that temblor captures, or a file that the program writes itself. Such a file may be on a
+//! disk that temblor serves, and is then read through the `disk` argument. It may also be emptied, rotated or rewritten.
 
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::PathBuf;
@@ -6,62 +9,69 @@ use std::path::PathBuf;
 use crate::host::files::open_regular;
 use crate::testbed::disk::served::ServedDisk;
 
-/// So many bytes show whether a file is still the same.
+/// How many bytes are compared to decide whether a file is still the same one.
 const MARK: usize = 256;
 
+/// A read position in a log.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
+    /// The log's path on the host.
     pub path: PathBuf,
-    /// The same below the data directory, if it is the program's own file.
+    /// The log's path relative to the data directory, if the program writes the file itself.
     pub on_disk: Option<PathBuf>,
-    /// The position of the reading, in bytes, and the bytes before it.
+    /// The read position, in bytes.
     pub at: u64,
+    /// The last bytes before the read position, up to [`MARK`].
     mark: Vec<u8>,
-    /// The first bytes that this start of the program wrote.
+    /// The first bytes that the program wrote since it last started, up to [`MARK`].
     head: Vec<u8>,
 }
 
 impl Tail {
-    /// Begins at the present end.
+    /// Starts to follow a log at its current end.
     pub fn new(path: PathBuf) -> Self {
         let mut tail = Self { path, ..Self::default() };
         tail.skip(None);
         tail
     }
 
-    /// Goes to the present end.
+    /// Moves the read position to the current end of the log.
     pub fn skip(&mut self, disk: Option<&ServedDisk>) {
         self.at = self.length(disk);
         let from = self.at.saturating_sub(MARK as u64);
-        (self.mark, self.head) = (self.read(from, self.at - from, disk), Vec::new());
+        self.mark = self.read(from, self.at - from, disk);
+        self.head = Vec::new();
     }
 
-    /// The number of lines before the position of the reading.
+    /// The number of lines before the read position.
     pub fn count_lines(&self, disk: Option<&ServedDisk>) -> u64 {
         const PIECE: u64 = 1 << 20;
         let pieces = (0..self.at).step_by(PIECE as usize).map(|from| self.read(from, PIECE.min(self.at - from), disk));
         pieces.map(|piece| memchr::memchr_iter(b'\n', &piece).count() as u64).sum()
     }
 
+    /// The log's current length in bytes; 0 if it can't be read.
     pub fn length(&self, disk: Option<&ServedDisk>) -> u64 {
         match disk.zip(self.on_disk.as_ref()) {
             Some((disk, path)) => disk.read(path, 0, 0).map_or(0, |(length, _)| length),
-            None => self.path.metadata().map_or(0, |facts| facts.len()),
+            None => self.path.metadata().map_or(0, |metadata| metadata.len()),
         }
     }
 
+    /// Reads up to `most` bytes at offset `from`, without moving the read position.
     pub fn read(&self, from: u64, most: u64, disk: Option<&ServedDisk>) -> Vec<u8> {
         if let Some((disk, path)) = disk.zip(self.on_disk.as_ref()) {
             return disk.read(path, from, most).unwrap_or_default().1;
         }
         let mut bytes = Vec::new();
-        // A log that can't be read shows nothing, which the verdict says.
+        // An unreadable log counts as empty. The verdict reports that the log showed nothing.
         let _ = open_regular(&self.path).and_then(|mut file| {
             file.seek(SeekFrom::Start(from)).and_then(|_| file.take(most).read_to_end(&mut bytes))
         });
         bytes
     }
 
+    /// Moves the read position past `bytes`, which the caller has just read there.
     pub fn advance(&mut self, bytes: &[u8]) {
         self.at += bytes.len() as u64;
         self.head.extend(bytes.iter().take(MARK - self.head.len()));
@@ -69,18 +79,20 @@ impl Tail {
         self.mark.drain(..self.mark.len().saturating_sub(MARK));
     }
 
-    /// Goes back to the beginning if the file is another one now. Returns whether lines of the running program may be lost.
+    /// Rewinds to the start if the file has been replaced. Returns whether lines of the running program may be lost.
     pub fn follow_replacement(&mut self, disk: Option<&ServedDisk>) -> bool {
         let length = self.mark.len() as u64;
         if self.on_disk.is_none() || self.read(self.at - length, length, disk) == self.mark {
             return false;
         }
-        // Some programs write all their lines again and again.
+        // Some programs rewrite the whole file with the same lines, which is not a replacement.
         let has_read = !self.head.is_empty();
         if has_read && self.head.starts_with(&self.read(0, self.head.len() as u64, disk)) {
             return false;
         }
-        (self.at, self.mark, self.head) = Default::default();
+        self.at = 0;
+        self.mark.clear();
+        self.head.clear();
         has_read
     }
 }

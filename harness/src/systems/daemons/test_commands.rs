@@ -1,4 +1,8 @@
-//! A description's own tests, `[[test]]`: when and where they run, and what they get (`harness/docs/own-tests.md`).
+//! The `[[test]]` entries of a description: the user's own commands that make load or check the system
+//! (`harness/docs/own-tests.md`).
+//!
+//! This file validates the entries, says when and where each runs ([`TestLayout`]), and builds the program and
+//! environment for one execution. The script of `temblor up` and the test commands of Antithesis run as tests too.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,6 +17,7 @@ use super::commands::is_relative;
 use super::containers::Within;
 use super::description::{File, duration};
 use super::features::check_name;
+use super::placeholders::Words;
 use super::roles::Which;
 use super::site::{Site, Written};
 use super::volumes::SharedVolume;
@@ -23,12 +28,13 @@ use crate::systems::launch::Launch;
 use crate::testbed::machines::control::{CONTROL_INSIDE, SOCKET, SOCKET_VARIABLE};
 use crate::testbed::machines::{Program, address, seen_inside};
 
-/// The property that judges them.
+/// The property that a failed test violates.
 pub(crate) const TESTS_PASS: &str = "tests-pass";
-/// The most copies of one test on one node, and the most tests.
+/// The most copies of one test on one node.
 const COPIES_MAX: usize = 64;
+/// The most tests in one description.
 const TESTS_MAX: usize = 200;
-/// The longest limit, in us.
+/// The longest time limit of a test, in us.
 pub(crate) const LIMIT_MAX_US: u64 = temblor_workloads::plan::TIME_MAX_US;
 
 /// A program that makes load, or judges the system by its exit code.
@@ -39,9 +45,10 @@ pub(crate) struct Test {
     pub name: Spanned<String>,
     #[serde(default)]
     pub command: Vec<String>,
-    /// The daemon in whose container it runs; or an image of its own, with the keys of a daemon.
+    /// The daemon in whose container the test runs.
     #[serde(rename = "in")]
     pub within: Within,
+    /// An image in which the test runs instead. The next three keys mean the same as for a daemon.
     pub image: Option<Spanned<String>>,
     pub entrypoint: Option<Vec<String>>,
     pub user: Option<String>,
@@ -51,26 +58,28 @@ pub(crate) struct Test {
     pub volumes: Vec<SharedVolume>,
     #[serde(default)]
     pub when: When,
-    /// Its role and which of the nodes, as for a set-up step; a client machine if absent.
+    /// The role and the nodes on which the test runs, as for a set-up step; a client machine if absent.
     pub on: Option<Spanned<String>>,
+    /// How many copies run at once on each node.
     pub copies: Option<usize>,
+    /// Whether every failure is a violation. By default, that holds only before and after the faults.
     judges: Option<bool>,
-    /// The cases or messages of load that judge under faults.
+    /// The test cases or messages whose failure is a violation even during the faults.
     #[serde(default)]
     fail_on: Vec<String>,
-    /// Whether it passes by still running in the end.
+    /// Whether the test passes by still running at the end of the run.
     #[serde(default)]
     pub until_end: bool,
-    /// Whether it uses the system in a way that sends no packets.
+    /// Whether the test uses the system in a way that sends no packets.
     #[serde(default)]
     pub unseen: bool,
-    /// The folder of an Antithesis command, if that has other files that it may look for where it starts.
+    /// The folder of an Antithesis command, if it holds other files that the command may expect in its working directory.
     #[serde(skip)]
     pub template: Option<String>,
     /// How long one execution may take, in us.
     #[serde(default = "usual_limit", deserialize_with = "duration")]
     pub limit: u64,
-    /// Where it starts, if not in the folder of the description.
+    /// The working directory, if it is not the folder of the description.
     pub folder: Option<String>,
     #[serde(default)]
     pub environment: BTreeMap<String, String>,
@@ -84,7 +93,7 @@ pub(crate) struct Test {
 pub(crate) enum When {
     /// Once, before the faults.
     Before,
-    /// Again and again, while they come and go.
+    /// Again and again, while faults come and go. Such a test is called load.
     During,
     /// Once, when the system has had its time to settle.
     #[default]
@@ -93,47 +102,49 @@ pub(crate) enum When {
     Cleanup,
     /// Until it succeeds, in place of the time to settle.
     Settled,
-    /// Once, and the faults last as long as it does. Its words are not replaced.
+    /// Once, and the faults last as long as the script does. Its placeholders are not replaced.
     #[serde(skip_deserializing)]
     Script,
 }
 
 impl When {
-    /// Whether such a command only prepares the executor for tests.
+    /// Whether such a command only prepares for other tests, and is retried until it succeeds.
     pub fn is_helper(self) -> bool {
         matches!(self, Self::Cleanup | Self::Settled)
     }
 }
 
-/// How a test takes turns with others. Only the test commands of Antithesis do.
+/// How a test takes turns with others. Only the test commands of Antithesis take turns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Manner {
+    /// The test runs regardless of others.
     #[default]
     Free,
-    /// A driver beside other such drivers.
+    /// A driver that may run alongside other parallel drivers.
     Parallel,
-    /// A driver without another one.
+    /// A driver that runs while no other driver does.
     Serial,
-    /// The only driver, once.
+    /// A driver that runs once, as the only driver.
     Singleton,
-    /// It ends all others.
+    /// A test that ends all others.
     Eventually,
-    /// It runs only if all others have ended by themselves.
+    /// A test that runs only if all others have ended by themselves.
     Finally,
 }
 
-/// A test in one run. Nodes are given by their positions in the plan.
+/// What a run needs to know to schedule a [`Test`], with the defaults filled in.
 #[derive(Clone, Debug)]
 pub(crate) struct TestLayout {
     pub name: String,
     pub when: When,
     pub manner: Manner,
+    /// The position of the role on whose nodes the test runs.
     pub role: usize,
     pub which: Which,
     pub copies: usize,
     pub judges: bool,
     pub limit_us: u64,
-    /// Its command with all that affects it. Equal ones run the same cases.
+    /// The command with everything that affects it, as JSON. Tests with equal invocations run the same cases.
     pub invocation: String,
     pub fail_on: Vec<String>,
     pub until_end: bool,
@@ -145,7 +156,7 @@ pub(crate) struct TestLayout {
 pub(crate) struct Script {
     /// The user's command; a shell if it is empty.
     pub command: Vec<String>,
-    /// Whether its machines go without served disks and clocks of their own.
+    /// Whether the machines run without served disks and clocks of their own.
     pub is_plain: bool,
 }
 
@@ -154,89 +165,93 @@ pub(crate) struct Script {
 pub(crate) struct Execution<'a> {
     pub id: u32,
     pub test: &'a Test,
-    /// The node whose words it gets.
+    /// The node whose values fill the test's placeholders, such as `{address}`.
     pub server: usize,
     pub seed: u32,
 }
 
+/// The default time limit of one execution, in us.
 pub(super) fn usual_limit() -> u64 {
     60_000_000
 }
 
 impl Test {
-    /// One that judges, on a client machine.
+    /// A test that runs on a client machine with the longest time limit, and whose failure is a violation.
     pub(crate) fn new(name: &str, command: Vec<String>, when: When) -> Self {
-        let (name, (on, copies, folder, environment, manner)) =
-            (Spanned::new(0..0, name.to_owned()), Default::default());
-        let ((within, image, entrypoint, user, file), judges, limit) = (Default::default(), Some(true), LIMIT_MAX_US);
         Self {
-            name,
+            name: Spanned::new(0..0, name.to_owned()),
             command,
-            within,
-            image,
-            entrypoint,
-            user,
-            file,
+            within: None,
+            image: None,
+            entrypoint: None,
+            user: None,
+            file: Vec::new(),
             volumes: Vec::new(),
             when,
-            on,
-            copies,
-            judges,
+            on: None,
+            copies: None,
+            judges: Some(true),
             fail_on: Vec::new(),
             until_end: false,
             unseen: false,
             template: None,
-            limit,
-            folder,
-            environment,
-            manner,
+            limit: LIMIT_MAX_US,
+            folder: None,
+            environment: BTreeMap::new(),
+            manner: Manner::Free,
         }
     }
 
+    /// Sets whether every failure of the test is a violation.
     pub(crate) fn judging(self, judges: bool) -> Self {
         Self { judges: Some(judges), ..self }
     }
 
+    /// Checks that the test's keys are valid and fit together.
     fn check(&self) -> Result<(), Mistake> {
         let name = check_name(&self.name)?;
-        let why = match self.copies {
-            _ if self.command.first().is_none_or(String::is_empty) && self.image.is_none() => {
-                "has no command".to_owned()
-            }
-            _ if !(1..=LIMIT_MAX_US).contains(&self.limit) => {
-                "needs a limit greater than 0 and no longer than a year".to_owned()
-            }
-            _ if self.judges.is_some() && self.when.is_helper() => {
-                "is retried until it succeeds, so it can't set `judges`".to_owned()
-            }
-            _ if self.when != When::During && (self.until_end || !self.fail_on.is_empty()) => {
-                "can have `fail-on` and `until-end` only with when = \"during\"".to_owned()
-            }
-            _ if self.judges == Some(true) && !self.fail_on.is_empty() => {
-                "already counts every failure; remove `judges` or `fail-on`".to_owned()
-            }
-            _ if self.fail_on.iter().any(|text| text.trim().is_empty()) => {
-                "has an empty string in `fail-on`".to_owned()
-            }
-            _ if self.judges == Some(false) && self.when != When::During => {
-                "can set `judges = false` only with when = \"during\"".to_owned()
-            }
-            _ if self.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) => {
-                "has a relative `folder`; use {here}/... or an absolute path".to_owned()
-            }
-            _ if self.placement().is_on_host() && is_relative(&self.command[0]) && self.folder.is_none() => {
-                format!("runs {}, which is a relative path; use {{here}}/... or set `folder`", self.command[0])
-            }
-            Some(_) if self.when != When::During => "can have copies only with when = \"during\"".to_owned(),
-            Some(copies) if !(1..=COPIES_MAX).contains(&copies) => format!("can have 1 to {COPIES_MAX} copies"),
-            _ => return Ok(()),
-        };
-        Err(Mistake::at(&self.name, format!("the test {name} {why}")))
+        let refused = |why: &str| Err(Mistake::at(&self.name, format!("the test {name} {why}")));
+        let is_load = self.when == When::During;
+        if self.command.first().is_none_or(String::is_empty) && self.image.is_none() {
+            return refused("has no command");
+        }
+        if !(1..=LIMIT_MAX_US).contains(&self.limit) {
+            return refused("needs a limit greater than 0 and no longer than a year");
+        }
+        if self.judges.is_some() && self.when.is_helper() {
+            return refused("is retried until it succeeds, so it can't set `judges`");
+        }
+        if !is_load && (self.until_end || !self.fail_on.is_empty()) {
+            return refused("can have `fail-on` and `until-end` only with when = \"during\"");
+        }
+        if self.judges == Some(true) && !self.fail_on.is_empty() {
+            return refused("already counts every failure; remove `judges` or `fail-on`");
+        }
+        if self.fail_on.iter().any(|text| text.trim().is_empty()) {
+            return refused("has an empty string in `fail-on`");
+        }
+        if self.judges == Some(false) && !is_load {
+            return refused("can set `judges = false` only with when = \"during\"");
+        }
+        if self.folder.as_ref().is_some_and(|folder| !folder.starts_with(['/', '{'])) {
+            return refused("has a relative `folder`; use {here}/... or an absolute path");
+        }
+        if self.placement().is_on_host() && is_relative(&self.command[0]) && self.folder.is_none() {
+            let program = &self.command[0];
+            return refused(&format!("runs {program}, which is a relative path; use {{here}}/... or set `folder`"));
+        }
+        if self.copies.is_some() && !is_load {
+            return refused("can have copies only with when = \"during\"");
+        }
+        if self.copies.is_some_and(|copies| !(1..=COPIES_MAX).contains(&copies)) {
+            return refused(&format!("can have 1 to {COPIES_MAX} copies"));
+        }
+        Ok(())
     }
 }
 
 impl Script {
-    /// Its command, for the question of trust.
+    /// The script's command, in the form in which temblor remembers trusted commands; `None` for a shell.
     pub(crate) fn launch(&self) -> Option<Launch> {
         let (program, arguments) = self.command.split_first()?;
         Some(Launch { program: program.into(), arguments: arguments.to_vec(), ..Launch::default() })
@@ -244,7 +259,7 @@ impl Script {
 }
 
 impl Description {
-    /// Whether programs of its own make load or judge.
+    /// Whether the description has `[[test]]` entries, or a folder of Antithesis test commands.
     pub(crate) fn has_tests(&self) -> bool {
         !self.test.is_empty() || self.antithesis.as_ref().is_some_and(|key| key.tests.is_some())
     }
@@ -254,35 +269,43 @@ impl Description {
         workload == TESTS && (self.has_tests() || self.adapters().next().is_none())
     }
 
-    /// The `on` of each.
+    /// The `on` key of each test, and of the folder of Antithesis test commands.
     pub(super) fn places_of_tests(&self) -> impl Iterator<Item = Option<&Spanned<String>>> {
         let of_folder = self.antithesis.iter().filter(|key| key.tests.is_some()).map(|key| key.on.as_ref());
         self.test.iter().map(|test| test.on.as_ref()).chain(of_folder)
     }
 
-    /// The position of a test's role, and its nodes.
+    /// Where a test runs: the position of its role, and which of that role's nodes.
     pub(super) fn place_of_test(&self, on: Option<&Spanned<String>>) -> Result<(usize, Which), Mistake> {
-        let clients = || (0..self.roles.len()).filter(|at| self.processes_of(&self.roles[*at]).next().is_none());
-        match on {
-            Some(_) => self.place(on),
-            None => Ok((clients().max_by_key(|at| self.roles[*at].is_added).unwrap_or(0), Which::First)),
+        if on.is_some() {
+            return self.place(on);
         }
+        // The default is a role without daemons, preferably the one that temblor added.
+        let clients = self.roles.iter().enumerate().filter(|(_, role)| self.processes_of(role).next().is_none());
+        let position = clients.max_by_key(|(_, role)| role.is_added).map_or(0, |(position, _)| position);
+        Ok((position, Which::First))
     }
 
+    /// Validates the `[[test]]` entries.
     pub(super) fn check_tests(&self) -> Result<(), Mistake> {
         if let Some(test) = self.test.get(TESTS_MAX) {
             return Err(Mistake::at(&test.name, format!("a description can have at most {TESTS_MAX} tests")));
         }
-        if let Some((name, _)) = self.workload.get_key_value(TESTS).filter(|_| self.has_tests()) {
+        if let Some((name, _)) = self.workload.get_key_value(TESTS)
+            && self.has_tests()
+        {
             return Err(Mistake::at(
                 name,
                 format!("the name {TESTS} is reserved for the workload that runs only tests; rename this one"),
             ));
         }
-        self.places_of_tests().try_for_each(|on| self.place_of_test(on).map(drop))?;
+        for on in self.places_of_tests() {
+            self.place_of_test(on)?;
+        }
         self.test.iter().try_for_each(Test::check)
     }
 
+    /// Resolves where a test runs, and fills in its defaults.
     pub(super) fn test_layout(&self, test: &Test) -> TestLayout {
         let (role, which) = self.place_of_test(test.on.as_ref()).expect("the description was checked");
         TestLayout {
@@ -311,11 +334,14 @@ impl Description {
 }
 
 impl Real {
-    /// The same with a script in place of its tests, on one more machine.
+    /// Returns the system with a script in place of its tests. The script runs on an added client machine.
     pub(crate) fn with_script(&self, script: Script, test: Test) -> Self {
         let mut real = self.clone();
         let description = &mut real.description;
-        description.antithesis.iter_mut().for_each(|key| (key.tests, key.image) = (None, None));
+        if let Some(antithesis) = &mut description.antithesis {
+            antithesis.tests = None;
+            antithesis.image = None;
+        }
         description.test = vec![test];
         description.add_clients();
         description.add_workload_of_tests();
@@ -325,7 +351,12 @@ impl Real {
 
     /// Whether a script can start this program.
     pub(crate) fn can_find(&self, program: &str) -> bool {
-        let path = self.adapter_environment().remove("PATH").filter(|_| !program.contains('/')).unwrap_or_default();
+        // As in a shell, a name with a slash is not looked up in `PATH`.
+        let path = if program.contains('/') {
+            String::new()
+        } else {
+            self.adapter_environment().remove("PATH").unwrap_or_default()
+        };
         program == "temblor" || programs::file_in(program.as_ref(), path.as_ref()).is_some()
     }
 
@@ -334,71 +365,98 @@ impl Real {
         Ok([self.description.test.clone(), self.test_commands(seed)?].concat())
     }
 
-    /// The program of an execution on the node with this data directory, and the folder in which it starts.
+    /// Builds the program of an execution on the node with this data directory. Also returns its working directory.
     pub(crate) fn test_command(
         &self,
         Execution { id, test, server, seed }: Execution<'_>,
         (cluster, view): (Membership<'_>, &MemberView),
         data: &Path,
     ) -> io::Result<(Program, PathBuf)> {
-        let (data, names, name) = (absolute(data)?, cluster.names, test.name.get_ref());
+        let data = absolute(data)?;
         let logs = data.parent().unwrap_or(Path::new("/"));
-        let (here, junit) = (seen_inside(logs, &self.unpack(logs)?), seen_inside(logs, &junit(logs, id)));
+        let here = seen_inside(logs, &self.unpack(logs)?);
+        let node = &cluster.names[cluster.node];
+        let role = self.role(node);
+        let name = format!("test-{}", test.name.get_ref());
+        let target = Membership { node: server, ..cluster };
         let words = self
-            .words(Membership { node: server, ..cluster }, view, &seen_inside(logs, &data), &here)
+            .words(target, view, &seen_inside(logs, &data), &here)
             .with("seed", seed.to_string())
-            .with("junit", junit.to_string_lossy());
-        let (role, servers) =
-            (self.role(&names[cluster.node]), self.members(self.role(&names[server]), names, view, server));
-        let list = |entry: &dyn Fn(usize) -> String| Vec::from_iter(servers.iter().map(|at| entry(*at))).join(",");
+            .with("junit", seen_inside(logs, &junit(logs, id)).to_string_lossy());
+
         let mut base = self.client_environment(role, logs)?;
         base.entry("PATH".to_owned()).and_modify(|path| *path = format!("{CONTROL_INSIDE}/bin:{path}"));
-        let variables = [
-            ("TEMBLOR_NODES", list(&|at| names[at].clone())),
-            ("TEMBLOR_ADDRESSES", list(&|at| address(at).to_string())),
-            ("TEMBLOR_ADDRESS", address(server).to_string()),
-            ("TEMBLOR_SEED", seed.to_string()),
-            ("TEMBLOR_JUNIT", words.fill("{junit}")),
-            (SOCKET_VARIABLE, format!("{CONTROL_INSIDE}/{SOCKET}")),
-        ];
-        base.extend(variables.map(|(name, value)| (name.to_owned(), value)));
-        base.extend(self.sdk_environment(logs, &names[cluster.node], &format!("test-{name}@{id}")));
-        // Whoever types a command on a server wants what its operator has.
-        let own = role.adapter.as_ref().map(|adapter| &adapter.environment).filter(|_| test.when == When::Script);
-        let (node, name) = (&names[cluster.node], &format!("test-{name}"));
+        base.extend(self.test_variables(target, view, &words));
+        base.extend(self.sdk_environment(logs, node, &format!("{name}@{id}")));
+        let environment = match &role.adapter {
+            // A user who types a command on a server gets the same environment as the operator's commands there.
+            Some(adapter) if test.when == When::Script => &adapter.environment,
+            _ => &test.environment,
+        };
+
         let site = Site { real: self, node, data: &data, logs, words: &words, is_first: true, is_new: false };
-        let written = Written::once(name, &test.command, test.placement());
-        let mut program = site.program(&Written { environment: own.unwrap_or(&test.environment), ..written }, base)?;
+        let written = Written { environment, ..Written::once(&name, &test.command, test.placement()) };
+        let mut program = site.program(&written, base)?;
         if test.when == When::Script {
+            // A script's command runs as it was typed, without replacing placeholders.
             program.command.clone_from(&test.command);
         }
         if let Some(template) = &test.template {
             program.command.splice(..0, ["/bin/sh", "-c", ENTER_TEMPLATE, template].map(str::to_owned));
         }
-        let folder = match (&test.folder, test.when) {
-            _ if !test.placement().is_on_host() => "/".into(),
-            (Some(folder), When::Script) => folder.into(),
-            (None, When::Script) => seen_inside(logs, &data),
-            (folder, _) => folder.as_ref().map_or(here, |folder| words.fill(folder).into()),
-        };
-        Ok((program, folder))
+        Ok((program, working_directory(test, &site, here)))
     }
 
-    /// The texts of its tests that may name paths, which a machine has to see.
+    /// The environment variables that tell a test about its execution, its `target` server, and that server's role.
+    fn test_variables(&self, target: Membership<'_>, view: &MemberView, words: &Words) -> [(String, String); 6] {
+        let Membership { names, node: server, .. } = target;
+        let servers = self.members(self.role(&names[server]), names, view, server);
+        let server_names = Vec::from_iter(servers.iter().map(|node| names[*node].as_str()));
+        let addresses = Vec::from_iter(servers.iter().map(|node| address(*node).to_string()));
+        let variables = [
+            ("TEMBLOR_NODES", server_names.join(",")),
+            ("TEMBLOR_ADDRESSES", addresses.join(",")),
+            ("TEMBLOR_ADDRESS", address(server).to_string()),
+            ("TEMBLOR_SEED", words.fill("{seed}")),
+            ("TEMBLOR_JUNIT", words.fill("{junit}")),
+            (SOCKET_VARIABLE, format!("{CONTROL_INSIDE}/{SOCKET}")),
+        ];
+        variables.map(|(name, value)| (name.to_owned(), value))
+    }
+
+    /// The texts of the tests that may name paths, which their machine has to see; `None` if there are no tests.
     pub(super) fn paths_of_tests(&self) -> Option<String> {
         let description = &self.description;
-        let of_tests =
-            description.test.iter().flat_map(|of| of.command.iter().chain(&of.folder).chain(of.environment.values()));
-        let of_folder = description
-            .antithesis
-            .iter()
-            .flat_map(|key| key.tests.iter().chain(&key.folder).chain(key.environment.values()));
-        let paths = of_tests.chain(of_folder).map(String::as_str).filter(|text| text.contains('/')).chain(["{here}"]);
-        description.has_tests().then(|| Vec::from_iter(paths).join(" "))
+        if !description.has_tests() {
+            return None;
+        }
+        let mut texts: Vec<&String> = Vec::new();
+        for test in &description.test {
+            texts.extend(test.command.iter().chain(&test.folder).chain(test.environment.values()));
+        }
+        if let Some(antithesis) = &description.antithesis {
+            texts.extend(antithesis.tests.iter().chain(&antithesis.folder).chain(antithesis.environment.values()));
+        }
+        let paths = texts.into_iter().map(String::as_str).filter(|text| text.contains('/')).chain(["{here}"]);
+        Some(Vec::from_iter(paths).join(" "))
     }
 }
 
-/// Where the execution with this id may write JUnit's XML.
+/// The folder in which the program of a test starts. `here` is the description's folder.
+fn working_directory(test: &Test, site: &Site<'_>, here: PathBuf) -> PathBuf {
+    // A container has its own working directory.
+    if !test.placement().is_on_host() {
+        return "/".into();
+    }
+    match (&test.folder, test.when) {
+        (Some(folder), When::Script) => folder.into(),
+        (None, When::Script) => seen_inside(site.logs, site.data),
+        (Some(folder), _) => site.words.fill(folder).into(),
+        (None, _) => here,
+    }
+}
+
+/// Where the execution with this id may write its JUnit XML report.
 pub(crate) fn junit(logs: &Path, id: u32) -> PathBuf {
     logs.join(format!("junit-{id}.xml"))
 }

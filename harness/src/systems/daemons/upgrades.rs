@@ -1,4 +1,6 @@
-//! What a description says of upgrades: the commands around them, and whether a node can go back to the old version.
+//! The `[upgrade]` table of a description, for runs that switch nodes between two versions (`harness/docs/upgrades.md`).
+//!
+//! It gives the commands that run before and after a switch, and says whether a node can go back to the old version.
 
 use serde::{Deserialize, Deserializer};
 use toml::Value;
@@ -19,24 +21,24 @@ pub(crate) struct Upgrade {
     /// How long each of these commands is retried, in us.
     #[serde(deserialize_with = "some_duration")]
     pub limit: Option<u64>,
-    /// The daemon in whose container they run.
+    /// The daemon in whose container the commands run.
     #[serde(rename = "in")]
     pub within: super::containers::Within,
 }
 
 impl Upgrade {
-    /// The keys of its commands: before and after an upgrade, and before and after a downgrade.
+    /// The keys of the commands: before and after an upgrade, and before and after a downgrade.
     pub const KEYS: [[&str; 2]; 2] = [["before", "finish"], ["before-downgrade", "finish-downgrade"]];
 
-    /// Its commands, in the order of these keys. Some may be empty.
+    /// All commands, in the order of [`Self::KEYS`]. Some may be empty.
     pub fn commands(&self) -> impl Iterator<Item = &Vec<String>> {
         [&self.before, &self.finish, &self.before_downgrade, &self.finish_downgrade].into_iter()
     }
 
-    /// The command with this key, if it has one.
+    /// The command with this key; `None` if the description gives none.
     pub fn command(&self, key: &str) -> Option<&Vec<String>> {
-        let mut all = Self::KEYS.as_flattened().iter().zip(self.commands());
-        all.find(|(its, command)| **its == key && !command.is_empty()).map(|(_, command)| command)
+        let position = Self::KEYS.as_flattened().iter().position(|known| *known == key)?;
+        self.commands().nth(position).filter(|command| !command.is_empty())
     }
 }
 
@@ -45,17 +47,20 @@ impl Upgrade {
 pub(crate) enum Downgrade {
     #[default]
     Never,
-    /// If the versions differ only after their second number.
+    /// Only between patch releases, whose versions share their first two numbers.
     Patch,
     Always,
 }
 
 impl Real {
-    /// Whether its description allows only downgrades between patch releases, and this new version is not known to be one.
+    /// Whether a downgrade from `new` to this version is ruled out by `downgrade = "patch"`, because the two are not
+    /// known to be patch releases of one series.
     pub(crate) fn cannot_follow(&self, new: &Real) -> bool {
+        if self.description.upgrade.downgrade != Downgrade::Patch {
+            return false;
+        }
         let series = |real: &Real| numbers(real.identity()["version"].as_str()?).first_chunk::<2>().copied();
-        self.description.upgrade.downgrade == Downgrade::Patch
-            && series(self).is_none_or(|old| series(new) != Some(old))
+        series(self).is_none_or(|old| series(new) != Some(old))
     }
 }
 

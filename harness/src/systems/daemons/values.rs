@@ -1,4 +1,7 @@
-//! The values of the words in braces, for one start of a node or one command on it.
+//! Computes the values of placeholders such as `{address}` and `{peers}`, for one start of a node or one command on it.
+//!
+//! The values depend on the node, its role, and the current members of the cluster. `placeholders.rs` substitutes them.
+//! Throughout this file, `names` lists all nodes of the run, and a node is a position in that list.
 
 use std::path::Path;
 
@@ -7,6 +10,15 @@ use super::roles::{Role, TOP};
 use super::{MemberView, Membership, Real};
 use crate::host::sort::SortCold;
 use crate::testbed::machines::{address, address6};
+
+/// The cluster as one node sees it.
+struct Viewpoint<'a> {
+    real: &'a Real,
+    names: &'a [String],
+    view: &'a MemberView,
+    /// The node for which values are computed.
+    viewer: usize,
+}
 
 impl Real {
     /// The role of a node.
@@ -24,7 +36,8 @@ impl Real {
         names[..=node].iter().filter(|other| self.role(other).name == self.role(&names[node]).name).count()
     }
 
-    /// The members of a role, as a node sees them. One that joins is not the first: that one would found a new cluster.
+    /// The members of a role, as `viewer` sees them. A viewer that joins comes last: as the first node, it would found a
+    /// new cluster.
     pub(super) fn members(&self, role: &Role, names: &[String], view: &MemberView, viewer: usize) -> Vec<usize> {
         let is_member = |node: &usize| self.role(&names[*node]).name == role.name && !view.absent.contains(node);
         let mut members: Vec<usize> = (0..names.len()).filter(is_member).collect();
@@ -32,7 +45,7 @@ impl Real {
         members
     }
 
-    /// The values on a node with this data directory, and this folder of the description.
+    /// The values of all placeholders on a node. `data` is its data directory, and `here` is the description's folder.
     pub(super) fn words(
         &self,
         Membership { names, node, .. }: Membership<'_>,
@@ -40,64 +53,112 @@ impl Real {
         data: &Path,
         here: &Path,
     ) -> Words {
-        let description = &self.description;
-        let of_role = |role: &Role, prefix: &str, words: Words| {
-            let members = self.members(role, names, view, node);
-            let first = members.first().copied().unwrap_or(node);
-            words
-                .with(&format!("{prefix}first.address"), address(first).to_string())
-                .with(&format!("{prefix}first.name"), &names[first])
-                .with(&format!("{prefix}majority"), (members.len() / 2 + 1).to_string())
-        };
-        let named_roles = || description.roles.iter().filter(|_| description.has_roles());
-        let mut shared =
-            named_roles().fold(Words::default(), |words, role| of_role(role, &format!("{}.", role.name), words));
-        // A name that several nodes have means the first.
-        for (at, host) in (0..names.len()).rev().flat_map(|at| self.hosts_of(names, at).map(move |host| (at, host))) {
-            shared = shared.with(&format!("{host}.address"), address(at).to_string());
+        let viewpoint = Viewpoint { real: self, names, view, viewer: node };
+        let shared = viewpoint.shared_values();
+        let words = viewpoint
+            .values_of_node(node, &shared)
+            .with("data", data.to_string_lossy())
+            .with("here", here.to_string_lossy());
+        viewpoint.with_lists(words, &shared)
+    }
+}
+
+impl Viewpoint<'_> {
+    /// The values that don't refer to a node's own name or role, such as `{db.majority}` and `{HOST.address}`.
+    fn shared_values(&self) -> Words {
+        let description = &self.real.description;
+        let mut words = Words::default();
+        if description.has_roles() {
+            for role in &description.roles {
+                words = self.with_role_values(words, role, &format!("{}.", role.name));
+            }
         }
-        let shared = if description.has_braces() { shared.with("brace", "{") } else { shared };
-        let of_node = |at: usize| {
-            let role = self.role(&names[at]);
-            let words = of_role(role, "", shared.clone())
-                .with("name", &names[at])
-                .with("number", self.number(names, at).to_string())
-                .with("address", address(at).to_string())
-                .with("address6", address6(at).to_string());
-            let host = || self.hosts_of(names, at).next().unwrap_or(&names[at]);
-            let words = if description.lists_nodes() { words.with("host", host()) } else { words };
-            let words = if description.has_roles() { words.with("role", &role.name) } else { words };
-            if role.membership.is_some() { words.with("generation", view.generation(at).to_string()) } else { words }
-        };
-        let list = |text: &str, mut nodes: Vec<usize>| {
-            nodes.sort_unstable();
-            Vec::from_iter(nodes.into_iter().map(|at| of_node(at).fill(text)))
-        };
-        // A role may have that name.
-        let has_others = description.roles.iter().all(|role| role.name != OTHERS);
-        let with_own_list = |words: Words, key: &str, text: &str, mut nodes: Vec<usize>| {
-            let words = words.with_list(key, &list(text, nodes.clone()));
-            nodes.retain(|other| *other != node);
-            if has_others { words.with_list(&format!("{OTHERS}.{key}"), &list(text, nodes)) } else { words }
-        };
-        let mut words = of_node(node).with("data", data.to_string_lossy()).with("here", here.to_string_lossy());
-        for (key, text) in &description.each {
-            let nodes = (0..names.len()).filter(|at| !view.absent.contains(at) && !self.role(&names[*at]).is_added);
-            words = with_own_list(words, key, text, nodes.collect());
+        // Go backwards, so that a host name that several nodes have means the first of them.
+        for node in (0..self.names.len()).rev() {
+            for host in self.real.hosts_of(self.names, node) {
+                words = words.with(&format!("{host}.address"), address(node).to_string());
+            }
         }
-        // A role's own list hides one of the top level.
-        let own = self.role(&names[node]);
+        if description.has_braces() {
+            words = words.with("brace", "{");
+        }
+        words
+    }
+
+    /// Adds the first member and the majority of a role, with `prefix` before the name of each placeholder.
+    fn with_role_values(&self, words: Words, role: &Role, prefix: &str) -> Words {
+        let members = self.real.members(role, self.names, self.view, self.viewer);
+        let first = members.first().copied().unwrap_or(self.viewer);
+        words
+            .with(&format!("{prefix}first.address"), address(first).to_string())
+            .with(&format!("{prefix}first.name"), &self.names[first])
+            .with(&format!("{prefix}majority"), (members.len() / 2 + 1).to_string())
+    }
+
+    /// The `shared` values, plus the values that describe `node`, such as `{name}` and `{address}`.
+    fn values_of_node(&self, node: usize, shared: &Words) -> Words {
+        let description = &self.real.description;
+        let name = self.names[node].as_str();
+        let role = self.real.role(name);
+        let mut words = self
+            .with_role_values(shared.clone(), role, "")
+            .with("name", name)
+            .with("number", self.real.number(self.names, node).to_string())
+            .with("address", address(node).to_string())
+            .with("address6", address6(node).to_string());
+        if description.lists_nodes() {
+            let host = self.real.hosts_of(self.names, node).next().unwrap_or(name);
+            words = words.with("host", host);
+        }
+        if description.has_roles() {
+            words = words.with("role", &role.name);
+        }
+        if role.membership.is_some() {
+            words = words.with("generation", self.view.generation(node).to_string());
+        }
+        words
+    }
+
+    /// Adds the lists that the `[each]` tables define. A later list replaces an earlier one with the same name.
+    fn with_lists(&self, mut words: Words, shared: &Words) -> Words {
+        let description = &self.real.description;
+        // If the top level is not a role, its lists cover the nodes of all roles.
+        for (key, template) in &description.each {
+            let is_member = |node: &usize| !self.view.absent.contains(node) && !self.real.is_added(&self.names[*node]);
+            let nodes: Vec<usize> = (0..self.names.len()).filter(is_member).collect();
+            words = self.with_own_list(words, key, template, &nodes, shared);
+        }
+        // The viewer's own role comes last, so that its lists hide those of the top level.
+        let own = self.real.role(&self.names[self.viewer]);
         for role in description.roles.iter().filter(|role| role.name != own.name).chain([own]) {
-            for (key, text) in &role.each {
-                let members = self.members(role, names, view, node);
+            for (key, template) in &role.each {
+                let members = self.real.members(role, self.names, self.view, self.viewer);
                 if description.has_roles() {
-                    words = words.with_list(&format!("{}.{key}", role.name), &list(text, members.clone()));
+                    words = words.with_list(&format!("{}.{key}", role.name), &self.entries(template, &members, shared));
                 }
                 if role.name == own.name || role.name == TOP {
-                    words = with_own_list(words, key, text, members);
+                    words = self.with_own_list(words, key, template, &members, shared);
                 }
             }
         }
         words
+    }
+
+    /// Adds a list without a role's prefix: `{KEY}` for all `nodes`, and `{others.KEY}` for all but the viewer.
+    fn with_own_list(&self, words: Words, key: &str, template: &str, nodes: &[usize], shared: &Words) -> Words {
+        let words = words.with_list(key, &self.entries(template, nodes, shared));
+        // If a role is named `others`, the prefix means that role.
+        if self.real.description.roles.iter().any(|role| role.name == OTHERS) {
+            return words;
+        }
+        let others: Vec<usize> = nodes.iter().copied().filter(|node| *node != self.viewer).collect();
+        words.with_list(&format!("{OTHERS}.{key}"), &self.entries(template, &others, shared))
+    }
+
+    /// The entries of a list: `template` filled in for each of the nodes, in the order of their positions.
+    fn entries(&self, template: &str, nodes: &[usize], shared: &Words) -> Vec<String> {
+        let mut nodes = nodes.to_vec();
+        nodes.sort_unstable();
+        nodes.into_iter().map(|node| self.values_of_node(node, shared).fill(template)).collect()
     }
 }

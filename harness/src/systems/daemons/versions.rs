@@ -1,20 +1,27 @@
-//! The versions of a system that a description is for.
+//! Compares the installed version of a system with the `min-version` and `max-version` of its description.
 
 use regex_lite::Regex;
 use serde::{Deserialize, Deserializer};
 
 use super::Real;
 
-/// `min-version` or `max-version`. Only as many numbers are compared as it has, so at most 3 includes 3.13.
+/// The numbers of `min-version` or `max-version`. Only that many numbers are compared, so a maximum of 3 allows 3.13.
 #[derive(Clone, Debug)]
 pub(super) struct Bound(Vec<u64>);
 
 impl Real {
-    /// Why the installed version won't do, if it is known. The text follows the name of the system.
+    /// Why the installed version is unsuitable; `None` if it fits or is unknown. The text follows the name of the system.
     pub(crate) fn wrong_version(&self) -> Option<String> {
-        let (least, most) = (&self.description.min_version, &self.description.max_version);
-        least.as_ref().or(most.as_ref())?;
-        let found = Some(numbers(self.identity()["version"].as_str()?)).filter(|found| !found.is_empty())?;
+        let least = &self.description.min_version;
+        let most = &self.description.max_version;
+        if least.is_none() && most.is_none() {
+            return None;
+        }
+        let found = numbers(self.identity()["version"].as_str()?);
+        if found.is_empty() {
+            return None;
+        }
+        // Missing numbers count as 0, so version 3 equals the bound 3.0.
         let compared = |Bound(bound): &Bound| found.iter().chain(std::iter::repeat(&0)).take(bound.len()).cmp(bound);
         let needed = match (least, most) {
             (Some(least), _) if compared(least).is_lt() => format!("{} or later", dotted(&least.0)),
@@ -25,13 +32,14 @@ impl Real {
     }
 }
 
-/// The numbers of the version in a text: the first ones with a dot between them, or else the first one.
+/// Extracts a version from a text: the first run of numbers joined by dots, or else the first number.
 pub(super) fn numbers(text: &str) -> Vec<u64> {
     let first = |pattern: &str| Some(Regex::new(pattern).expect("it is a pattern").find(text)?.as_str());
     let found = first(r"\d+(\.\d+)+").or_else(|| first(r"\d+"));
     found.into_iter().flat_map(|found| found.split('.')).map_while(|number| number.parse().ok()).collect()
 }
 
+/// Formats a version, such as `3.4.16`.
 fn dotted(numbers: &[u64]) -> String {
     Vec::from_iter(numbers.iter().map(u64::to_string)).join(".")
 }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::containers::Placement;
+use super::roles::Which;
 use super::site::Site;
 use super::{Description, Real};
 use crate::config::diagnostic::Mistake;
@@ -15,27 +16,30 @@ use crate::store::manifest::stays_within;
 use crate::testbed::images::{Mount, MountKind, is_plain};
 use crate::testbed::machines::seen_inside;
 
-/// One entry.
+/// One entry of `volumes`: a folder on the disk of a node, and where the command finds it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SharedVolume {
+    /// The node whose disk is read.
     node: Spanned<String>,
-    /// A path in the image of one of its daemons; or a relative one, in its data directory.
+    /// An absolute path in the image of one of the node's daemons, or a path relative to the node's data directory.
     #[serde(default)]
     from: String,
-    /// Where a command with an image finds it, if not at `from`.
+    /// Where a command with an image finds the volume, if not at `from`.
     path: Option<String>,
-    /// The variable in which the command gets its path.
+    /// The environment variable in which the command gets the volume's path.
     variable: Option<String>,
 }
 
 impl SharedVolume {
+    /// Where the volume is mounted in the command's image.
     fn path(&self) -> &str {
         self.path.as_ref().unwrap_or(&self.from)
     }
 }
 
 impl Description {
+    /// Validates one entry of `volumes`, for a command that runs at `placement`.
     pub(super) fn check_volume(&self, volume: &SharedVolume, placement: &Placement<'_>) -> Result<(), Mistake> {
         self.daemons_of_server(&volume.node)?;
         let is_name = |name: &String| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
@@ -63,18 +67,27 @@ impl Description {
 
     /// The other nodes whose disks the commands on this node may read.
     pub(crate) fn nodes_read_by(&self, node: &str) -> BTreeSet<&str> {
-        let of_steps = self.setup.iter().map(|step| (self.place_of(step), &step.volumes));
-        let all = of_steps.chain(self.test.iter().map(|test| (self.place_of_test(test.on.as_ref()), &test.volumes)));
-        let here = all.filter(|(place, _)| place.as_ref().is_ok_and(|(role, _)| Some(*role) == self.role_of(node)));
-        here.flat_map(|(_, volumes)| volumes)
-            .map(|of| of.node.get_ref().as_str())
-            .filter(|other| *other != node)
-            .collect()
+        let runs_on_node =
+            |place: Result<(usize, Which), Mistake>| place.is_ok_and(|(role, _)| Some(role) == self.role_of(node));
+        let mut volumes: Vec<&SharedVolume> = Vec::new();
+        for step in &self.setup {
+            if runs_on_node(self.place_of(step)) {
+                volumes.extend(&step.volumes);
+            }
+        }
+        for test in &self.test {
+            if runs_on_node(self.place_of_test(test.on.as_ref())) {
+                volumes.extend(&test.volumes);
+            }
+        }
+        volumes.into_iter().map(|volume| volume.node.get_ref().as_str()).filter(|other| *other != node).collect()
     }
 }
 
 impl Real {
-    /// The folder from which the `from` of a volume counts, below that of all nodes.
+    /// The folder that a volume's `from` starts in, relative to the folder of all nodes.
+    ///
+    /// That is the node's data directory, or for an absolute `from`, the subfolder of the daemon that has such a volume.
     pub(super) fn root_of_volume(&self, SharedVolume { node, from, .. }: &SharedVolume) -> Result<PathBuf> {
         let data = PathBuf::from(node.get_ref());
         if !from.starts_with('/') {
@@ -82,9 +95,10 @@ impl Real {
         }
         for daemon in self.description.daemons_of_server(node).map_err(|mistake| anyhow!(mistake.message))? {
             let Some(image) = daemon.image.as_ref().map(|image| self.image(image)).transpose()? else { continue };
-            // Only the node knows the values of words.
-            let holds = |path: &String| {
-                path.split_once('{').map_or(Path::new(from).starts_with(path), |(known, _)| from.starts_with(known))
+            let holds = |path: &String| match path.split_once('{') {
+                // Placeholders have values only on the node, so compare just the text before the first one.
+                Some((prefix, _)) => from.starts_with(prefix),
+                None => Path::new(from).starts_with(path),
             };
             if image.config.volumes.iter().chain(&daemon.data).any(holds) && !daemon.tmpfs.iter().any(holds) {
                 return Ok(data.join(&daemon.name));
@@ -98,22 +112,29 @@ impl Real {
 }
 
 impl Site<'_> {
-    /// The variables with the paths of a command's volumes.
+    /// The environment variables that give a command the paths of its volumes.
     pub(super) fn volume_variables(&self, placement: &Placement<'_>) -> Result<BTreeMap<String, String>> {
-        let variable = |(name, volume): (&String, &SharedVolume)| {
+        let mut variables = BTreeMap::new();
+        for volume in placement.volumes {
+            let Some(name) = &volume.variable else { continue };
             let on_host = self.volume_root(volume)?.join(volume.from.trim_start_matches('/'));
             let path =
                 if placement.is_on_host() { on_host.display().to_string() } else { self.words.fill(volume.path()) };
-            Ok((name.clone(), path))
-        };
-        placement.volumes.iter().filter_map(|of| Some((of.variable.as_ref()?, of))).map(variable).collect()
+            variables.insert(name.clone(), path);
+        }
+        Ok(variables)
     }
 
+    /// The mount that shows a volume in a command's container.
     pub(super) fn volume_mount(&self, volume: &SharedVolume) -> Result<Mount> {
-        let (target, kind) = (self.words.fill(volume.path()).into(), MountKind::Shared(volume.from.clone().into()));
-        Ok(Mount { source: self.volume_root(volume)?, target, kind })
+        Ok(Mount {
+            source: self.volume_root(volume)?,
+            target: self.words.fill(volume.path()).into(),
+            kind: MountKind::Shared(volume.from.clone().into()),
+        })
     }
 
+    /// The folder that a volume's `from` starts in, as the machine's programs see it.
     fn volume_root(&self, volume: &SharedVolume) -> Result<PathBuf> {
         Ok(seen_inside(self.logs, &self.logs.join(self.real.root_of_volume(volume)?)))
     }

@@ -1,4 +1,7 @@
-//! A workload that a description defines, `[workload.NAME]`: its requests and its checker (`harness/docs/own-workloads.md`).
+//! A workload that a description defines itself, `[workload.NAME]` (`harness/docs/own-workloads.md`).
+//!
+//! It consists of templates for the requests that the adapter gets, and a checker program that judges the history.
+//! This file validates both, and prepares them for a run.
 
 mod request;
 
@@ -32,14 +35,14 @@ const SLOW_TIMEOUT_US: u64 = 30_000_000;
 /// The bundled properties that need not know what the requests mean.
 const GENERAL: [&str; 5] = ["availability", "recovers", "survives", "one-leader-per-term", "eventual-leadership"];
 
-/// A workload of a description.
+/// One `[workload.NAME]` table.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(crate) struct OwnWorkload {
     requests: Spanned<Vec<Spanned<Request>>>,
     /// The checker program and its arguments.
     check: Spanned<Vec<String>>,
-    /// The name of the property, if it is not that of the workload.
+    /// The name of the property, if it differs from the workload's name.
     property: Option<Spanned<String>>,
     /// How long the checker may take, in us.
     #[serde(default = "check_limit", deserialize_with = "limit")]
@@ -57,12 +60,13 @@ pub(crate) struct OwnWorkload {
 struct Limit(#[serde(deserialize_with = "limit")] u64);
 
 impl OwnWorkload {
-    /// The templates of its requests.
+    /// The templates of the workload's requests.
     pub(crate) fn templates(&self) -> Vec<RequestTemplate> {
         let template = |request| request::template(request).expect("the description was checked");
         self.requests.get_ref().iter().map(template).collect()
     }
 
+    /// Validates the requests, and checks that each of them can be sent.
     fn check_requests(&self) -> Result<(), Mistake> {
         let requests = self.requests.get_ref();
         if requests.len() > REQUESTS_MAX {
@@ -73,41 +77,42 @@ impl OwnWorkload {
             let message = "no request would be sent during the run; add one, or give a final one a `weight`";
             return Err(Mistake::at(&self.requests, message));
         }
-        match templates.iter().zip(requests).find(|(template, _)| template.weight() == 0 && !template.is_final) {
-            Some((_, request)) => {
-                Err(Mistake::at(request, "this request has weight 0 and is not final, so it is never sent"))
+        for (template, request) in templates.iter().zip(requests) {
+            if template.weight() == 0 && !template.is_final {
+                return Err(Mistake::at(request, "this request has weight 0 and is not final, so it is never sent"));
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
+    /// Validates the checker's command.
     fn check_command(&self) -> Result<(), Mistake> {
         let wrong = |message: String| Err(Mistake::at(&self.check, message));
         let command = self.check.get_ref();
-        match command.first() {
-            Some(program) if is_relative(program) => {
-                return wrong(format!("{program} is a relative path; use {HERE}/... or an absolute path"));
+        let program = command.first().map_or("", String::as_str);
+        if program.is_empty() {
+            return wrong(format!("the command is empty; write [\"{HERE}/check.py\", \"{HISTORY}\"]"));
+        }
+        if is_relative(program) {
+            return wrong(format!("{program} is a relative path; use {HERE}/... or an absolute path"));
+        }
+        for argument in command {
+            for (at, name) in in_braces(argument) {
+                let is_shell_variable = argument[..at].ends_with('$');
+                let needs_node = is_known(name) && !["here", "history"].contains(&name);
+                if needs_node && !is_shell_variable {
+                    return wrong(format!(
+                        "a checker does not run on a node, so it can't use {{{name}}}, only {HERE} and {HISTORY}"
+                    ));
+                }
             }
-            Some(program) if !program.is_empty() => {}
-            _ => return wrong(format!("the command is empty; write [\"{HERE}/check.py\", \"{HISTORY}\"]")),
         }
-        let is_of_nodes = |word: &&str| is_known(word) && !["here", "history"].contains(word);
-        match command
-            .iter()
-            .flat_map(|argument| in_braces(argument).filter(|(at, _)| !argument[..*at].ends_with('$')))
-            .map(|(_, word)| word)
-            .find(is_of_nodes)
-        {
-            Some(word) => wrong(format!(
-                "a checker does not run on a node, so it can't use {{{word}}}, only {HERE} and {HISTORY}"
-            )),
-            None => Ok(()),
-        }
+        Ok(())
     }
 }
 
 impl Description {
-    /// The workload with this name, if it defines one.
+    /// The workload with this name, if the description defines it.
     pub(crate) fn own_workload(&self, name: &str) -> Option<&OwnWorkload> {
         self.workload.get(name)
     }
@@ -120,8 +125,10 @@ impl Description {
 
     /// Tells the adapter which requests of this workload only read, if it cannot know that from their names.
     pub(crate) fn tell_reads(&mut self, workload: &str) {
-        let reads =
-            self.own_workload(workload).map(|own| types(&own.templates(), |all| all.iter().all(|one| one.reads)));
+        let only_read = |own: &OwnWorkload| {
+            request_types(&own.templates(), |templates| templates.iter().all(|template| template.reads))
+        };
+        let reads = self.own_workload(workload).map(only_read);
         for adapter in self.roles.iter_mut().filter_map(|role| role.adapter.as_mut()) {
             match &reads {
                 Some(reads) => adapter.environment.insert(READS.to_owned(), reads.join(",")),
@@ -135,7 +142,7 @@ impl Description {
         workload == "appends" && self.own_workload(workload).is_none()
     }
 
-    /// The roles and time-outs of the requests of this workload.
+    /// The role and timeout of each type of request in this workload that has its own.
     pub(super) fn request_layouts(&self, workload: &str) -> BTreeMap<String, RequestLayout> {
         let mut all: BTreeMap<String, RequestLayout> = BTreeMap::new();
         if self.is_slow(workload) {
@@ -155,28 +162,29 @@ impl Description {
 
     /// Checks the requests and the roles that `on` and `timeout` name.
     fn check_request_keys(&self, workload: &OwnWorkload) -> Result<(), Mistake> {
-        let known = types(&workload.templates(), |_| true);
-        if let Some(name) =
-            workload.on.keys().chain(workload.timeout.keys()).find(|name| !known.contains(name.get_ref()))
-        {
-            let meant = suggested(name.get_ref(), known.iter().map(String::as_str));
-            return Err(Mistake::at(
-                name,
-                format!("no request has the type {name}{meant} (known: {})", known.join(", ")),
-            ));
+        let known = request_types(&workload.templates(), |_| true);
+        for name in workload.on.keys().chain(workload.timeout.keys()) {
+            if !known.contains(name.get_ref()) {
+                let meant = suggested(name.get_ref(), known.iter().map(String::as_str));
+                let message = format!("no request has the type {name}{meant} (known: {})", known.join(", "));
+                return Err(Mistake::at(name, message));
+            }
         }
-        workload.on.values().try_for_each(|role| match self.find_role(role.get_ref()) {
-            Ok(at) if self.roles[at].adapter.is_some() => Ok(()),
-            Ok(_) => Err(Mistake::at(role, format!("{role} has no adapter, so it can't receive requests"))),
-            Err(why) => Err(Mistake::at(role, why)),
-        })
+        for role in workload.on.values() {
+            let position = self.find_role(role.get_ref()).map_err(|why| Mistake::at(role, why))?;
+            if self.roles[position].adapter.is_none() {
+                return Err(Mistake::at(role, format!("{role} has no adapter, so it can't receive requests")));
+            }
+        }
+        Ok(())
     }
 
-    /// The commands of its checkers.
+    /// The checker commands of all workloads that the description defines.
     pub(super) fn checks(&self) -> impl Iterator<Item = &[String]> {
         self.workload.values().map(|workload| workload.check.get_ref().as_slice())
     }
 
+    /// Validates the `[workload.NAME]` tables, and their entries in `[promises]`.
     pub(super) fn check_workloads(&self) -> Result<(), Mistake> {
         for (name, workload) in &self.workload {
             check_name(name)?;
@@ -189,29 +197,37 @@ impl Description {
             workload.check_requests()?;
             workload.check_command()?;
             self.check_request_keys(workload)?;
-            let known = || [property].into_iter().chain(GENERAL);
-            let mut promised = self.promises.get(name).into_iter().flatten();
-            if let Some(other) = promised.find(|promised| known().all(|known| known != promised.get_ref())) {
-                let (meant, known) = (suggested(other.get_ref(), known()), Vec::from_iter(known()).join(", "));
-                let message =
-                    format!("{} can't check the requests of {name}{meant} (possible: {known})", other.get_ref());
-                return Err(Mistake::at(other, message));
+            self.check_own_workload_promises(name, property)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the workload `name` promises only its own `property`, and properties that fit any requests.
+    fn check_own_workload_promises(&self, name: &Spanned<String>, property: &str) -> Result<(), Mistake> {
+        let possible: Vec<&str> = [property].into_iter().chain(GENERAL).collect();
+        for promise in self.promises.get(name).into_iter().flatten() {
+            let promised = promise.get_ref().as_str();
+            if !possible.contains(&promised) {
+                let meant = suggested(promised, possible.iter().copied());
+                let known = possible.join(", ");
+                let message = format!("{promised} can't check the requests of {name}{meant} (possible: {known})");
+                return Err(Mistake::at(promise, message));
             }
         }
         Ok(())
     }
 
-    /// Checks that each of its own workloads can run, at least in a variant.
+    /// Checks that each workload that the description defines is in an adapter's `asks`, at least in a variant.
     pub(super) fn check_asked(&self) -> Result<(), Mistake> {
-        let of_variants = self.variant.values().flat_map(|changes| {
+        let mut asked: Vec<&str> = self.adapter.asks.iter().map(|name| name.get_ref().as_str()).collect();
+        for changes in self.variant.values() {
             let roles =
                 changes.get("role").and_then(toml::Value::as_table).into_iter().flat_map(|roles| roles.values());
             let adapters = roles.filter_map(|role| role.get("adapter")).chain(changes.get("adapter"));
-            adapters.filter_map(|adapter| adapter.get("asks")?.as_array())
-        });
-        let of_variants = of_variants.flatten().filter_map(toml::Value::as_str);
-        let asked: Vec<&str> =
-            self.adapter.asks.iter().map(|name| name.get_ref().as_str()).chain(of_variants).collect();
+            for asks in adapters.filter_map(|adapter| adapter.get("asks")?.as_array()) {
+                asked.extend(asks.iter().filter_map(toml::Value::as_str));
+            }
+        }
         match self.workload.keys().find(|name| !asked.contains(&name.get_ref().as_str())) {
             Some(name) => Err(Mistake::at(name, format!("{name} would never run; add it to adapter.asks"))),
             None => Ok(()),
@@ -220,35 +236,46 @@ impl Description {
 }
 
 impl Real {
-    /// The checker of a workload, if the description defines that, for a plan with these requests. The error says why it can't start.
+    /// The checker program of a workload, for a plan with these requests; `None` for a bundled workload.
+    ///
+    /// The error says why the program can't start.
     pub(crate) fn checker(&self, workload: &str, requests: &[RequestTemplate]) -> Result<Option<OwnChecker>, String> {
-        let Some((own, property)) =
-            self.description.own_workload(workload).zip(self.description.own_property(workload))
-        else {
-            return Ok(None);
-        };
+        let Some(own) = self.description.own_workload(workload) else { return Ok(None) };
+        let Some(property) = self.description.own_property(workload) else { return Ok(None) };
         let mut checker = OwnChecker::default();
-        (checker.property, checker.limit_us) = (property.to_owned(), own.check_limit);
+        checker.property = property.to_owned();
+        checker.limit_us = own.check_limit;
         checker.folder = self.folder.as_ref().map(|folder| folder.to_string_lossy().into_owned()).unwrap_or_default();
         checker.command.clone_from(own.check.get_ref());
-        // A stored run has no description, so it must know a program from `path` or the adapter's `venv`.
-        let found = |path: &str| programs::file_in(checker.command[0].as_ref(), path.as_ref());
-        let (special, usual) =
-            (found(&self.adapter_environment()["PATH"]), found(&env::var("PATH").unwrap_or_default()));
-        if let Some(file) = special.filter(|file| Some(file) != usual.as_ref()) {
-            let within = file.strip_prefix(&checker.folder).map(|rest| format!("{HERE}/{}", rest.display()));
-            checker.command[0] = within.unwrap_or_else(|_| file.display().to_string());
-        }
-        checker.reads = types(requests, |all| all.iter().all(|one| one.reads || one.weight() == 0));
-        checker.finals = types(requests, |all| all.iter().any(|one| one.is_final));
+        self.pin_checker_program(&mut checker);
+        checker.reads = request_types(requests, |templates| {
+            templates.iter().all(|template| template.reads || template.weight() == 0)
+        });
+        checker.finals = request_types(requests, |templates| templates.iter().any(|template| template.is_final));
         checker.hashes =
             Program::of(&checker).hashes().map_err(|why| format!("the checker for {workload} can't start: {why}"))?;
         Ok(Some(checker))
     }
+
+    /// Replaces the checker's program with its path, if it comes from the description's `path` or the adapter's `venv`.
+    ///
+    /// A stored run has no description, so it could not find that program by name later.
+    fn pin_checker_program(&self, checker: &mut OwnChecker) {
+        let find_in = |path: &str| programs::file_in(checker.command[0].as_ref(), path.as_ref());
+        let Some(file) = find_in(&self.adapter_environment()["PATH"]) else { return };
+        let in_user_path = find_in(&env::var("PATH").unwrap_or_default());
+        if in_user_path.as_ref() == Some(&file) {
+            return;
+        }
+        checker.command[0] = match file.strip_prefix(&checker.folder) {
+            Ok(relative) => format!("{HERE}/{}", relative.display()),
+            Err(_) => file.display().to_string(),
+        };
+    }
 }
 
-/// The types of requests whose templates fit.
-fn types(requests: &[RequestTemplate], fit: impl Fn(&[&RequestTemplate]) -> bool) -> Vec<String> {
+/// The sorted names of the request types for which `fit` holds. `fit` gets all templates of one type.
+fn request_types(requests: &[RequestTemplate], fit: impl Fn(&[&RequestTemplate]) -> bool) -> Vec<String> {
     let mut names: Vec<String> = requests.iter().map(|request| request.name.clone()).collect();
     names.sort_unstable();
     names.dedup();
@@ -256,11 +283,16 @@ fn types(requests: &[RequestTemplate], fit: impl Fn(&[&RequestTemplate]) -> bool
     names
 }
 
+/// The default of `check-limit`, in us.
 fn check_limit() -> u64 {
     60_000_000
 }
 
+/// Deserializes a duration of at most an hour, in us.
 fn limit<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let limit = Some(duration(deserializer)?).filter(|limit| (1..=LIMIT_MAX_US).contains(limit));
-    limit.ok_or_else(|| serde::de::Error::custom("the limit must be greater than 0 and at most an hour"))
+    let limit = duration(deserializer)?;
+    if !(1..=LIMIT_MAX_US).contains(&limit) {
+        return Err(serde::de::Error::custom("the limit must be greater than 0 and at most an hour"));
+    }
+    Ok(limit)
 }

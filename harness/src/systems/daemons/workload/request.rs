@@ -1,6 +1,7 @@
-//! A request of a description's own workload: from its table to a template.
+//! Converts one entry of a workload's `requests` from TOML into a [`RequestTemplate`] (`harness/docs/own-workloads.md`).
 //!
-//! Any key can be a field, and any text a constant. So a typo would be sent as it stands, unless it is found here.
+//! Any key can be a field of the request, and any string a constant. A typo would therefore be sent to the adapter
+//! unchanged, so this file rejects keys and strings that look like misspelt settings, ranges or placeholders.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +16,23 @@ use crate::host::sort::SortCold;
 /// A request as the description has it.
 pub(super) type Request = BTreeMap<Spanned<String>, toml::Value>;
 
-/// The key of a choice.
+/// The key of a table from whose list one value is drawn.
 const CHOICE: &str = "one_of";
 /// The largest weight.
 const WEIGHT_MAX: i64 = 1_000_000;
-/// What to do if the suspicion is wrong.
+/// The advice for a string that looks like a typo, but is meant as written.
 const LITERALLY: &str = "to send it literally, wrap it in { one_of = [...] }";
 
-/// The template of a request.
+/// Validates a request, and converts it into a template. Its keys keep the order in which they were written.
 pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mistake> {
     let mut entries = Vec::from_iter(request.get_ref());
     entries.sort_cold_by_key(|(key, _)| key.span().start);
     let mut fields = Map::new();
     for (key, value) in entries {
-        let checked = check_key(key.get_ref(), value).and_then(|()| json(value, key.get_ref() == "type"));
-        fields.insert(key.get_ref().clone(), checked.map_err(|message| Mistake::at(key, message))?);
+        let name = key.get_ref();
+        check_key(name, value).map_err(|message| Mistake::at(key, message))?;
+        let field = json(value, name == "type").map_err(|message| Mistake::at(key, message))?;
+        fields.insert(name.clone(), field);
     }
     if !fields.contains_key("type") {
         return Err(Mistake::at(request, "this request has no `type`; write { type = \"NAME\", ... }"));
@@ -40,7 +43,7 @@ pub(super) fn template(request: &Spanned<Request>) -> Result<RequestTemplate, Mi
     Ok(template)
 }
 
-/// Checks the keys that are not fields, and those that look like them.
+/// Checks the values of the settings `type`, `final`, `reads` and `weight`, and rejects keys that look like typos of them.
 fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
     let alike =
         |known: &[&'static str]| nearest(key, known.iter().copied()).filter(|known| known.get(..1) == key.get(..1));
@@ -57,14 +60,21 @@ fn check_key(key: &str, value: &toml::Value) -> Result<(), String> {
         (_, toml::Value::Integer(_)) => alike(&["weight"]),
         _ => None,
     };
-    meant.map_or(Ok(()), |meant| Err(format!("`{key}` would be sent as a field; did you mean `{meant}`?")))
+    match meant {
+        Some(meant) => Err(format!("`{key}` would be sent as a field; did you mean `{meant}`?")),
+        None => Ok(()),
+    }
 }
 
-/// A value as JSON. Nothing within a literal one is drawn.
+/// Converts a value to JSON. A literal value is sent as written, so it is not checked for typos.
 fn json(value: &toml::Value, is_literal: bool) -> Result<Value, String> {
     Ok(match value {
-        toml::Value::String(text) if is_literal => text.as_str().into(),
-        toml::Value::String(text) => check_text(text).map(|()| text.as_str().into())?,
+        toml::Value::String(text) => {
+            if !is_literal {
+                check_text(text)?;
+            }
+            text.as_str().into()
+        }
         toml::Value::Integer(number) => (*number).into(),
         toml::Value::Float(number) if number.is_finite() => (*number).into(),
         toml::Value::Boolean(truth) => (*truth).into(),
@@ -73,30 +83,37 @@ fn json(value: &toml::Value, is_literal: bool) -> Result<Value, String> {
         }
         toml::Value::Array(items) => items.iter().map(|item| json(item, is_literal)).collect::<Result<_, _>>()?,
         toml::Value::Table(fields) => {
-            let is_almost = |key: &&String| ["oneof", "one-of", "oneOf", "any_of"].contains(&key.as_str());
-            if let Some(key) = fields.keys().find(is_almost).filter(|_| !is_literal) {
+            let is_misspelt_choice = |key: &&String| ["oneof", "one-of", "oneOf", "any_of"].contains(&key.as_str());
+            if !is_literal && let Some(key) = fields.keys().find(is_misspelt_choice) {
                 return Err(format!("`{key}` would be sent as a field; did you mean `{CHOICE}`?"));
             }
-            let field = |(key, value): (&String, _)| Ok((key.clone(), json(value, is_literal || key == CHOICE)?));
-            fields.iter().map(field).collect::<Result<Map<_, _>, String>>()?.into()
+            let mut object = Map::new();
+            for (key, field) in fields {
+                object.insert(key.clone(), json(field, is_literal || key == CHOICE)?);
+            }
+            Value::Object(object)
         }
     })
 }
 
-/// Finds a text that is nearly a range or a word.
+/// Rejects a string that looks like a range or a placeholder, but is not a valid one.
 fn check_text(text: &str) -> Result<(), String> {
-    let is_number = |part: &str| part.trim().parse::<i64>().is_ok();
-    let word = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
-    match (text.split_once(".."), word) {
-        (Some((first, last)), _) if is_number(first) && is_number(last.trim_start_matches('=')) => Ok(()),
-        (Some((first, last)), _)
-            if [first, last].iter().any(|part| part.trim().trim_start_matches(['.', '=']).parse::<f64>().is_ok()) =>
-        {
-            Err(format!("{text:?} is not a range; write two whole numbers, such as \"0..4\" ({LITERALLY})"))
+    if let Some((first, last)) = text.split_once("..") {
+        let is_integer = |part: &str| part.trim().parse::<i64>().is_ok();
+        if is_integer(first) && is_integer(last.trim_start_matches('=')) {
+            return Ok(());
         }
-        (_, Some(word)) if word != "number" && !word.is_empty() && word.chars().all(char::is_alphabetic) => {
-            Err(format!("unknown placeholder {text}; requests support only {{number}} ({LITERALLY})"))
+        let is_numeric = |part: &str| part.trim().trim_start_matches(['.', '=']).parse::<f64>().is_ok();
+        if is_numeric(first) || is_numeric(last) {
+            return Err(format!("{text:?} is not a range; write two whole numbers, such as \"0..4\" ({LITERALLY})"));
         }
-        _ => Ok(()),
     }
+    if let Some(name) = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'))
+        && name != "number"
+        && !name.is_empty()
+        && name.chars().all(char::is_alphabetic)
+    {
+        return Err(format!("unknown placeholder {text}; requests support only {{number}} ({LITERALLY})"));
+    }
+    Ok(())
 }
