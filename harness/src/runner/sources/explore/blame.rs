@@ -1,5 +1,8 @@
-//! Why writes were lost. The store has no message for that, so similar states are reopened: which sync would have saved the data, or
-//! which call turned a good state into a bad one?
+//! Finds the *blame* for lost writes: a phrase such as "a directory was not synced", which tells failures apart.
+//!
+//! A store that opens with wrong data gives no error message. So similar *states* (the files that a crash leaves at one
+//! point of a recorded run) are reopened, to find the sync that would have saved the data, or else the call that turned
+//! a good state into a bad one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,77 +12,109 @@ use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind, Plan};
 
 use super::Worker;
-use super::crash_kinds::power;
+use super::crash_kinds::{KEEP_ALL, power};
 use super::failures::Suspect;
 use super::plans::Lineage;
-use super::runs::{FailureGroup, Finding, is_loss, outcome};
+use super::runs::{Detail, FailureGroup, Finding, is_loss};
 use super::states::{Recording, State};
 use crate::host::pattern::template;
-use crate::runner::engine::outcome::RunOutcome;
 
-/// The most kinds of file that are tried, and how many of its last points may stand for the end of a recording.
+/// The most file patterns whose sync is tried.
 const FILES_MAX: usize = 5;
+/// How many of its last crash points may stand for the end of a recording.
 const LAST_POINTS: usize = 6;
+/// The backward search grows its step by the distance so far, divided by this.
+const STEP_DIVISOR: usize = 4;
+
+/// The files that lost something in a crash: the pattern of each path, and whether the loss was a name rather than
+/// data.
+type Losses = BTreeSet<(String, bool)>;
 
 impl Worker<'_, '_> {
-    /// The cause of a run with this plan, with its blame in its name and its sentence.
-    pub(super) fn blamed(&mut self, suspect: &Suspect, plan: &Plan, mut cause: FailureGroup) -> Result<FailureGroup> {
-        if let Some(violation) = cause.violation.as_mut().filter(|violation| is_loss(violation)) {
-            let blame = match suspect {
-                Suspect::State(state) => self.blame(state)?,
-                Suspect::Recording(recording, _) => self.blame_end(recording, plan)?,
-            };
-            // An error may only have come before a failure that needs none.
-            let needs_no_error = blame.as_ref().is_some_and(|blame| self.causes().has_blame(blame));
-            let blame = error_of(&suspect.lineage()).filter(|_| !needs_no_error).or(blame);
-            // Nothing shows that it differs from a known one.
-            if let Some(known) = self.causes().first_like(&cause.name).filter(|_| blame.is_none()) {
-                cause.name = known;
-            }
-            if let Some(blame) = blame {
-                (cause.name, violation.sentence) =
-                    (format!("{}: {blame}", cause.name), format!("{} ({blame})", violation.sentence));
-            }
-        }
-        cause.name = self.causes().name_for(&cause.name);
-        Ok(cause)
-    }
-
-    fn blame_end(&mut self, recording: &Arc<Recording>, plan: &Plan) -> Result<Option<String>> {
-        let last = plan.faults.last().map(|fault| &fault.fault);
-        let crash = last.and_then(Kind::keep_ppm).map_or(Crash::Kill, power);
-        for point in (0..recording.recorded.points.points.len())
-            .rev()
-            .take(LAST_POINTS)
-            .filter(|_| recording.lineage.error().is_none())
+    /// Gives a failure its final name. If data was lost, the blame is added to its name and its sentence.
+    pub(super) fn assign_blame(
+        &mut self,
+        suspect: &Suspect,
+        plan: &Plan,
+        mut group: FailureGroup,
+    ) -> Result<FailureGroup> {
+        let mut name = (*group.name_parts).clone();
+        if let Some(violation) = &mut group.violation
+            && is_loss(violation)
         {
-            let state = State::new(recording, point, crash, 0);
-            if !self.holds(&state)? {
-                return self.blame(&state);
+            if let Some(blame) = self.find_blame(suspect, plan)? {
+                violation.sentence = format!("{} ({blame})", violation.sentence);
+                name.detail = Some(Detail::Blame(blame));
+            } else if let Some(known) = self.groups().first_like(&name) {
+                // Without a blame, nothing shows that this failure differs from the known one.
+                name = known;
             }
         }
-        Ok(matches!(last, Some(Kind::Shutdown { .. })).then(|| "the store was closed".to_owned()))
+        let name = self.groups().name_for(name);
+        group.rename(name);
+        Ok(group)
     }
 
-    fn blame(&mut self, state: &State) -> Result<Option<String>> {
-        let losses = BTreeSet::from_iter(
-            state.lost.iter().filter_map(|lost| Some((template(lost["file"].as_str()?), lost["name"].is_string()))),
-        );
+    /// Blames the injected error if there is one, and otherwise the crash.
+    fn find_blame(&mut self, suspect: &Suspect, plan: &Plan) -> Result<Option<String>> {
+        let crash_blame = match suspect {
+            Suspect::State(state) => self.blame_state(state)?,
+            Suspect::Recording(recording, _) => self.blame_end(recording, plan)?,
+        };
+        // An injected error may merely have come before a known failure that needs none.
+        if let Some(blame) = &crash_blame
+            && self.groups().has_blame(blame)
+        {
+            return Ok(crash_blame);
+        }
+        Ok(error_blame(&suspect.lineage()).or(crash_blame))
+    }
+
+    /// Finds the blame for a failure at the end of a recording, by making the same crash at its last points.
+    fn blame_end(&mut self, recording: &Arc<Recording>, plan: &Plan) -> Result<Option<String>> {
+        let last_fault = plan.faults.last().map(|fault| &fault.fault);
+        let crash = last_fault.and_then(Kind::keep_ppm).map_or(Crash::Kill, power);
+        if recording.lineage.error().is_none() {
+            let point_count = recording.recorded.points.points.len();
+            for point in (0..point_count).rev().take(LAST_POINTS) {
+                let state = State::new(recording, point, crash, 0);
+                if !self.holds(&state)? {
+                    return self.blame_state(&state);
+                }
+            }
+        }
+        if matches!(last_fault, Some(Kind::Shutdown { .. })) {
+            return Ok(Some("the store was closed".to_owned()));
+        }
+        Ok(None)
+    }
+
+    /// Finds the blame for a state. The result is reused for states with the same kind of point and the same losses.
+    fn blame_state(&mut self, state: &State) -> Result<Option<String>> {
+        let mut losses = Losses::new();
+        for lost in &state.lost {
+            if let Some(path) = lost["file"].as_str() {
+                losses.insert((template(path), lost["name"].is_string()));
+            }
+        }
         let key = format!("{} {losses:?}", state.recording.recorded.points.points[state.point].kind);
-        if let Some(known) = self.causes().blames.get(&key) {
+        if let Some(known) = self.groups().blames.get(&key) {
             return Ok(known.clone());
         }
-        let blame = match !losses.is_empty() && self.holds(&state.with_syncs(|_| true))? {
-            true => Some(self.missing_sync(state, &losses)?),
-            false => self.harmful_call(state)?,
+        let syncs_would_help = !losses.is_empty() && self.holds(&state.with_syncs(|_| true))?;
+        let blame = if syncs_would_help {
+            Some(self.find_missing_sync(state, &losses)?)
+        } else {
+            self.find_harmful_call(state)?
         };
-        self.causes().blames.insert(key, blame.clone());
+        self.groups().blames.insert(key, blame.clone());
         Ok(blame)
     }
 
-    /// `losses` has the patterns of the files that lost something, and whether that was a name.
-    fn missing_sync(&mut self, state: &State, losses: &BTreeSet<(String, bool)>) -> Result<String> {
-        if losses.iter().any(|(_, is_name)| *is_name) && self.holds(&state.with_syncs(|_| false))? {
+    /// Finds the sync that makes a state hold: first the directories alone, then one file pattern at a time.
+    fn find_missing_sync(&mut self, state: &State, losses: &Losses) -> Result<String> {
+        let has_lost_name = losses.iter().any(|(_, is_name)| *is_name);
+        if has_lost_name && self.holds(&state.with_syncs(|_| false))? {
             return Ok("a directory was not synced".to_owned());
         }
         for (pattern, _) in losses.iter().take(FILES_MAX) {
@@ -90,35 +125,50 @@ impl Worker<'_, '_> {
         Ok("several files were not synced".to_owned())
     }
 
-    /// Searches backwards for two points in a row of which only the first holds.
-    fn harmful_call(&mut self, state: &State) -> Result<Option<String>> {
-        let at = |point| {
-            State::new(&state.recording, point, if state.is_kill() { Crash::Kill } else { power(1_000_000) }, 0)
-        };
-        let (mut bad, mut good) = (state.point, None);
-        while bad > good.map_or(0, |good| good + 1) {
-            // Steps grow slowly, because the good points between two writes may be few.
-            let point = good.map_or(bad.saturating_sub(1 + (state.point - bad) / 4), |good: usize| good.midpoint(bad));
-            if self.holds(&at(point))? { good = Some(point) } else { bad = point }
+    /// Searches backwards for two adjacent crash points of which only the first holds, and blames the call between
+    /// them.
+    fn find_harmful_call(&mut self, state: &State) -> Result<Option<String>> {
+        let crash = if state.is_kill() { Crash::Kill } else { KEEP_ALL };
+        let state_at = |point| State::new(&state.recording, point, crash, 0);
+        let mut bad_point = state.point;
+        let mut good_point: Option<usize> = None;
+        while bad_point > good_point.map_or(0, |good| good + 1) {
+            let point = match good_point {
+                Some(good) => good.midpoint(bad_point),
+                // Steps grow slowly, because the good points between two writes may be few.
+                None => bad_point.saturating_sub(1 + (state.point - bad_point) / STEP_DIVISOR),
+            };
+            if self.holds(&state_at(point))? {
+                good_point = Some(point);
+            } else {
+                bad_point = point;
+            }
         }
-        let (Some(good), bad) = (good.map(at), at(bad)) else { return Ok(None) };
-        let blame = match good.call() {
-            call if call.progress.ended < bad.call().progress.ended => "a reply came before its write".to_owned(),
-            call => format!("a crash after {} {}", call.call.name(), call.pattern),
-        };
-        // The points between them may not have been kept.
-        Ok((good.calls().len() + 1 == bad.calls().len()).then_some(blame))
+        let Some(good_point) = good_point else { return Ok(None) };
+        let good = state_at(good_point);
+        let bad = state_at(bad_point);
+        // The recording may have dropped points between the two, so that several calls are suspects.
+        if good.calls().len() + 1 != bad.calls().len() {
+            return Ok(None);
+        }
+        let call = good.call();
+        if call.progress.ended < bad.call().progress.ended {
+            return Ok(Some("a reply came before its write".to_owned()));
+        }
+        Ok(Some(format!("a crash after {} {}", call.call.name(), call.pattern)))
     }
 
+    /// Reopens a state, and returns whether it keeps all promises.
     fn holds(&mut self, state: &State) -> Result<bool> {
-        Ok(match self.by_shortcut(state)? {
-            Some((judged, _)) => outcome(&judged) == RunOutcome::Held,
-            None => self.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held,
-        })
+        if let Some(result) = self.try_shortcut(state)? {
+            return Ok(result.has_held());
+        }
+        Ok(self.interrupts.count() == 0 && self.try_state(state)?.finding == Finding::Held)
     }
 }
 
-/// One mistake in handling errors usually shows at many files, so their names are left out.
-fn error_of(lineage: &Lineage) -> Option<String> {
-    Some(format!("after a failed {}", lineage.error()?.on.as_ref()?.at.as_ref()?.call.name()))
+/// The blame for an injected error. It names no file, because one mistake in error handling usually shows at many.
+fn error_blame(lineage: &Lineage) -> Option<String> {
+    let point = lineage.error()?.on.as_ref()?.at.as_ref()?;
+    Some(format!("after a failed {}", point.call.name()))
 }

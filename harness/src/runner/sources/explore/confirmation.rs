@@ -1,4 +1,9 @@
-//! Runs that confirm a failure: with the full times, and with real kills where a copy of the disk may lack mapped pages.
+//! Runs that confirm a suspected failure before it is reported.
+//!
+//! Crash states are first judged in *hasty* runs, which have short timeouts, so a failure is run again with the
+//! ordinary ones. A simulated kill may also drop pages of mapped files that a real kill keeps. Such a failure is
+//! confirmed by running the whole plan with real kills, aimed at the calls in its *lineage* (the faults that led to
+//! it).
 
 use std::path::Path;
 
@@ -11,42 +16,43 @@ use super::runs::{Finding, Run};
 use super::states::State;
 use crate::executor::processes::Continuation;
 use crate::host::pattern::template;
-use crate::testbed::disk::served::{RecordedCall, is_meant};
-use crate::store::record::events::{self, FaultEvent, Stage};
+use crate::store::record::events::{self, Stage};
+use crate::testbed::disk::served::{Period, RecordedCall, is_meant};
 
-/// So many real kills at one kind of call have to hold to refute a failure.
+/// This many real kills at one kind of call have to hold to refute a failure.
 pub(super) const REFUTATIONS: u32 = 3;
 
-/// What real kills have shown.
+/// The result of running a plan with real kills.
 pub(super) enum RealKills<'w> {
+    /// This run failed too.
     Failed(Box<Run<'w>>),
-    /// So many came at the right kind of call, and held.
+    /// This many kills hit the right kind of call, and the store held.
     Held(u32),
 }
 
 impl<'w> Worker<'w, '_> {
-    /// Makes a run again with the times of an ordinary one.
-    pub(super) fn patiently(&self, suspect: &Suspect, plan: Plan) -> Result<Run<'w>> {
+    /// Runs a plan from the suspect's state, with the timeouts of an ordinary run.
+    pub(super) fn run_patiently(&self, suspect: &Suspect, plan: Plan) -> Result<Run<'w>> {
         self.run(suspect, suspect.state(), plan, None)
     }
 
-    /// Runs the whole plan of a suspect, until it fails or has held so many times.
-    pub(super) fn with_real_kills(&self, suspect: &Suspect, plan: &Plan, wanted: u32) -> Result<RealKills<'w>> {
-        let (lineage, mut held) = (suspect.lineage(), 0);
-        for aimed in
-            [lineage.clone(), lineage.without_names(), lineage.clone(), lineage.earlier(), lineage.earlier().earlier()]
-        {
+    /// Runs the whole plan of a suspect, until it fails or has held `wanted` times.
+    pub(super) fn run_with_real_kills(&self, suspect: &Suspect, plan: &Plan, wanted: u32) -> Result<RealKills<'w>> {
+        let lineage = suspect.lineage();
+        // When a kill misses its call, the next of these aims is tried.
+        let aims =
+            [lineage.clone(), lineage.without_names(), lineage.clone(), lineage.earlier(), lineage.earlier().earlier()];
+        let ready_us = Some(self.explorer.runs.store.init_timeout_us);
+        let mut held = 0;
+        for aim in aims {
             while held < wanted && self.interrupts.count() == 0 {
-                let mut trial =
-                    self.run(suspect, None, aimed.apply_to(plan), Some(self.explorer.trials.store.init_timeout_us))?;
-                if trial.finding != Finding::Held
-                    && !matches!(&trial.finding, Finding::Failed(cause) if cause.is_proven)
-                {
-                    trial = self.run(suspect, None, aimed.apply_to(plan), None)?;
+                let mut run = self.run(suspect, None, aim.apply_to(plan), ready_us)?;
+                if run.finding != Finding::Held && !run.finding.is_proven_failure() {
+                    run = self.run(suspect, None, aim.apply_to(plan), None)?;
                 }
-                match trial.finding {
-                    Finding::Failed(_) => return Ok(RealKills::Failed(Box::new(trial))),
-                    Finding::Held | Finding::Stopped if has_met_its_calls(suspect, &trial)? => held += 1,
+                match run.finding {
+                    Finding::Failed(_) => return Ok(RealKills::Failed(Box::new(run))),
+                    Finding::Held | Finding::Stopped if has_hit_its_calls(suspect, &run)? => held += 1,
                     _ => break,
                 }
             }
@@ -54,24 +60,29 @@ impl<'w> Worker<'w, '_> {
         Ok(RealKills::Held(held))
     }
 
-    /// The same failure with a plan that meets its calls again, if a random name keeps this one from doing so.
-    pub(super) fn replayable(&self, suspect: &Suspect, trial: Run<'w>) -> Result<Run<'w>> {
-        let Some(state) = suspect.state().filter(|_| !suspect.is_approximate()) else { return Ok(trial) };
+    /// Returns a failed run whose plan can be replayed. If a random file name makes the faults of `run` miss their
+    /// calls, a plan without file names is tried. If that does not fail, `run` is returned.
+    pub(super) fn make_replayable(&self, suspect: &Suspect, run: Run<'w>) -> Result<Run<'w>> {
+        let Some(state) = suspect.state() else { return Ok(run) };
+        if suspect.is_approximate() {
+            return Ok(run);
+        }
         let ready_us = Some(self.explorer.ready_us());
         // A name that came back in another first start is not random.
         let is_stable = state.recording.lineage.faults.is_empty()
             && self.explorer.queue().first_starts_with.get(&*state.call().pattern) > Some(&1);
-        if is_stable || has_met_its_calls(suspect, &self.run(suspect, None, trial.plan.clone(), ready_us)?)? {
-            return Ok(trial);
+        if is_stable || has_hit_its_calls(suspect, &self.run(suspect, None, run.plan.clone(), ready_us)?)? {
+            return Ok(run);
         }
-        let plan = suspect.lineage().without_names().apply_to(&trial.plan);
+        let plan = suspect.lineage().without_names().apply_to(&run.plan);
         if !matches!(self.run(suspect, None, plan.clone(), ready_us)?.finding, Finding::Failed(_)) {
-            return Ok(trial);
+            return Ok(run);
         }
-        let again = self.patiently(suspect, plan)?;
-        Ok(if matches!(again.finding, Finding::Failed(_)) { again } else { trial })
+        let rerun = self.run_patiently(suspect, plan)?;
+        Ok(if matches!(rerun.finding, Finding::Failed(_)) { rerun } else { run })
     }
 
+    /// Runs and records a plan, from a state or else from the first start. The run is hasty if `hasty_ready_us` is set.
     fn run(&self, suspect: &Suspect, from: Option<&State>, plan: Plan, hasty_ready_us: Option<u64>) -> Result<Run<'w>> {
         let continuation = Continuation {
             node: suspect.lineage().node,
@@ -80,31 +91,43 @@ impl<'w> Worker<'w, '_> {
             records: true,
             recorded: None,
         };
-        self.explorer.trials.run(plan, continuation, self.interrupts)
+        self.explorer.runs.run(plan, continuation, self.interrupts)
     }
 }
 
-/// Whether each fault of a suspect has struck in this run, and its last crash at the same kind of file, in the same period.
-fn has_met_its_calls(suspect: &Suspect, trial: &Run<'_>) -> Result<bool> {
-    let faults = events::faults(trial.execution.record.events()?);
+/// Whether every fault of a suspect struck in this run, and the last crash hit the same kind of file in the same
+/// period.
+fn has_hit_its_calls(suspect: &Suspect, run: &Run<'_>) -> Result<bool> {
+    let faults = events::faults(run.execution.record.events()?);
     let struck = Vec::from_iter(faults.filter(|fault| fault.stage == Stage::TookEffect && fault.hit_file.is_some()));
-    let is_alike = |fault: &&FaultEvent| {
-        let call = suspect.state().map(State::call);
-        let path = fault.hit_file.as_deref().unwrap_or_default();
-        // A random name has the same length and form each time.
-        let form = |path: &str| {
-            (path.matches('/').count(), Path::new(path).extension().and_then(|end| Some(template(end.to_str()?))))
-        };
-        call.is_some_and(|call| {
-            is_meant(&call.pattern, path) || form(path) == form(&call.path) && path.len() == call.path.len()
-        })
-    };
-    let period = |calls: &[RecordedCall]| calls.iter().rev().find_map(|call| call.progress.period);
-    let points = &trial.recorded.as_ref().expect("it has recorded").points;
-    let real = points.restarts.last().and_then(|restart| period(points.calls.get(..restart.calls)?));
-    let is_in_time =
-        !matches!(suspect, Suspect::State(state) if real != Some(state.period()) && real != period(state.calls()));
-    Ok(is_in_time
-        && struck.len() == suspect.lineage().faults.len()
-        && struck.iter().rfind(|fault| fault.name == "crash-at-io").is_some_and(is_alike))
+    if !has_crashed_in_same_period(suspect, run) || struck.len() != suspect.lineage().faults.len() {
+        return Ok(false);
+    }
+    let Some(state) = suspect.state() else { return Ok(false) };
+    let last_crash = struck.iter().rfind(|fault| fault.name == "crash-at-io");
+    Ok(last_crash.is_some_and(|crash| is_similar_file(state.call(), crash.hit_file.as_deref().unwrap_or_default())))
+}
+
+/// Whether the last crash of a run came in the period of the suspect's crash, or of the call before it.
+fn has_crashed_in_same_period(suspect: &Suspect, run: &Run<'_>) -> bool {
+    let points = &run.recorded.as_ref().expect("it has recorded").points;
+    let Suspect::State(state) = suspect else { return true };
+    let real_period = points.restarts.last().and_then(|restart| last_period(points.calls.get(..restart.calls)?));
+    real_period == Some(state.period()) || real_period == last_period(state.calls())
+}
+
+/// The period of the last call that has one.
+fn last_period(calls: &[RecordedCall]) -> Option<Period> {
+    calls.iter().rev().find_map(|call| call.progress.period)
+}
+
+/// Whether a path matches the pattern of a call, or could be its file under another random name.
+fn is_similar_file(call: &RecordedCall, path: &str) -> bool {
+    if is_meant(&call.pattern, path) {
+        return true;
+    }
+    // A random name has the same length and form each time.
+    let depth = |path: &str| path.matches('/').count();
+    let extension = |path: &str| Path::new(path).extension().and_then(|extension| Some(template(extension.to_str()?)));
+    path.len() == call.path.len() && depth(path) == depth(&call.path) && extension(path) == extension(&call.path)
 }

@@ -1,4 +1,7 @@
-//! What an exploration has done. The counts of its parts add up, so a campaign's journal has all that its reports need.
+//! The statistics of an exploration. The counts of its parts add up, so a campaign's journal has all that reports need.
+//!
+//! A *recording* is a run whose disk calls were logged. A *state* is the set of files that a crash leaves at one of its
+//! *crash points*. A *shortcut* reopens a state without an ordinary start of the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,59 +13,66 @@ use crate::testbed::disk::served::Period;
 /// The most kinds of file that are named.
 const FILES_MAX: usize = 200;
 
-/// Those counts.
+/// The counts of an exploration, or of a part of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Explored {
-    /// The distinct states that were judged, and those of them that lack unsynced data.
+    /// The distinct states that were judged.
     pub states: u64,
+    /// The states that lack unsynced data.
     pub with_loss: u64,
-    /// Those from the first start, and those after an earlier crash or an error.
+    /// The states from the first start of the store.
     pub in_first_start: u64,
+    /// The states that follow an earlier crash or an error.
     pub deeper: u64,
-    /// How often a state was reopened. Some are again with a new boot id, or with more requests to keep.
+    /// How often a state was reopened. Some are reopened again with a new boot id, or with more requests to keep.
     pub reopened: u64,
     /// How often each fault had an effect.
     pub faults: BTreeMap<String, u64>,
-    /// The crash points, and their kinds.
+    /// The crash points of all recordings.
     pub points: u64,
+    /// The kinds of crash point. Points of one kind have the same period and the same last calls.
     pub kinds: u64,
-    /// The kinds that had a turn. Each shard counts its own.
+    /// The kinds of crash point that were tried. Each shard counts its own.
     pub kinds_tried: u64,
-    /// Hashes of these kinds, so that each counts once over all shards.
+    /// Hashes of the kinds of crash point, so that each counts once over all shards.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub kind_hashes: BTreeSet<u32>,
-    /// The recordings, and those whose states were all tried.
+    /// The recordings that were made.
     pub recordings: u64,
+    /// The recordings whose states were all tried.
     pub exhausted: u64,
-    /// How often the store stayed away after an error, as it may.
+    /// How often the store stayed down after an error that it does not claim to survive.
     pub stopped: u64,
     /// The kills that failed only without the pages of mapped files.
     pub unconfirmed: u64,
     /// The runs without a verdict.
     pub undecided: u64,
-    /// The states that were judged by a shortcut, and those of them whose replies were known.
+    /// The states that were judged by a shortcut.
     pub shortcuts: u64,
+    /// The shortcuts whose replies came from the cache.
     pub cached: u64,
-    /// The most requests of a recording, and the most data on its disk, in bytes.
+    /// The most requests in one recording.
     pub most_requests: u64,
+    /// The most data on the disk of one recording, in bytes.
     pub most_bytes: u64,
-    /// The recordings that closed the store, and those with too many points to keep all.
+    /// The recordings that closed the store.
     pub closed: u64,
+    /// The recordings with too many crash points to keep them all.
     pub thinned: u64,
-    /// The calls that each kind of file has got.
+    /// The calls that were made on each kind of file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, BTreeSet<String>>,
     /// The faults that were neither claimed nor named.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub left_out: BTreeSet<String>,
-    /// By what the store was doing, and by fault.
+    /// The counts by period (what the store was doing), then by fault.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub items: BTreeMap<String, BTreeMap<String, Items>>,
-    /// How often each cause of failures was met.
+    /// How often each failure group was met.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, u64>,
-    /// The cause of which a run of a campaign has the example.
+    /// The failure group whose example this run of a campaign has kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
 }
@@ -71,16 +81,20 @@ pub(crate) struct Explored {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Items {
-    /// How many there are, and how many have had a turn.
+    /// How many points or calls there are.
     pub listed: u64,
+    /// How many points or calls were tried.
     pub tried: u64,
-    /// The outcomes of their runs. A point can have many states.
+    /// The runs that held. A point can have many states, each with its own run.
     pub held: u64,
+    /// The runs that failed.
     pub failed: u64,
+    /// The runs that missed their call or proved nothing.
     pub not_met: u64,
 }
 
 impl Items {
+    /// Counts the outcome of one run.
     pub fn count(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Held => self.held += 1,
@@ -91,21 +105,29 @@ impl Items {
     }
 
     fn add(&mut self, other: Self) {
-        let sums = [&mut self.listed, &mut self.tried, &mut self.held, &mut self.failed, &mut self.not_met];
-        for (sum, count) in sums.into_iter().zip([other.listed, other.tried, other.held, other.failed, other.not_met]) {
-            *sum = sum.saturating_add(count);
-        }
+        self.listed = self.listed.saturating_add(other.listed);
+        self.tried = self.tried.saturating_add(other.tried);
+        self.held = self.held.saturating_add(other.held);
+        self.failed = self.failed.saturating_add(other.failed);
+        self.not_met = self.not_met.saturating_add(other.not_met);
     }
 }
 
 impl Explored {
+    /// The counts for one fault in one period, which are created if they are missing.
     pub fn items_of(&mut self, period: Period, fault: &str) -> &mut Items {
         self.items.entry(period.in_words().to_owned()).or_default().entry(fault.to_owned()).or_default()
     }
 
     /// Adds the counts of another part.
     pub fn add(&mut self, other: &Self) {
-        let known = other.kind_hashes.iter().filter(|hash| !self.kind_hashes.insert(**hash)).count() as u64;
+        // A kind that both parts have seen counts once.
+        let mut shared_kinds = 0;
+        for hash in &other.kind_hashes {
+            if !self.kind_hashes.insert(*hash) {
+                shared_kinds += 1;
+            }
+        }
         for (sum, count) in [
             (&mut self.states, other.states),
             (&mut self.with_loss, other.with_loss),
@@ -114,7 +136,7 @@ impl Explored {
             (&mut self.reopened, other.reopened),
             (&mut self.points, other.points),
             (&mut self.kinds_tried, other.kinds_tried),
-            (&mut self.kinds, other.kinds.saturating_sub(known)),
+            (&mut self.kinds, other.kinds.saturating_sub(shared_kinds)),
             (&mut self.recordings, other.recordings),
             (&mut self.exhausted, other.exhausted),
             (&mut self.stopped, other.stopped),
@@ -127,8 +149,8 @@ impl Explored {
         ] {
             *sum = sum.saturating_add(count);
         }
-        (self.most_requests, self.most_bytes) =
-            (self.most_requests.max(other.most_requests), self.most_bytes.max(other.most_bytes));
+        self.most_requests = self.most_requests.max(other.most_requests);
+        self.most_bytes = self.most_bytes.max(other.most_bytes);
         self.left_out.extend(other.left_out.iter().cloned());
         for (file, calls) in &other.files {
             if self.files.len() < FILES_MAX || self.files.contains_key(file) {
@@ -137,7 +159,9 @@ impl Explored {
         }
         for (period, faults) in &other.items {
             let own = self.items.entry(period.clone()).or_default();
-            faults.iter().for_each(|(fault, items)| own.entry(fault.clone()).or_default().add(*items));
+            for (fault, items) in faults {
+                own.entry(fault.clone()).or_default().add(*items);
+            }
         }
         add_all(&mut self.faults, &other.faults);
         add_all(&mut self.failures, &other.failures);

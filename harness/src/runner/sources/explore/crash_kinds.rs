@@ -1,4 +1,8 @@
-//! The ways in which a store is made to fail: which the user has chosen, and in which order a point gets them.
+//! The faults that an exploration injects: which ones the user chose, and in which order a crash point gets them.
+//!
+//! A *crash point* is the moment before a disk call in a recorded run. Each point is crashed several times, and these
+//! *draws* are numbered from 0. A point's *turn* rotates the order of its crashes. A *torn* state keeps only part of
+//! the unsynced data.
 
 use anyhow::Result;
 use temblor_workloads::plan::{Crash, Kind};
@@ -7,111 +11,128 @@ use temblor_workloads::setting::Setting;
 use crate::host::exit::usage;
 use crate::testbed::disk::served::RecordedCall;
 
-/// How much survives in the torn states of a point, in turns, in millionths.
+/// The share of unsynced data that survives in successive torn states of a point, in millionths.
 const TORN: [u32; 6] = [500_000, 900_000, 500_000, 100_000, 980_000, 700_000];
 /// The crash that is made to tear a write where that is rarely possible.
 pub(super) const TEARING: Crash = power(900_000);
-/// The first crashes of a point, if both kinds are explored.
-const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, power(1_000_000)];
+/// A power failure that keeps all unsynced data.
+pub(super) const KEEP_ALL: Crash = power(1_000_000);
+/// The first crashes of a point, if both kills and power failures are explored.
+const FIRST: [Crash; 5] = [power(0), Crash::Kill, power(500_000), TEARING, KEEP_ALL];
 
-/// Which of them are explored.
+/// The faults that are explored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CrashKinds {
     pub kill: bool,
     pub power: bool,
+    /// ENOSPC.
     pub no_room: bool,
+    /// EIO.
     pub io_error: bool,
     /// Whether only errors were asked for.
     pub only_errors: bool,
 }
 
-/// A loss of power in which so much survives.
+/// A power failure that keeps this share of the unsynced data, in millionths.
 pub(super) const fn power(keep_ppm: u32) -> Crash {
     Crash::PowerFailure { keep_ppm }
 }
 
 impl CrashKinds {
-    /// Those that these faults and classes mean for a system.
+    /// Parses the names of faults and fault classes, as given to `--nemesis`.
     pub fn named(names: &[String], setting: &Setting) -> Result<Self> {
-        let mut ways = Self::default();
+        let mut kinds = Self::default();
         for name in names.iter().map(|name| name.trim()) {
             let is_meant = |fault: &str| name == fault || name == "disk" || name == "all" && setting.claims(fault);
-            let its = Self {
+            let selected = Self {
                 kill: ["all", "kill", "io", "crash-at-io"].contains(&name),
                 power: is_meant("power-failure") || is_meant("lose-unsynced"),
                 no_room: is_meant("disk-full"),
                 io_error: is_meant("fsync-error"),
                 only_errors: false,
             };
-            if its == Self::default() {
+            if selected == Self::default() {
                 let known = "kill, power-failure, disk-full and fsync-error (`all` selects those that the \
                      description claims to survive)";
                 return Err(usage(format!("{name} can't be explored; the supported faults are {known}")));
             }
-            ways = Self {
-                kill: ways.kill || its.kill,
-                power: ways.power || its.power,
-                no_room: ways.no_room || its.no_room,
-                io_error: ways.io_error || its.io_error,
-                only_errors: false,
-            };
+            kinds.kill |= selected.kill;
+            kinds.power |= selected.power;
+            kinds.no_room |= selected.no_room;
+            kinds.io_error |= selected.io_error;
         }
-        ways.only_errors = !ways.kill && !ways.power;
+        kinds.only_errors = !kinds.kill && !kinds.power;
         // Only a restart shows what an error has done.
-        ways.kill |= !ways.power;
-        Ok(ways)
+        kinds.kill |= !kinds.power;
+        Ok(kinds)
     }
 
-    /// The names of those that are explored, or of the others.
-    pub(super) fn names(self, are_explored: bool) -> impl Iterator<Item = &'static str> {
+    /// The names of the faults that are not explored.
+    pub(super) fn names_left_out(self) -> impl Iterator<Item = &'static str> {
         let all = [
             ("kill", self.kill),
             ("power-failure", self.power),
             ("disk-full", self.no_room),
             ("fsync-error", self.io_error),
         ];
-        all.into_iter().filter(move |(_, is)| *is == are_explored).map(|(name, _)| name)
+        all.into_iter().filter(|(_, is_explored)| !is_explored).map(|(name, _)| name)
     }
 
-    /// Whether this is the first kill, or the first loss of power, at its point.
-    pub(super) fn is_first_of_its_kind(self, point: usize, draw: u32) -> bool {
-        let is_kill = |draw| self.crash(point, draw) == Crash::Kill;
+    /// The names of the crashes that are explored, without the errors.
+    pub(super) fn crash_names(self) -> impl Iterator<Item = &'static str> {
+        let all = [("kill", self.kill), ("power-failure", self.power)];
+        all.into_iter().filter(|(_, is_explored)| *is_explored).map(|(name, _)| name)
+    }
+
+    /// Whether this draw is the first kill, or the first power failure, at its point.
+    pub(super) fn is_first_of_its_kind(self, turn: usize, draw: u32) -> bool {
+        let is_kill = |draw| self.crash(turn, draw) == Crash::Kill;
         (0..draw).all(|earlier| is_kill(earlier) != is_kill(draw))
     }
 
     /// How many crashes each point gets before only torn states are left.
     pub(super) fn first_draws(self) -> u32 {
-        self.first().count() as u32
+        self.first_crashes().count() as u32
     }
 
-    /// The crash of this number at a point. Points begin with different ones, since most get only a few.
-    pub(super) fn crash(self, point: usize, draw: u32) -> Crash {
-        let (first, turn) = (Vec::from_iter(self.first()), point + draw as usize);
-        if (draw as usize) < first.len() { first[turn % first.len()] } else { power(TORN[turn % TORN.len()]) }
+    /// The crash for a draw at a point. Points begin with different crashes, since most get only a few.
+    pub(super) fn crash(self, turn: usize, draw: u32) -> Crash {
+        let first = Vec::from_iter(self.first_crashes());
+        let position = turn + draw as usize;
+        if (draw as usize) < first.len() { first[position % first.len()] } else { power(TORN[position % TORN.len()]) }
     }
 
-    /// The turn with which a point begins if it is to be torn first.
+    /// The turn that makes [`TEARING`] the first crash of a point.
     pub(super) fn turn_of_tear(self) -> usize {
-        self.first().position(|crash| crash == TEARING).unwrap_or(0)
+        self.first_crashes().position(|crash| crash == TEARING).unwrap_or(0)
     }
 
-    /// The errors that a call can get.
+    /// The errors that can be injected into a call.
     pub(super) fn errors(self, call: &RecordedCall, node: &str) -> Vec<Kind> {
-        let no_room =
-            (self.no_room && call.needs_room).then(|| Kind::DiskFull { node: node.to_owned(), free_bytes: 0 });
-        let io_error = self.io_error.then(|| Kind::FsyncError { node: node.to_owned(), count: None, file: None });
-        no_room.into_iter().chain(io_error).filter(|_| call.can_fail).collect()
+        let mut errors = Vec::new();
+        if !call.can_fail {
+            return errors;
+        }
+        if self.no_room && call.needs_room {
+            errors.push(Kind::DiskFull { node: node.to_owned(), free_bytes: 0 });
+        }
+        if self.io_error {
+            errors.push(Kind::FsyncError { node: node.to_owned(), count: None, file: None });
+        }
+        errors
     }
 
-    /// The crash at the end of the recording with this number.
-    pub(super) fn last(self, recording: u64, node: &str) -> Kind {
-        match self.power && (!self.kill || recording.is_multiple_of(2)) {
-            true => Kind::PowerFailure { nodes: vec![node.to_owned()], keep_ppm: 0, wait_us: 0 },
-            false => Kind::Kill { node: node.to_owned() },
+    /// The crash that ends the recording with this number. Power failures and kills alternate if both are explored.
+    pub(super) fn final_crash(self, recording: u64, node: &str) -> Kind {
+        if self.power && (!self.kill || recording.is_multiple_of(2)) {
+            Kind::PowerFailure { nodes: vec![node.to_owned()], keep_ppm: 0, wait_us: 0 }
+        } else {
+            Kind::Kill { node: node.to_owned() }
         }
     }
 
-    fn first(self) -> impl Iterator<Item = Crash> {
+    /// The crashes in [`FIRST`] that are explored.
+    fn first_crashes(self) -> impl Iterator<Item = Crash> {
         FIRST.into_iter().filter(move |crash| if *crash == Crash::Kill { self.kill } else { self.power })
     }
 }

@@ -1,4 +1,7 @@
-//! The account of a failure for the author of a store, beside its data directory. Both can be read without temblor.
+//! Writes the report of a failure for the author of a store: `crash.txt`, and a copy of the data directory in `crash/`.
+//! Both can be read without temblor.
+//!
+//! The *suspect* is what failed: either a *state* (the files that a simulated crash left) or a whole recorded run.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,159 +10,205 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 use temblor_workloads::plan::{Call, Crash, Fault, Kind};
 
+use super::KeptFor;
 use super::failures::Suspect;
 use super::runs::Run;
 use crate::host::text::{clipped, counted, harmless, wrap};
 use crate::store::logs::{last_lines, names};
 use crate::store::ranking::violations;
+use crate::store::record::events::{self, Event, FaultEvent, Stage};
 use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::testbed::disk::served::{DiskState, RecordedCall};
-use super::KeptFor;
-use crate::store::record::events::{self, Event, FaultEvent, Stage};
 
-/// Their names in the folder of a run.
+/// The name of the report in the folder of a run.
 pub(crate) const ACCOUNT: &str = "crash.txt";
+/// The name of the copied data directory in the folder of a run.
 pub(crate) const DATA: &str = "crash";
 
-/// How many calls, requests and lines of a log it shows, and how much of each, in columns.
+/// How many of the last disk calls are shown.
 const CALLS: usize = 12;
+/// How many of the last acknowledged writes are shown.
 const REQUESTS: usize = 6;
+/// How many of the last lines of each log are shown.
 const LINES: usize = 6;
+/// Lines are clipped to this many columns.
 const WIDTH: usize = 150;
 /// The requests that change nothing.
 const READS: [&str; 6] = ["read", "scan", "poll", "balances", "list", "watch"];
 
-/// Writes both.
-pub(super) fn write(suspect: &Suspect, trial: &Run<'_>, reason: &KeptFor) -> Result<()> {
-    let (folder, mut text) = (&trial.execution.record.folder, String::new());
-    let mut faults = Vec::from_iter(trial.plan.faults.iter().map(fault));
-    // The crash of a state comes last, also during a close.
-    if let Suspect::State(state) = suspect {
-        faults[state.recording.lineage.faults.len()..].rotate_left(1);
-    }
-    section(&mut text, "The faults", faults.into_iter());
-    let ((disk, calls, is_crash), ops) = (crash(suspect, trial), trial.ops()?);
-    let prevented = if let Suspect::State(state) = suspect {
-        Some(format!("(not executed: {})", call(state.call())))
-    } else {
-        None
-    };
-    let failed_syncs = calls.iter().filter(|of| of.has_failed && of.call == Call::Sync);
-    let dropped = failed_syncs.map(|of| format!("but the failed sync of {} discarded its unsynced data", of.path));
-    let (title, when) = if is_crash {
-        ("The last calls before the crash", "as the crash left it")
-    } else {
-        ("The last calls of the run", "at the end of the run")
-    };
-    section(&mut text, title, last_calls(calls).into_iter().chain(prevented));
-    section(&mut text, "What each file kept", losses(trial.execution.record.events()?).into_iter().chain(dropped));
-    let (count, writes) = acknowledged(&ops);
-    let some = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
-    section(
-        &mut text,
-        &format!("The acknowledged writes{some}"),
-        writes.into_iter().chain((count == 0).then(|| "none".to_owned())),
-    );
-    section(&mut text, "The lost or damaged writes", lost_writes(trial).into_iter());
-    let logs = folder.file("nodes");
-    let is_of_store =
-        |name: &String| name.ends_with(".stderr") || name.ends_with(".log") && !name.contains(".prepare-");
-    for name in names(&logs).into_iter().filter(is_of_store) {
-        section(&mut text, &format!("The end of nodes/{name}"), last_lines(&logs.join(&name), LINES).into_iter());
-    }
-    let wrong = match reason {
-        KeptFor::Failure(group) => group.violation.as_ref().map_or(&group.name, |cause| &cause.sentence),
-        KeptFor::NoVerdict { why, .. } => why,
-    };
-    let _ = writeln!(
-        text,
-        "What is wrong:\n  {}\n\n{DATA}/ contains the data directory {when}.",
-        wrap(&harmless(wrong), 2)
-    );
+/// The files and calls just before the recovery that failed.
+struct Scene<'a> {
+    disk: &'a DiskState,
+    calls: &'a [RecordedCall],
+    /// If the run had no crash, the scene is its end.
+    is_crash: bool,
+}
+
+/// Writes the report and the data directory into the folder of a run.
+pub(super) fn write(suspect: &Suspect, run: &Run<'_>, reason: &KeptFor) -> Result<()> {
+    let folder = &run.execution.record.folder;
+    let scene = scene_of(suspect, run);
+    let ops = run.ops()?;
+
+    let mut text = String::new();
+    add_faults(&mut text, suspect, run);
+    add_last_calls(&mut text, suspect, &scene);
+    add_file_losses(&mut text, run.execution.record.events()?, &scene);
+    add_acknowledged_writes(&mut text, &ops);
+    add_section(&mut text, "The lost or damaged writes", lost_writes(run));
+    add_logs(&mut text, run);
+    add_conclusion(&mut text, reason, &scene);
+
     let data = folder.file(DATA);
     fs::create_dir(&data)
-        .and_then(|()| disk.export(&data))
+        .and_then(|()| scene.disk.export(&data))
         .with_context(|| format!("failed to write {}", data.display()))?;
     folder.write(ACCOUNT, text.as_bytes())
 }
 
-/// The files before the recovery that failed, the calls until then, and whether there was a crash at all.
-fn crash<'a>(suspect: &'a Suspect, trial: &'a Run<'_>) -> (&'a DiskState, &'a [RecordedCall], bool) {
-    let recorded = match (suspect, &trial.recorded) {
-        // A real kill has left the mapped pages too.
+fn scene_of<'a>(suspect: &'a Suspect, run: &'a Run<'_>) -> Scene<'a> {
+    let recorded = match (suspect, &run.recorded) {
+        // The run had a real kill, which also left the pages of mapped files.
         (Suspect::State(state), Some(recorded)) if state.is_approximate() => recorded,
-        (Suspect::State(state), _) => return (&state.disk, state.calls(), true),
+        (Suspect::State(state), _) => return Scene { disk: &state.disk, calls: state.calls(), is_crash: true },
         (Suspect::Recording(recording, _), recorded) => recorded.as_ref().unwrap_or(&recording.recorded),
     };
-    let (restarts, calls) = (&recorded.points.restarts, &recorded.points.calls);
+    let restarts = &recorded.points.restarts;
+    let calls = &recorded.points.calls;
+    let Some(last) = restarts.last() else {
+        return Scene { disk: &recorded.disk, calls, is_crash: false };
+    };
     // After an error, the damage is older than the restarts that follow without a request between them.
     let is_retried = matches!(suspect, Suspect::Recording(recording, None) if recording.lineage.error().is_some());
-    let last =
-        restarts.last().map(|last| restarts.iter().find(|of| is_retried && of.sent == last.sent).unwrap_or(last));
-    last.map_or((&recorded.disk, calls, false), |restart| {
-        (&restart.disk, &calls[..restart.calls.min(calls.len())], true)
-    })
+    let restart =
+        if is_retried { restarts.iter().find(|restart| restart.sent == last.sent).unwrap_or(last) } else { last };
+    Scene { disk: &restart.disk, calls: &calls[..restart.calls.min(calls.len())], is_crash: true }
 }
 
-/// The last calls, after the one that failed. A series of writes to one file is one line.
-fn last_calls(calls: &[RecordedCall]) -> Vec<String> {
-    let is_plain = |of: &RecordedCall| of.call == Call::Write && !of.has_failed;
-    let all = Vec::from_iter(calls.chunk_by(|one, next| is_plain(one) && is_plain(next) && one.path == next.path));
-    let line = |series: &&[RecordedCall]| match series {
-        [one] if one.has_failed => format!("{} (FAILED)", call(one)),
-        [one] => call(one),
-        _ => format!(
-            "{}, after {} to it",
-            call(&series[series.len() - 1]),
-            counted(series.len() - 1, "other write", "other writes")
-        ),
-    };
-    let (earlier, last) = all.split_at(all.len().saturating_sub(CALLS));
-    earlier
-        .iter()
-        .filter(|series| series[0].has_failed)
-        .flat_map(|series| [line(series), "...".to_owned()])
-        .chain(last.iter().map(line))
-        .collect()
+fn add_faults(text: &mut String, suspect: &Suspect, run: &Run<'_>) {
+    let mut faults = Vec::from_iter(run.plan.faults.iter().map(describe_fault));
+    // The crash of a state comes last, even if the plan lists a shutdown after it.
+    if let Suspect::State(state) = suspect {
+        faults[state.recording.lineage.faults.len()..].rotate_left(1);
+    }
+    add_section(text, "The faults", faults);
 }
 
-/// What each crash in a history has taken from the files.
-fn losses(events: &[Event]) -> Vec<String> {
+fn add_last_calls(text: &mut String, suspect: &Suspect, scene: &Scene<'_>) {
+    let mut lines = last_calls(scene.calls);
+    if let Suspect::State(state) = suspect {
+        lines.push(format!("(not executed: {})", describe_call(state.call())));
+    }
+    let title = if scene.is_crash { "The last calls before the crash" } else { "The last calls of the run" };
+    add_section(text, title, lines);
+}
+
+/// Lists what each crash, and each failed sync, took from the files.
+fn add_file_losses(text: &mut String, events: &[Event], scene: &Scene<'_>) {
     let is_crash = |fault: &&FaultEvent| {
         fault.stage != Stage::Began && (fault.has_killed || fault.name == "kill" && fault.id.is_some())
     };
-    let (crashes, mut lines) = (Vec::from_iter(events::faults(events).filter(is_crash)), Vec::new());
-    for (crash, nth) in crashes.iter().zip(1..) {
-        let lost = &crash.lost_files;
-        let all = lost.iter().map(file).chain(lost.is_empty().then(|| "everything that was written to it".to_owned()));
-        lines.extend(all.map(|line| if crashes.len() > 1 { format!("crash {nth}: {line}") } else { line }));
+    let crashes = Vec::from_iter(events::faults(events).filter(is_crash));
+    let mut lines = Vec::new();
+    for (index, crash) in crashes.iter().enumerate() {
+        let prefix = if crashes.len() > 1 { format!("crash {}: ", index + 1) } else { String::new() };
+        for lost in crash.lost_files.iter() {
+            lines.push(format!("{prefix}{}", describe_loss(lost)));
+        }
+        if crash.lost_files.is_empty() {
+            lines.push(format!("{prefix}everything that was written to it"));
+        }
     }
+    for call in scene.calls {
+        if call.has_failed && call.call == Call::Sync {
+            lines.push(format!("but the failed sync of {} discarded its unsynced data", call.path));
+        }
+    }
+    add_section(text, "What each file kept", lines);
+}
+
+/// Lists the last writes that were acknowledged before the last crash.
+fn add_acknowledged_writes(text: &mut String, ops: &[Value]) {
+    let last_crash = ops.iter().rposition(|op| op["f"] == "exit").unwrap_or(ops.len());
+    let is_write =
+        |op: &&Value| op["process"].is_u64() && op["type"] == "ok" && !READS.iter().any(|read| op["f"] == *read);
+    let writes = Vec::from_iter(ops[..last_crash].iter().filter(is_write));
+    let count = writes.len();
+    let mut lines = Vec::from_iter(writes[count.saturating_sub(REQUESTS)..].iter().copied().map(describe_write));
+    if count == 0 {
+        lines.push("none".to_owned());
+    }
+    let extent = if count > REQUESTS { format!(", the last {REQUESTS} of {count}") } else { String::new() };
+    add_section(text, &format!("The acknowledged writes{extent}"), lines);
+}
+
+/// Quotes the end of each of the store's logs.
+fn add_logs(text: &mut String, run: &Run<'_>) {
+    let logs = run.execution.record.folder.file("nodes");
+    for name in names(&logs) {
+        let is_of_store = name.ends_with(".stderr") || name.ends_with(".log") && !name.contains(".prepare-");
+        if is_of_store {
+            add_section(text, &format!("The end of nodes/{name}"), last_lines(&logs.join(&name), LINES));
+        }
+    }
+}
+
+fn add_conclusion(text: &mut String, reason: &KeptFor, scene: &Scene<'_>) {
+    let problem = match reason {
+        KeptFor::Failure(group) => group.violation.as_ref().map_or(&group.name, |cause| &cause.sentence),
+        KeptFor::NoVerdict { why, .. } => why,
+    };
+    let problem = wrap(&harmless(problem), 2);
+    let when = if scene.is_crash { "as the crash left it" } else { "at the end of the run" };
+    let _ = writeln!(text, "What is wrong:\n  {problem}\n\n{DATA}/ contains the data directory {when}.");
+}
+
+/// Describes any earlier call that failed, and then the last calls. A series of writes to one file is one line.
+fn last_calls(calls: &[RecordedCall]) -> Vec<String> {
+    let is_good_write = |call: &RecordedCall| call.call == Call::Write && !call.has_failed;
+    let all = Vec::from_iter(
+        calls.chunk_by(|call, next| is_good_write(call) && is_good_write(next) && call.path == next.path),
+    );
+    let (earlier, last) = all.split_at(all.len().saturating_sub(CALLS));
+    let mut lines = Vec::new();
+    for series in earlier {
+        if series[0].has_failed {
+            lines.push(describe_series(series));
+            lines.push("...".to_owned());
+        }
+    }
+    lines.extend(last.iter().copied().map(describe_series));
     lines
 }
 
-/// What the reads after the recovery have found wrong.
-fn lost_writes(trial: &Run<'_>) -> Vec<String> {
+/// Describes the violations that the reads after the recovery found.
+fn lost_writes(run: &Run<'_>) -> Vec<String> {
+    let verdict = run.execution.record.verdict();
     let mut lines = Vec::new();
-    for (of, witness) in violations(trial.execution.record.verdict()) {
-        if !["recovers", "survives", TESTS_PASS].contains(&&*of.property) && !lines.contains(&witness.sentence) {
+    for (judged, witness) in violations(verdict) {
+        let is_about_data = !["recovers", "survives", TESTS_PASS].contains(&&*judged.property);
+        if is_about_data && !lines.contains(&witness.sentence) {
             lines.push(witness.sentence.clone());
         }
     }
-    let properties = trial.execution.record.verdict().properties.iter();
-    let more: u64 = properties.map(|of| of.violations.saturating_sub(of.witnesses.len() as u64)).sum();
-    lines.extend((more > 0 && !lines.is_empty()).then(|| format!("and {more} more; history.jsonl lists every read")));
+    let more: u64 =
+        verdict.properties.iter().map(|judged| judged.violations.saturating_sub(judged.witnesses.len() as u64)).sum();
+    if more > 0 && !lines.is_empty() {
+        lines.push(format!("and {more} more; history.jsonl lists every read"));
+    }
     lines
 }
 
-fn section(text: &mut String, title: &str, lines: impl Iterator<Item = String>) {
+/// Adds a title with its indented lines, unless there are none.
+fn add_section(text: &mut String, title: &str, lines: impl IntoIterator<Item = String>) {
     let lines: String =
-        lines.map(|line| format!("  {}\n", clipped(&harmless(&line).replace('\n', " "), WIDTH))).collect();
+        lines.into_iter().map(|line| format!("  {}\n", clipped(&harmless(&line).replace('\n', " "), WIDTH))).collect();
     if !lines.is_empty() {
         let _ = writeln!(text, "{title}:\n{lines}");
     }
 }
 
-fn fault(Fault { on, fault, .. }: &Fault) -> String {
+fn describe_fault(Fault { on, fault, .. }: &Fault) -> String {
     let at = match fault {
         Kind::CrashAtIo { at, .. } => Some(at),
         _ => on.as_ref().and_then(|aim| aim.at.as_ref()),
@@ -178,7 +227,19 @@ fn fault(Fault { on, fault, .. }: &Fault) -> String {
     format!("{what} {}", at.unwrap_or("after the workload".to_owned()))
 }
 
-fn call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall) -> String {
+/// Describes a single call, or a series of writes to one file.
+fn describe_series(series: &[RecordedCall]) -> String {
+    match series {
+        [call] if call.has_failed => format!("{} (FAILED)", describe_call(call)),
+        [call] => describe_call(call),
+        _ => {
+            let last = describe_call(&series[series.len() - 1]);
+            format!("{last}, after {} to it", counted(series.len() - 1, "other write", "other writes"))
+        }
+    }
+}
+
+fn describe_call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall) -> String {
     match (call, old_path) {
         (_, Some(old)) => format!("rename {old} to {path}"),
         (Call::Truncate, _) => format!("truncate {path} to {}", counted(bytes.end, "byte", "bytes")),
@@ -189,9 +250,11 @@ fn call(RecordedCall { call, path, old_path, bytes, .. }: &RecordedCall) -> Stri
     }
 }
 
-/// A line for the evidence of a loss of power.
-fn file(lost: &Value) -> String {
-    let (name, [before, after]) = (lost["file"].as_str().unwrap_or_default(), [0, 1].map(|at| &lost["bytes"][at]));
+/// Describes what a power failure took from one file.
+fn describe_loss(lost: &Value) -> String {
+    let name = lost["file"].as_str().unwrap_or_default();
+    let before = &lost["bytes"][0];
+    let after = &lost["bytes"][1];
     let differ = counted(lost["differ"].as_u64().unwrap_or(0), "written byte is", "written bytes are");
     match (lost["name"].as_str(), lost["more"].as_u64()) {
         (_, Some(more)) => format!("{more} more files lost data"),
@@ -203,15 +266,11 @@ fn file(lost: &Value) -> String {
     }
 }
 
-/// How many writes were acknowledged before the last crash, and the last ones.
-fn acknowledged(ops: &[Value]) -> (usize, Vec<String>) {
-    let crash = ops.iter().rposition(|op| op["f"] == "exit").unwrap_or(ops.len());
-    let is_write = |op: &&Value| op["process"].is_u64() && op["type"] == "ok" && !READS.iter().any(|f| op["f"] == *f);
-    let writes = Vec::from_iter(ops[..crash].iter().filter(is_write));
-    let line = |op: &&Value| {
-        let mut fields = op["value"].clone();
-        fields.as_object_mut().map(|fields| fields.shift_remove("node"));
-        format!("{} {fields}", op["f"].as_str().unwrap_or_default())
-    };
-    (writes.len(), writes[writes.len().saturating_sub(REQUESTS)..].iter().map(line).collect())
+/// Describes a write in the history, without its node.
+fn describe_write(op: &Value) -> String {
+    let mut value = op["value"].clone();
+    if let Some(fields) = value.as_object_mut() {
+        fields.shift_remove("node");
+    }
+    format!("{} {value}", op["f"].as_str().unwrap_or_default())
 }

@@ -1,4 +1,8 @@
-//! The worklist of errors: one item for each call that can fail. The first calls of each kind come first.
+//! The worklist of injected errors (ENOSPC and EIO): one item for each disk call that can fail.
+//!
+//! The calls come from *recordings*, runs whose disk calls were logged. Each item is tried in a new recording that
+//! repeats the run with the error. Lower *ranks* come first, and the first calls of each kind have the lowest. An
+//! item's *lineage* is its workload and its faults, and its *base* is the crash state from which its recording began.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -11,7 +15,7 @@ use super::crash_kinds::CrashKinds;
 use super::plans::Lineage;
 use super::states::{Recording, State};
 use crate::runner::sources::worklist::{Context, Entry, Expiry, Outcome, Results, Urgency};
-use crate::testbed::disk::served::{Period, Progress};
+use crate::testbed::disk::served::{Period, Progress, RecordedCall};
 
 /// The items below this rank get more turns.
 const URGENT: u32 = 3;
@@ -25,17 +29,19 @@ const RARE_ERROR: u32 = 1;
 const REQUESTS_PER_RANK: usize = 100;
 /// Each recording lists about this many of the later calls of a kind, for each doubling of their number.
 const SAMPLED: u32 = 4;
-/// So many calls of a kind are all listed. Of later ones, each recording has another sample.
+/// The first this many calls of a kind are all listed. Of later calls, each recording has another sample.
 const LISTED: u32 = 32;
+/// The most items that wait.
 const QUEUE_MAX: usize = 20_000;
 /// An item keeps the recording of its base in memory, so that must be smaller than this, in bytes.
 const BASE_MAX: u64 = 16_000_000;
 
+/// The errors that wait to be tried, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Errors {
     results: Results,
     context: Context,
-    /// By their places and their arrival.
+    /// The waiting items, ordered by urgency, rank and arrival.
     queue: BTreeMap<((Urgency, u32), u64), Item>,
     arrivals: u64,
     /// The keys of the items that wait or run.
@@ -46,14 +52,15 @@ pub(super) struct Errors {
 #[derive(Clone, Debug)]
 pub(super) struct Item {
     entry: Entry,
-    /// It ends with the error.
+    /// The workload and the faults, of which the error is the last.
     pub lineage: Lineage,
     pub progress: Progress,
-    /// The crash before it, if it is in a recovery or later.
+    /// The crash before the call, if the call is in a recovery or later.
     pub base: Option<Arc<State>>,
 }
 
 impl Item {
+    /// Whether the call is among the first of its kind.
     pub fn is_urgent(&self) -> bool {
         self.entry.rank < URGENT
     }
@@ -61,9 +68,9 @@ impl Item {
 
 impl Errors {
     /// Lists the calls of a recording that began with this state.
-    pub fn add(&mut self, recording: &Recording, base: Option<&State>, ways: CrashKinds, counts: &mut Explored) {
+    pub fn add(&mut self, recording: &Recording, base: Option<&State>, kinds: CrashKinds, counts: &mut Explored) {
         let Recording { lineage, recorded, number, .. } = recording;
-        let allows_errors = ways.no_room || ways.io_error;
+        let allows_errors = kinds.no_room || kinds.io_error;
         let is_base_too_large = base.is_some_and(|base| base.recording.recorded.memory > BASE_MAX);
         if !allows_errors || lineage.error().is_some() || is_base_too_large {
             return;
@@ -91,12 +98,8 @@ impl Errors {
             if !is_listed(earlier_of_kind, *number) {
                 continue;
             }
-            let mut call_rank = earlier_with_label.min(NEW_PREDECESSOR + earlier_of_kind);
-            call_rank += (call.progress.sent / REQUESTS_PER_RANK) as u32;
-            if !matches!(period, Period::Service | Period::Recovery | Period::Closing) {
-                call_rank += MINOR_PERIOD;
-            }
-            for error in ways.errors(call, lineage.name()) {
+            let call_rank = rank_of(call, period, earlier_with_label, earlier_of_kind);
+            for error in kinds.errors(call, lineage.name()) {
                 let fault = name_of(&error);
                 let key = format!("{fault}: {kind} #{earlier_of_kind}");
                 if self.queue.len() >= QUEUE_MAX || !self.open.insert(key.clone()) {
@@ -116,7 +119,9 @@ impl Errors {
 
     fn push(&mut self, item: Item) {
         self.arrivals += 1;
-        self.queue.extend(self.results.place(&item.entry, &self.context).map(|place| ((place, self.arrivals), item)));
+        if let Some(place) = self.results.place(&item.entry, &self.context) {
+            self.queue.insert((place, self.arrivals), item);
+        }
     }
 
     /// Whether the next item is among the first of its kind; `None` if there is none.
@@ -128,8 +133,8 @@ impl Errors {
         self.queue.pop_first().map(|(_, item)| item)
     }
 
-    /// Takes the outcome of an item. If its call did not come, it gets a second try without the name of its file.
-    pub fn end(&mut self, mut item: Item, outcome: Outcome, counts: &mut Explored) {
+    /// Records the outcome of an item. If its call did not come, it gets a second try without the name of its file.
+    pub fn finish(&mut self, mut item: Item, outcome: Outcome, counts: &mut Explored) {
         let is_first = self.results.tries(&item.entry.key, &self.context) == 0;
         self.results.record(&item.entry.key, &self.context, outcome, 0);
         let items = counts.items_of(
@@ -148,7 +153,17 @@ impl Errors {
     }
 }
 
-/// Whether the recording with this number lists a call that has so many earlier ones of its kind.
+/// The rank of a call, given how many earlier calls had its label, and how many also had its predecessor.
+fn rank_of(call: &RecordedCall, period: Period, earlier_with_label: u32, earlier_of_kind: u32) -> u32 {
+    let mut rank = earlier_with_label.min(NEW_PREDECESSOR + earlier_of_kind);
+    rank += (call.progress.sent / REQUESTS_PER_RANK) as u32;
+    if !matches!(period, Period::Service | Period::Recovery | Period::Closing) {
+        rank += MINOR_PERIOD;
+    }
+    rank
+}
+
+/// Whether the recording with this number lists a call that has this many earlier ones of its kind.
 fn is_listed(earlier: u32, recording: u64) -> bool {
     let stride = earlier.next_power_of_two() / (2 * SAMPLED);
     earlier < LISTED || (u64::from(earlier) + recording).is_multiple_of(stride.into())

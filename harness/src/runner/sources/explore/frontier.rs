@@ -1,5 +1,11 @@
-//! The points that have states left, and which comes next: in the period that is furthest behind its share, one of the kind that has had
-//! the least time, from the recording that has had the least time for that kind.
+//! The crash points that have states left to try, and which of them comes next.
+//!
+//! A *crash point* is the moment before a disk call in a *recording*, a run whose calls were logged. Each *draw*
+//! crashes a point once and gives a *state*, the files that are left. A draw whose state is known is a *miss*. Points
+//! of one *kind* have the same last calls and the same *period* (what the store was doing).
+//!
+//! The next point comes from the period that is furthest behind its share of the time. Within that period, it is of the
+//! kind that has had the least time, and from the recording that has had the least time for that kind.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,20 +15,23 @@ use temblor_workloads::plan::Call;
 
 use super::crash_kinds::{CrashKinds, power};
 use super::queue::START_MS;
-use super::states::{Recording, State};
+use super::states::{Recording, State, StateKey};
 use crate::testbed::disk::served::{Digest, Period};
 
-/// A point has no states left if so many draws in a row have given no new one.
+/// A point has no states left if this many draws in a row have given no new one.
 const MISSES_MAX: u8 = 40;
-/// The most recordings that are kept: of the first start, and in all.
+/// The most recordings from the first start that are kept.
 const FIRSTS_MAX: usize = 8;
+/// The most recordings that are kept in all.
 const RECORDINGS_MAX: usize = 64;
-/// After so many, a state of the first start counts as an ordinary start. It has no data and so looks cheap, but often fails to open,
-/// and hundreds of them would then run for each large state.
+/// After this many states of a first start, each counts as an ordinary start. Such a state has no data and so looks
+/// cheap, but often fails to open, and hundreds of them would then run for each large state.
 const CHEAP_FIRST_STARTS: u64 = 50;
-/// The time outside of service counts so many times. A first start can have hundreds of kinds, which would crowd service out.
+/// The time outside of service counts this many times. A first start can have hundreds of kinds, which would crowd
+/// service out.
 const OTHER_PERIOD_WEIGHT: u64 = 4;
-/// A kind is charged this fraction of its group's time, so that a group with thousands of kinds does not take all turns.
+/// A kind is charged this fraction of its group's time, so that a group with thousands of kinds does not take all
+/// turns.
 const GROUP_FRACTION: u64 = 4;
 /// A state that turns out to be known is not reopened, but making it takes this fraction of its cost.
 const KNOWN_FRACTION: u64 = 16;
@@ -32,6 +41,7 @@ const NOTHING_TO_TEAR: u8 = u8::MAX;
 /// All points that have states left.
 #[derive(Debug, Default)]
 pub(super) struct Frontier {
+    /// The recordings that have states left, by number.
     open: BTreeMap<u64, Open>,
     kinds: BTreeMap<Arc<str>, Kind>,
     /// What the states of each period have cost.
@@ -63,13 +73,15 @@ struct Place {
 #[derive(Debug)]
 struct Open {
     recording: Arc<Recording>,
-    /// How many of its points have states left, and the misses of each.
+    /// How many points have states left.
     left: usize,
+    /// For each point, the number of misses in a row.
     misses: Vec<u8>,
-    /// For each state, with or without a new boot: the most requests that had ended when it was tried.
-    seen: HashMap<(Digest, bool), usize>,
+    /// For each state, the most requests that had ended when it was tried.
+    seen: HashMap<StateKey, usize>,
 }
 
+/// A kind of crash point, with its points in each recording.
 #[derive(Debug)]
 struct Kind {
     period: Period,
@@ -85,10 +97,10 @@ impl Open {
         let recorded = &recording.recorded.points;
         let mut seen = HashMap::new();
         // A crash that leaves the state from which the recording began has been tried.
-        if let Some((digest, is_kill)) = recording.base {
+        if let Some(base) = recording.base {
             let ended = recorded.calls[recorded.points[0].call].progress.ended;
-            seen.insert((digest, is_kill), ended);
-            seen.insert((digest, true), ended);
+            seen.insert(base, ended);
+            seen.insert(StateKey { is_kill: true, ..base }, ended);
         }
         let left = recorded.points.len();
         Self { recording: Arc::clone(recording), left, misses: vec![0; left], seen }
@@ -96,7 +108,7 @@ impl Open {
 
     /// Notes a drawn state. Returns whether it is new, or has to keep more requests than when it was tried.
     fn note(&mut self, state: &State, digest: Digest) -> bool {
-        let key = (digest, state.is_kill());
+        let key = StateKey { digest, is_kill: state.is_kill() };
         let ended = state.call().progress.ended;
         let is_new = self.seen.get(&key).is_none_or(|tried| *tried < ended);
         if is_new {
@@ -119,7 +131,8 @@ impl Kind {
         self.recordings.values().any(|queue| !queue.points.is_empty())
     }
 
-    /// A shutdown has a small share of the time. Files with random names must not use that up before its last step is tried.
+    /// A shutdown has a small share of the time. Files with random names must not use that up before its last step is
+    /// tried.
     fn is_urgent(&self, closing_calls: &[Call]) -> bool {
         self.period == Period::Closing && !closing_calls.contains(&self.call)
     }
@@ -129,7 +142,7 @@ impl Kind {
 #[derive(Debug, Default)]
 struct Queue {
     spent: u64,
-    /// The next draw of each. Of equal states the latest has to keep most, so it comes first.
+    /// The next draw and the position of each point. Of equal states the latest must keep most data, so it comes first.
     points: BTreeSet<(u32, Reverse<usize>)>,
 }
 
@@ -144,15 +157,16 @@ pub(super) struct Draw {
 /// What a draw has given.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Drawn {
-    /// Whether its state has to be tried.
+    /// Whether the state has to be tried.
     pub is_new: bool,
     pub is_first_of_kind: bool,
-    /// Whether it was the last of a recording that lacks no point.
+    /// Whether the draw was the last of a recording that lacks no point.
     pub has_exhausted: bool,
 }
 
 impl Frontier {
-    /// Adds a recording, and drops old ones if all take more than this memory, in bytes. Returns hashes of the new kinds.
+    /// Adds a recording, and drops old ones if all take more than this memory, in bytes. Returns hashes of the new
+    /// kinds.
     pub fn add(&mut self, recording: &Arc<Recording>, memory_max: u64) -> BTreeSet<u32> {
         let points = &recording.recorded.points.points;
         let mut hashes = BTreeSet::new();
@@ -191,7 +205,9 @@ impl Frontier {
 
     fn remove(&mut self, number: u64) {
         self.open.remove(&number);
-        self.kinds.values_mut().for_each(|kind| _ = kind.recordings.remove(&number));
+        for kind in self.kinds.values_mut() {
+            kind.recordings.remove(&number);
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -212,8 +228,8 @@ impl Frontier {
         Some(Draw { recording: Arc::clone(&self.open[recording].recording), point, number })
     }
 
-    /// Takes the state of a draw with its cost, and puts its point back if that may have more.
-    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, ways: CrashKinds) -> Drawn {
+    /// Charges the cost of a drawn state, and puts its point back if the point may have more states.
+    pub fn admit(&mut self, state: &State, digest: Digest, cost: u64, crashes: CrashKinds) -> Drawn {
         let Recording { number, recorded, .. } = &*state.recording;
         let Some(open) = self.open.get_mut(number) else { return Drawn::default() };
         let is_new = open.note(state, digest);
@@ -241,7 +257,8 @@ impl Frontier {
 
         let queue = kind.recordings.entry(*number).or_default();
         queue.spent += cost;
-        let may_have_more = state.draw + 1 < ways.first_draws() || ways.power && open.misses[state.point] < MISSES_MAX;
+        let may_have_more =
+            state.draw + 1 < crashes.first_draws() || crashes.power && open.misses[state.point] < MISSES_MAX;
         if may_have_more {
             queue.points.insert((state.draw + 1, Reverse(state.point)));
         } else {

@@ -1,7 +1,15 @@
-//! Exploring: records short runs of a store on one node, and reopens every distinct state that a crash could have left.
+//! `temblor explore`: records a store's disk calls on one node, and reopens the states that a crash could have left.
 //!
-//! Each state is judged in a run of its own, whose conductor gets the inputs of the recording up to that point, and then the crash. So
-//! it has an ordinary plan and an ordinary history. Such runs are hasty; a failure that more time could mend is tried again with patience.
+//! - A *recording* is a short run whose disk calls are logged. It has a *crash point* before each sync and each change.
+//! - A *state* is the set of files that one crash at one point leaves.
+//! - A *lineage* is the workload of a recording, with the faults that led to it.
+//! - A *hasty* run has short timeouts. A failure that more time could mend is run again with the ordinary ones.
+//! - A *shortcut* reopens a state on a reused machine, without an ordinary start.
+//!
+//! Each state is judged in a run of its own, whose conductor gets the inputs of the recording up to the crash point,
+//! and then the crash. So each state has an ordinary plan and an ordinary history.
+//!
+//! This file has the main loop. Each thread is a [`Worker`] that takes its tasks from a shared [`Explorer`].
 
 mod blame;
 mod confirmation;
@@ -32,13 +40,12 @@ use temblor_workloads::validity::check_against;
 
 use crate::config::node_command::NodeCommand;
 use crate::config::options::Executor;
-use crate::executor::processes::{Continuation, Interrupts, Shortcut};
+use crate::executor::processes::{Continuation, Interrupts};
 use crate::host::exit::usage;
+use crate::runner::engine::outcome::Doubt;
 use crate::runner::sources::worklist::Outcome;
-use crate::store::folder::RunFolder;
 use crate::systems::System;
 use crate::systems::launch::Launch;
-use crate::runner::engine::outcome::{Doubt, RunOutcome};
 pub(crate) use counts::{Explored, Items, add_all};
 use crash_kinds::CrashKinds;
 pub(crate) use crash_report::{ACCOUNT, DATA};
@@ -46,18 +53,20 @@ use failures::{FailureGroups, Suspect};
 use frontier::Draw;
 use plans::Lineage;
 use queue::{SHORTCUT_MS, START_MS, Task, WorkQueue};
-use recordings::FIRSTS;
+use recordings::FIRST_START_SIZES;
 pub(crate) use runs::FailureGroup;
-use runs::{Finding, Run, Runs, outcome};
-use shortcuts::Shortcuts;
+use runs::{Finding, Run, Runs};
+use shortcuts::{ReusedMachine, Shortcuts};
 use states::State;
 
-/// How long a store may take to open in a hasty run, in us, unless a recording has taken a tenth of that.
+/// The shortest time that a store gets to open in a hasty run, in us.
 const READY_US: u64 = 5_000_000;
+/// A slow store gets this many times its longest first start instead.
+const READY_FACTOR: u64 = 10;
 /// How often a thread looks for work while the first recording is made.
-const PATIENCE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What is explored.
+/// The store to explore, with the options of the exploration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Store<'a> {
     pub system: &'a System,
@@ -66,9 +75,9 @@ pub(crate) struct Store<'a> {
     pub init_timeout_us: u64,
     /// The faults, as for `--nemesis`.
     pub faults: &'a [String],
-    /// The guarantees of its disk, unless they are those of its description.
+    /// The guarantees of the disk; `None` for the ones in the store's description.
     pub profile: Option<Profile>,
-    /// How many states are enough.
+    /// The exploration ends after this many states.
     pub states_max: Option<u64>,
     /// Whether states may be reopened without an ordinary start.
     pub shortcuts: bool,
@@ -77,14 +86,15 @@ pub(crate) struct Store<'a> {
 /// One exploration, which threads share.
 #[derive(Debug)]
 pub(crate) struct Explorer<'a> {
-    trials: Runs<'a>,
-    ways: CrashKinds,
+    runs: Runs<'a>,
+    kinds: CrashKinds,
     seed: u64,
     queue: Mutex<WorkQueue>,
-    causes: Mutex<FailureGroups>,
+    groups: Mutex<FailureGroups>,
     shortcuts: Shortcuts,
-    /// The longest first start, and the time of an operation, in us.
+    /// The longest first start so far, in us.
     start_us: AtomicU64,
+    /// The mean time of an operation in the latest recording without earlier faults, in us.
     operation_us: AtomicU64,
 }
 
@@ -110,8 +120,9 @@ pub(crate) struct Kept {
 /// Why a run is kept.
 #[derive(Debug)]
 pub(crate) enum KeptFor {
-    /// It is the best example of this failure so far.
+    /// The run is the best example of this failure so far.
     Failure(FailureGroup),
+    /// The run could not be judged.
     NoVerdict { doubt: Doubt, why: String },
 }
 
@@ -119,24 +130,25 @@ pub(crate) enum KeptFor {
 struct Worker<'w, 'a> {
     explorer: &'w Explorer<'a>,
     interrupts: &'w Interrupts,
-    /// Where a run is kept.
+    /// The folder that a kept run is moved to.
     folder: &'w Path,
     part: Part,
-    /// Its reused machine, with the folder of that.
-    shortcut: Option<(Shortcut, RunFolder)>,
-    /// Whether its part should have ended.
+    /// The machine for shortcuts, once one has been tried.
+    machine: Option<ReusedMachine>,
+    /// Whether the part should have ended already.
     is_late: bool,
 }
 
 impl Store<'_> {
-    /// Whether it lives in its adapter.
+    /// Whether the store runs inside its adapter, without a daemon.
     fn is_library(&self) -> bool {
         self.system.setting(self.system.node_names(1)).features.roles[0].processes.is_empty()
     }
 
-    /// Checks that it can be explored.
+    /// Checks that the store can be explored.
     pub fn check(&self) -> Result<()> {
-        let (system, name) = (self.system, self.system.name());
+        let system = self.system;
+        let name = system.name();
         if system.real().is_none() {
             return Err(usage(format!("{name} is not a real system; only a description can be explored")));
         }
@@ -155,57 +167,57 @@ impl Store<'_> {
                 "{name} can't be explored, because its model does not let a single node crash and restart"
             )));
         }
-        let (ways, lineage) =
-            (CrashKinds::named(self.faults, &setting)?, Lineage::draw(system, self.profile, FIRSTS[0], 0)?);
-        let plan = lineage.first_plan(FIRSTS[0].0, ways.last(0, lineage.name()));
+        let kinds = CrashKinds::named(self.faults, &setting)?;
+        let size = FIRST_START_SIZES[0];
+        let lineage = Lineage::draw(system, self.profile, size, 0)?;
+        let plan = lineage.first_plan(size.operations, kinds.final_crash(0, lineage.name()));
         check_against(&plan, &setting).map_err(|flaw| usage(format!("{name} can't be explored: {}", flaw.what)))
     }
 }
 
 impl<'a> Explorer<'a> {
-    /// A new one, for a store that was [checked](Store::check).
+    /// Starts an exploration of a store that was [checked](Store::check).
     pub fn new(store: Store<'a>, seed: u64, scratch: tempfile::TempDir) -> Result<Self> {
-        let ways = CrashKinds::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
-        let lineage = Lineage::draw(store.system, store.profile, FIRSTS[0], seed)?;
-        store.system.check_needs(&lineage.first_plan(1, ways.last(0, lineage.name())), Executor::Processes)?;
-        let (queue, causes, start_us, operation_us) = Default::default();
+        let kinds = CrashKinds::named(store.faults, &store.system.setting(store.system.node_names(1)))?;
+        let lineage = Lineage::draw(store.system, store.profile, FIRST_START_SIZES[0], seed)?;
+        store.system.check_needs(&lineage.first_plan(1, kinds.final_crash(0, lineage.name())), Executor::Processes)?;
         Ok(Self {
-            trials: Runs::new(store, scratch)?,
-            ways,
+            runs: Runs::new(store, scratch)?,
+            kinds,
             seed,
             shortcuts: Shortcuts::of(&store),
-            queue,
-            causes,
-            start_us,
-            operation_us,
+            queue: Mutex::default(),
+            groups: Mutex::default(),
+            start_us: AtomicU64::new(0),
+            operation_us: AtomicU64::new(0),
         })
     }
 
-    /// Works until `is_enough` says so, or a run has to be kept. That gets this folder.
+    /// Runs tasks until `is_enough` returns true, or a run has to be kept. A kept run is moved to `folder`.
     pub fn work(&self, folder: &Path, interrupts: &Interrupts, is_enough: impl Fn(&Part) -> bool) -> Result<Part> {
         let mut worker =
-            Worker { explorer: self, interrupts, folder, part: Part::default(), shortcut: None, is_late: false };
+            Worker { explorer: self, interrupts, folder, part: Part::default(), machine: None, is_late: false };
         while worker.part.kept.is_none() && !self.is_done() && interrupts.count() == 0 {
             worker.is_late = is_enough(&worker.part);
             // States that have failed are decided even when the time is up.
-            if worker.is_late && self.queue().again.is_empty() {
+            if worker.is_late && self.queue().retries.is_empty() {
                 break;
             }
-            let task = self.queue().next(self.ways);
+            let task = self.queue().next(self.kinds);
             match task {
                 Some(Task::Draw(draw)) => worker.draw(&draw)?,
                 Some(Task::Reopen(state)) => worker.reopen(*state)?,
                 Some(Task::Record(number, source)) => {
                     let recorded = worker.record(number, source);
-                    self.queue().under_way -= 1;
+                    self.queue().recordings_in_progress -= 1;
                     recorded?;
                 }
-                None => std::thread::sleep(PATIENCE),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         }
-        if let Some((shortcut, folder)) = worker.shortcut {
+        if let Some(ReusedMachine { shortcut, folder }) = worker.machine {
             drop(shortcut);
-            self.trials.release(&folder);
+            self.runs.release(&folder);
         }
         Ok(worker.part)
     }
@@ -213,11 +225,11 @@ impl<'a> Explorer<'a> {
     /// Whether more work would be of no use.
     pub fn is_done(&self) -> bool {
         let queue = self.queue();
-        let has_enough = self.trials.store.states_max.is_some_and(|most| queue.total.states >= most);
-        queue.is_hopeless || has_enough && queue.again.is_empty()
+        let has_enough = self.runs.store.states_max.is_some_and(|most| queue.total.states >= most);
+        queue.is_hopeless || has_enough && queue.retries.is_empty()
     }
 
-    /// The counts of all its parts so far.
+    /// The counts of all parts so far.
     pub fn total(&self) -> Explored {
         self.queue().total.clone()
     }
@@ -228,31 +240,37 @@ impl<'a> Explorer<'a> {
 
     /// How long a store may take to open in a hasty run, in us.
     fn ready_us(&self) -> u64 {
-        (10 * self.start_us.load(Ordering::Relaxed)).max(READY_US).min(self.trials.store.init_timeout_us)
+        (READY_FACTOR * self.start_us.load(Ordering::Relaxed)).max(READY_US).min(self.runs.store.init_timeout_us)
     }
 }
 
 impl<'w> Worker<'w, '_> {
+    /// Builds the next state of a crash point, and reopens it unless it has been tried.
     fn draw(&mut self, Draw { recording, point, number }: &Draw) -> Result<()> {
-        let ways = self.explorer.ways;
-        let turn = match &recording.recorded.points.points[*point] {
-            rare if rare.is_rare_tear => ways.turn_of_tear(),
-            // After a reply, the first crash takes all that is unsynced.
-            first if first.follows_reply => 0,
-            _ => *point,
+        let kinds = self.explorer.kinds;
+        let crash_point = &recording.recorded.points.points[*point];
+        // The turn selects the crash with which this point begins.
+        let turn = if crash_point.is_rare_tear {
+            kinds.turn_of_tear()
+        } else if crash_point.follows_reply {
+            // After a reply, the first crash drops all unsynced data.
+            0
+        } else {
+            *point
         };
-        let state = State::new(recording, *point, ways.crash(turn, *number), *number);
+        let state = State::new(recording, *point, kinds.crash(turn, *number), *number);
         let digest = state.disk.digest();
         let mut counts = Explored::default();
-        let cost = state.cost() + if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
+        let start_ms = if self.explorer.shortcuts.are_used() { SHORTCUT_MS } else { START_MS };
+        let cost = state.cost() + start_ms;
         let mut queue = self.explorer.queue();
-        let drawn = queue.frontier.admit(&state, digest, cost, ways);
-        let is_new = drawn.is_new && !queue.is_known(&state, digest);
+        let drawn = queue.frontier.admit(&state, digest, cost, kinds);
+        let is_new = drawn.is_new && queue.claim(&state, digest);
         if is_new {
             queue.count(&state, digest, cost, &mut counts);
         }
         drop(queue);
-        if ways.is_first_of_its_kind(turn, *number) {
+        if kinds.is_first_of_its_kind(turn, *number) {
             counts.items_of(state.period(), state.fault()).tried = 1;
         }
         self.count(&Explored {
@@ -263,47 +281,57 @@ impl<'w> Worker<'w, '_> {
         if is_new { self.reopen(state) } else { Ok(()) }
     }
 
+    /// Judges a state, and counts the outcome.
     fn reopen(&mut self, state: State) -> Result<()> {
         let mut counts = Explored::default();
         let period = state.period();
         let fault = state.fault();
-        let result =
-            if let Some((judged, is_cached)) = self.by_shortcut(&state)?.filter(|(judged, _)| outcome(judged) == RunOutcome::Held) {
-                (counts.shortcuts, counts.cached) = (1, is_cached.into());
-                self.explorer.shortcuts.count(true);
+        let outcome = if let Some(result) = self.try_shortcut(&state)?
+            && result.has_held()
+        {
+            counts.shortcuts = 1;
+            counts.cached = result.is_cached.into();
+            self.explorer.shortcuts.count_hit();
+            self.explorer.queue().offer(&state);
+            self.count_exercised(&result.judged.verdict);
+            Outcome::Held
+        } else {
+            let run = self.try_state(&state)?;
+            if run.finding == Finding::Held {
+                self.explorer.shortcuts.count_miss();
                 self.explorer.queue().offer(&state);
-                self.count_chances(&judged.verdict);
-                Outcome::Held
-            } else {
-                let trial = self.try_state(&state)?;
-                if trial.finding == Finding::Held {
-                    self.explorer.shortcuts.count(false);
-                    self.explorer.queue().offer(&state);
-                }
-                self.follow_up(Suspect::State(Box::new(state)), trial)?
-            };
-        counts.items_of(period, fault).count(result);
+            }
+            self.follow_up(Suspect::State(Box::new(state)), run)?
+        };
+        counts.items_of(period, fault).count(outcome);
         self.count(&counts);
         Ok(())
     }
 
-    /// A hasty run with an ordinary start.
+    /// Reopens a state in a hasty run with an ordinary start.
     fn try_state(&self, state: &State) -> Result<Run<'w>> {
-        self.explorer.trials.run(state.plan(), self.hastily(state), self.interrupts)
+        self.explorer.runs.run(state.plan(), self.hasty_continuation(state), self.interrupts)
     }
 
-    fn hastily<'s>(&self, state: &'s State) -> Continuation<'s> {
-        let (node, hasty_ready_us) = (state.recording.lineage.node, Some(self.explorer.ready_us()));
-        Continuation { node, past: Some(state.past()), hasty_ready_us, records: false, recorded: None }
+    /// The settings for a hasty run that continues from a state and does not record.
+    fn hasty_continuation<'s>(&self, state: &'s State) -> Continuation<'s> {
+        Continuation {
+            node: state.recording.lineage.node,
+            past: Some(state.past()),
+            hasty_ready_us: Some(self.explorer.ready_us()),
+            records: false,
+            recorded: None,
+        }
     }
 
+    /// Adds counts to this part and to the total.
     fn count(&mut self, counts: &Explored) {
         self.part.counts.add(counts);
         self.explorer.queue().total.add(counts);
     }
 
-    /// Counts the chances to fail in a run that has held.
-    fn count_chances(&mut self, verdict: &Verdict) {
+    /// Counts how often each promised property could have failed in a run that held.
+    fn count_exercised(&mut self, verdict: &Verdict) {
         for property in verdict.properties.iter().filter(|property| property.standing == Standing::Promised) {
             *self.part.exercised.entry(property.property.clone()).or_default() += property.exercised;
         }

@@ -1,4 +1,8 @@
-//! The plans of an exploration. Each is an ordinary one: a closed loop whose faults wait for single calls.
+//! Builds the plans of an exploration. Each is an ordinary plan: a closed loop whose faults wait for single disk calls.
+//!
+//! A *recording* is a run whose disk calls are logged, so that crashes can be simulated at each of them. Further
+//! recordings continue from such a crash, or repeat a run with an error at one call. A [`Lineage`] holds the workload
+//! and the chain of faults so far, from which the plan of each of these runs is made.
 
 use std::sync::Arc;
 
@@ -15,10 +19,11 @@ use crate::systems::System;
 use crate::systems::daemons::test_commands;
 use crate::testbed::disk::served::{Period, Progress, RecordedCall};
 
-/// How many operations follow a crash or an error in a recording, and how many crashes may follow each other.
+/// How many operations follow a crash or an error in a recording.
 const OPERATIONS_AFTER: usize = 10;
+/// How many crashes may follow each other.
 pub(super) const DEPTH_MAX: usize = 5;
-/// How long tests make load in their place, in us.
+/// How long the load lasts if tests make it instead of operations, in us.
 const LOAD_US: u64 = 2_000_000;
 /// Only the first operations may read everything. Each state would get all their replies again.
 const READERS_MAX: usize = 20;
@@ -28,6 +33,19 @@ const LENGTH_US: u64 = 300_000_000;
 const SYNC_US: u64 = 1_000;
 /// The largest value of a recording with large ones, in bytes. Their mean is a quarter of that.
 const LARGE: u32 = 70_001;
+/// A large value is [`LARGE`] halved fewer than this many times.
+const LARGE_HALVINGS: u64 = 8;
+/// The rate at which the workload is drawn, in operations per second.
+const DRAWN_RATE: u32 = 100;
+/// The time that is drawn for each operation that is needed, in us. At that rate, it gives a fifth more than needed.
+const DRAWN_US_PER_OPERATION: u64 = 12_000;
+
+/// The size of a recording that begins with the first start.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordingSize {
+    pub operations: usize,
+    pub clients: u32,
+}
 
 /// The requests of a recording, and the faults that have led to it.
 #[derive(Clone, Debug)]
@@ -37,63 +55,55 @@ pub(super) struct Lineage {
     /// The position of the store's node.
     pub node: usize,
     pub faults: Vec<Fault>,
-    /// For each of them, which such call it is on any file.
+    /// For each fault, the number of its call among such calls on all files.
     ordinals: Vec<u32>,
-    /// How its recording closes a library.
+    /// How the recording closes a library.
     pub close_by: Option<CloseBy>,
 }
 
 impl Lineage {
-    /// A new one, with room for a first recording of so many operations by so many clients.
-    pub fn draw(
-        system: &System,
-        profile: Option<Profile>,
-        (operations, clients): (usize, u32),
-        seed: u64,
-    ) -> Result<Self> {
-        let count = (operations + (DEPTH_MAX + 1) * OPERATIONS_AFTER) as u64;
-        let (workload, nemesis) = (system.workloads()[0].to_owned(), vec!["none".to_owned()]);
-        let wishes = Wishes { workload, nemesis, length_us: 12_000 * count, rate: 100, ..Wishes::default() };
-        let mut plan = draw_for(Executor::Processes, system, system.node_names(1), &wishes, seed)?;
-        let reads_all = |ask: Ask, number| {
-            ask == Ask::Look
-                || plan
-                    .bodies
-                    .get(&number)
-                    .is_some_and(|of| of["type"] == "scan" || of["type"] == "read" && plan.requests.is_empty())
+    /// Draws a workload with enough operations for a first recording of this size and all that may follow it.
+    pub fn draw(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
+        let count = (size.operations + (DEPTH_MAX + 1) * OPERATIONS_AFTER) as u64;
+        let wishes = Wishes {
+            workload: system.workloads()[0].to_owned(),
+            nemesis: vec!["none".to_owned()],
+            length_us: DRAWN_US_PER_OPERATION * count,
+            rate: DRAWN_RATE,
+            ..Wishes::default()
         };
-        let all = std::mem::take(&mut plan.operations).into_iter().enumerate();
-        plan.operations =
-            all.filter(|(at, of)| *at < READERS_MAX || !reads_all(of.ask, of.number)).map(|(_, of)| of).collect();
-        (plan.clients_max, plan.overdue_us, plan.length_us) = (Some(clients), None, LENGTH_US);
-        (plan.scenes, plan.faults, plan.requested, plan.faulty) = Default::default();
-        let mut disk = system.described_disk(Default::default());
-        (disk.profile, disk.sync_us) = (profile.unwrap_or(disk.profile), SYNC_US);
-        let tests = system.real().and_then(|real| real.tests(seed).ok()).unwrap_or_default();
-        let surroundings = &mut plan.surroundings;
-        (surroundings.disk, surroundings.closed_loop, surroundings.queued_max_us) = (Some(disk), true, None);
-        surroundings.from_first_start = tests.iter().all(|test| test.when != test_commands::When::Before);
-        plan.surroundings.disk = system.disk(&plan, Executor::Processes);
+        let mut plan = draw_for(Executor::Processes, system, system.node_names(1), &wishes, seed)?;
+        drop_late_full_reads(&mut plan);
+        plan.clients_max = Some(size.clients);
+        plan.overdue_us = None;
+        plan.length_us = LENGTH_US;
+        plan.scenes = Default::default();
+        plan.faults = Vec::new();
+        plan.requested = Default::default();
+        plan.faulty = Default::default();
+        set_surroundings(&mut plan, system, profile, seed);
         let main = system.setting(plan.nodes.clone()).features.roles[0].nodes[0].clone();
         let node = plan.nodes.iter().position(|name| *name == main).expect("the main role has a node");
         Ok(Self { base: Arc::new(plan), node, faults: Vec::new(), ordinals: Vec::new(), close_by: None })
     }
 
-    /// The same with large values, if the workload can have them.
-    pub fn draw_large(system: &System, profile: Option<Profile>, size: (usize, u32), seed: u64) -> Result<Self> {
+    /// Draws a workload whose values are large, if the workload allows that.
+    pub fn draw_large(system: &System, profile: Option<Profile>, size: RecordingSize, seed: u64) -> Result<Self> {
         let mut lineage = Self::draw(system, profile, size, seed)?;
         let plan = Arc::make_mut(&mut lineage.base);
-        let bytes = |number: u64| LARGE >> (mix(seed, &[number]) % 8);
+        let bytes = |number: u64| LARGE >> (mix(seed, &[number]) % LARGE_HALVINGS);
         if plan.workload == "batches" {
             let writes = plan.bodies.values_mut().filter_map(|body| body.get_mut("writes")?.as_array_mut()).flatten();
-            writes
-                .filter(|write| !write[1].is_null())
-                .zip(0..)
-                .for_each(|(write, number)| write[1] = bytes(number).into());
+            // A write is a key and a value, and a null value deletes the key.
+            for (write, number) in writes.filter(|write| !write[1].is_null()).zip(0..) {
+                write[1] = bytes(number).into();
+            }
         } else if system.setting(plan.nodes.clone()).features.large_values {
-            plan.sizes.extend(
-                plan.operations.iter().filter(|of| of.ask == Ask::Write).map(|of| (of.number, bytes(of.number))),
-            );
+            for operation in &plan.operations {
+                if operation.ask == Ask::Write {
+                    plan.sizes.insert(operation.number, bytes(operation.number));
+                }
+            }
         }
         Ok(lineage)
     }
@@ -102,24 +112,27 @@ impl Lineage {
         !self.base.operations.is_empty()
     }
 
-    /// The same with faults that count the calls on all files, in case a name is random and its pattern does not show it.
+    /// A copy whose faults count the calls on all files, in case a name is random and its pattern does not show it.
     pub fn without_names(&self) -> Self {
         let mut lineage = self.clone();
         for (fault, nth) in lineage.faults.iter_mut().zip(&self.ordinals) {
             let at = point_of(fault).expect("each waits for a call");
-            (at.file, at.nth) = (None, *nth);
+            at.file = None;
+            at.nth = *nth;
         }
         lineage
     }
 
-    /// The same with its last fault at a slightly earlier call, in case threads in the background make fewer this time.
+    /// A copy whose last fault comes a quarter earlier, in case background threads make fewer calls this time.
     pub fn earlier(&self) -> Self {
         let mut lineage = self.clone();
-        lineage.faults.last_mut().and_then(point_of).into_iter().for_each(|at| at.nth = (at.nth * 3 / 4).max(1));
+        if let Some(at) = lineage.faults.last_mut().and_then(point_of) {
+            at.nth = (at.nth * 3 / 4).max(1);
+        }
         lineage
     }
 
-    /// A plan of a similar lineage, with these faults in place of that one's.
+    /// Copies the plan of a similar lineage, and replaces that lineage's faults with the faults of this one.
     pub fn apply_to(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         plan.faults[..self.faults.len()].clone_from_slice(&self.faults);
@@ -130,62 +143,69 @@ impl Lineage {
         self.base.seed
     }
 
+    /// The name of the store's node.
     pub fn name(&self) -> &str {
         &self.base.nodes[self.node]
     }
 
-    /// The error among its faults, if it has one.
+    /// The injected error among the faults, if there is one.
     pub fn error(&self) -> Option<&Fault> {
         self.faults.iter().find(|fault| fault.on.is_some())
     }
 
-    /// The id of its next fault. That decides what a loss of power takes, so each draw at a point has another.
+    /// The id of the next fault. The id decides what a power failure loses, so each draw at a point gets its own.
     pub fn next_id(&self, draw: u32) -> u32 {
         self.faults.last().map_or(0, |fault| fault.id) + 1 + draw
     }
 
-    /// The same with a crash just before a call.
+    /// A copy that ends with a crash just before a call.
     pub fn with_crash(&self, call: &RecordedCall, crash: Crash, draw: u32, tears: bool) -> Self {
         let mut at = call.point();
-        at.tear = tears.then_some(draw);
-        self.with((self.next_id(draw), call), None, Kind::CrashAtIo { node: self.name().to_owned(), at, crash })
+        at.tear = if tears { Some(draw) } else { None };
+        self.with_fault(self.next_id(draw), call, None, Kind::CrashAtIo { node: self.name().to_owned(), at, crash })
     }
 
-    /// The same with an error for a call.
+    /// A copy that ends with an error for a call.
     pub fn with_error(&self, call: &RecordedCall, error: Kind) -> Self {
         let mut aim = Aim::from(String::new());
         aim.at = Some(call.point());
-        self.with((self.next_id(0), call), Some(aim), error)
+        self.with_fault(self.next_id(0), call, Some(aim), error)
     }
 
-    /// The plan that ends with its last fault, when the run has got so far.
+    /// The plan that ends with the last fault, which strikes when the run has made this progress.
     pub fn plan_until(&self, progress: Progress) -> Plan {
         match progress.period {
-            Some(Period::Closing) => self.plan_of(progress.sent, 0, Kind::Shutdown { node: self.name().to_owned() }),
+            Some(Period::Closing) => {
+                self.plan_ending_with(progress.sent, 0, Kind::Shutdown { node: self.name().to_owned() })
+            }
             _ => self.plan(progress.sent.max(1), progress.at_us + 2 * LOAD_US),
         }
     }
 
-    /// The plan that goes on from there for a while, and ends with this crash.
+    /// The plan that continues for a while after this progress, and ends with the fault `last`.
     pub fn plan_beyond(&self, progress: Progress, last: Kind) -> Plan {
-        self.plan_of(progress.sent + OPERATIONS_AFTER, progress.at_us + LOAD_US, last)
+        self.plan_ending_with(progress.sent + OPERATIONS_AFTER, progress.at_us + LOAD_US, last)
     }
 
-    /// The plan of a first recording with so many operations.
+    /// The plan of a first recording with this many operations, which ends with the fault `last`.
     pub fn first_plan(&self, operations: usize, last: Kind) -> Plan {
-        self.plan_of(operations, LOAD_US * u64::from(operations.max(16).ilog2() - 3), last)
+        // Load from tests lasts one `LOAD_US` below 32 operations, and one more for each doubling.
+        let load_us = LOAD_US * u64::from(operations.max(16).ilog2() - 3);
+        self.plan_ending_with(operations, load_us, last)
     }
 
-    fn plan_of(&self, operations: usize, load_us: u64, last: Kind) -> Plan {
+    /// A plan with the fault `last` after its operations, or after `load_us` if tests make the load.
+    fn plan_ending_with(&self, operations: usize, load_us: u64, last: Kind) -> Plan {
         let mut plan = self.plan(operations, load_us + LOAD_US);
         let when = if plan.operations.is_empty() { When::AtUs(load_us) } else { at_next(OPERATIONS_DONE, None) };
         plan.faults.push(Fault { id: self.next_id(0), when, for_us: None, on: None, fault: last });
         plan
     }
 
-    /// The length only matters if tests make the load.
+    /// A plan with the first operations and all faults of the lineage. The length only matters if tests make the load.
     fn plan(&self, operations: usize, length_us: u64) -> Plan {
-        let (base, mut surroundings) = (&*self.base, self.base.surroundings);
+        let base = &*self.base;
+        let mut surroundings = base.surroundings;
         surroundings.close_by = self.close_by;
         let operations = base.operations[..operations.min(base.operations.len())].to_vec();
         let numbers = || operations.iter().map(|operation| operation.number);
@@ -209,11 +229,12 @@ impl Lineage {
         }
     }
 
-    /// All faults wait from the beginning, and count the calls of all lives.
-    fn with(&self, (id, call): (u32, &RecordedCall), on: Option<Aim>, fault: Kind) -> Self {
-        let when = match self.base.surroundings.from_first_start {
-            true => at_next(STARTS, Some(self.name().to_owned())),
-            false => When::AtUs(0),
+    /// A copy with one more fault at a call. All faults wait from the beginning, and count calls across restarts.
+    fn with_fault(&self, id: u32, call: &RecordedCall, on: Option<Aim>, fault: Kind) -> Self {
+        let when = if self.base.surroundings.from_first_start {
+            at_next(STARTS, Some(self.name().to_owned()))
+        } else {
+            When::AtUs(0)
         };
         let faults = self.faults.iter().cloned().chain([Fault { id, when, for_us: None, on, fault }]);
         Self {
@@ -225,6 +246,33 @@ impl Lineage {
     }
 }
 
+/// Removes the operations that read everything, except among the first [`READERS_MAX`].
+fn drop_late_full_reads(plan: &mut Plan) {
+    for (position, operation) in std::mem::take(&mut plan.operations).into_iter().enumerate() {
+        let body = plan.bodies.get(&operation.number);
+        let reads_all = operation.ask == Ask::Look
+            || body.is_some_and(|body| body["type"] == "scan" || body["type"] == "read" && plan.requests.is_empty());
+        if position < READERS_MAX || !reads_all {
+            plan.operations.push(operation);
+        }
+    }
+}
+
+/// Gives a plan its disk, and makes it a closed loop.
+fn set_surroundings(plan: &mut Plan, system: &System, profile: Option<Profile>, seed: u64) {
+    let mut disk = system.described_disk(Default::default());
+    disk.profile = profile.unwrap_or(disk.profile);
+    disk.sync_us = SYNC_US;
+    let tests = system.real().and_then(|real| real.tests(seed).ok()).unwrap_or_default();
+    let surroundings = &mut plan.surroundings;
+    surroundings.disk = Some(disk);
+    surroundings.closed_loop = true;
+    surroundings.queued_max_us = None;
+    surroundings.from_first_start = tests.iter().all(|test| test.when != test_commands::When::Before);
+    plan.surroundings.disk = system.disk(plan, Executor::Processes);
+}
+
+/// The moment at which this event next happens.
 fn at_next(event: &str, node: Option<String>) -> When {
     When::After(Anchor {
         seen: Seen::Next { event: event.to_owned(), node, from_us: 0, within_us: LENGTH_US },
@@ -232,6 +280,7 @@ fn at_next(event: &str, node: Option<String>) -> When {
     })
 }
 
+/// The disk call that a fault waits for.
 fn point_of(fault: &mut Fault) -> Option<&mut IoPoint> {
     match &mut fault.fault {
         Kind::CrashAtIo { at, .. } => Some(at),

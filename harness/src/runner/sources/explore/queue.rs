@@ -1,4 +1,8 @@
-//! What the threads of an exploration do next: mostly try states, and now and then make a new recording.
+//! Decides what the threads of an exploration do next: mostly try states, and now and then make a new recording.
+//!
+//! A *recording* is a run whose disk calls are logged. A *state* is the set of files that a crash leaves at one of
+//! those calls. A *shortcut* reopens a state without an ordinary start. All times here are estimated costs, not clock
+//! times.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,15 +13,16 @@ use super::crash_kinds::CrashKinds;
 use super::errors::{Errors, Item};
 use super::frontier::{Draw, Frontier};
 use super::plans::DEPTH_MAX;
-use super::states::State;
+use super::states::{State, StateKey};
 use crate::testbed::disk::served::{Digest, Period};
 
-/// About how long an ordinary start of a store takes, and one by a shortcut, in ms.
+/// About how long an ordinary start of a store takes, in ms.
 pub(super) const START_MS: u64 = 100;
+/// About how long a start by a shortcut takes, in ms.
 pub(super) const SHORTCUT_MS: u64 = 5;
 /// The time that states get between two recordings from the first start, in ms. Each brings thousands of states.
 const FIRST_START_INTERVAL_MS: u64 = 25_000;
-/// The second of those recordings is the long one, which reaches rare work. So it comes sooner.
+/// The second recording from the first start is the long one, which reaches rare work. So it comes sooner.
 const LONG_RECORDING_INTERVAL_MS: u64 = 3_000;
 /// The interval between recordings of a recovery, which bring fewer states.
 const RECOVERY_INTERVAL_MS: u64 = 4_000;
@@ -28,35 +33,38 @@ const EARLY_DEEPER: u64 = 4;
 const EARLY_STATES: u64 = 20;
 /// The interval between recordings with an error. Each tries only one error, so they have to be frequent.
 const ERROR_INTERVAL_MS: u64 = 400;
-/// That interval covers so many requests before the call that fails.
+/// The interval for errors covers this many requests before the call that fails.
 const FREE_REQUESTS: usize = 20;
-/// So many states count as ordinary starts, so that even a short exploration has recordings of each sort.
+/// This many states count as ordinary starts, so that even a short exploration has recordings of each sort.
 const EARLY: u64 = 100;
 
-/// The state that those threads share.
+/// The pending work, which all threads share.
 #[derive(Debug, Default)]
 pub(super) struct WorkQueue {
+    /// The crash points that have states left.
     pub frontier: Frontier,
     pub total: Explored,
     /// The states that have to be tried again.
-    pub again: Vec<State>,
+    pub retries: Vec<State>,
     /// Whether the system never started, or leaves its disk alone.
     pub is_hopeless: bool,
-    /// How many recordings have begun: in all, and of the first start. And how many are being made.
+    /// How many recordings have begun.
     begun: u64,
+    /// How many recordings from the first start have begun.
     firsts: u64,
-    pub under_way: usize,
+    pub recordings_in_progress: usize,
     /// The estimated time of all states so far.
     spent_ms: u64,
     /// What `spent_ms` was when the current interval of each kind of recording began.
     interval_starts: HashMap<RecordingKind, u64>,
-    /// The state from which the next recording goes on.
+    /// The state from which the next recording of a recovery continues.
     base: Option<State>,
+    /// The calls that have yet to get an error.
     pub errors: Errors,
     /// How many recordings from the first start have had each kind of file.
     pub first_starts_with: HashMap<String, u32>,
     /// The states of the first start, which all recordings have in common.
-    unused: HashSet<(Digest, bool)>,
+    first_start_states: HashSet<StateKey>,
     /// Half the digest of each state that was counted, and whether it lacked data.
     counted: HashMap<u128, bool>,
 }
@@ -64,18 +72,22 @@ pub(super) struct WorkQueue {
 /// The next piece of work.
 #[derive(Debug)]
 pub(super) enum Task {
+    /// Build and try the next state of a crash point.
     Draw(Draw),
+    /// Try a state again.
     Reopen(Box<State>),
-    /// The recording with this number.
+    /// Make the recording with this number.
     Record(u64, Source),
 }
 
 /// Where a recording begins.
 #[derive(Debug)]
 pub(super) enum Source {
-    /// With the first start, as the one with this number among those.
+    /// At the first start. The number counts the recordings that began there.
     First(u64),
+    /// At the recovery from a state.
     After(Box<State>),
+    /// Where an earlier recording began, but with an error at one call.
     Error(Box<Item>),
 }
 
@@ -88,24 +100,25 @@ enum RecordingKind {
 
 impl WorkQueue {
     /// The next task; `None` if the thread has to wait for a recording.
-    pub fn next(&mut self, ways: CrashKinds) -> Option<Task> {
-        if let Some(state) = self.again.pop() {
+    pub fn next(&mut self, crashes: CrashKinds) -> Option<Task> {
+        if let Some(state) = self.retries.pop() {
             return Some(Task::Reopen(Box::new(state)));
         }
         // The first recording has to show that the system starts at all.
-        let may_record = self.under_way == 0 || self.total.recordings > 0;
-        match self.most_overdue(ways) {
+        let may_record = self.recordings_in_progress == 0 || self.total.recordings > 0;
+        match self.most_overdue(crashes) {
             Some(kind) if may_record => Some(self.begin_recording(kind)),
             _ => self.frontier.next().map(Task::Draw),
         }
     }
 
-    /// The kind of recording that has waited for the most intervals. If no state is left, part of an interval is enough.
-    fn most_overdue(&self, ways: CrashKinds) -> Option<RecordingKind> {
+    /// The kind of recording that has waited for the most intervals. If no state is left, part of an interval is
+    /// enough.
+    fn most_overdue(&self, crashes: CrashKinds) -> Option<RecordingKind> {
         let mut chosen = None;
         let mut most_intervals = if self.frontier.is_empty() { 0.0 } else { 1.0 };
         for kind in [RecordingKind::FirstStart, RecordingKind::Recovery, RecordingKind::Error] {
-            let Some(interval_ms) = self.interval_ms(kind, ways) else { continue };
+            let Some(interval_ms) = self.interval_ms(kind, crashes) else { continue };
             let start_ms = self.interval_starts.get(&kind).copied().unwrap_or(0);
             let intervals = self.spent_ms.saturating_sub(start_ms) as f64 / interval_ms as f64;
             if intervals >= most_intervals {
@@ -117,7 +130,7 @@ impl WorkQueue {
     }
 
     /// The time between two recordings of a kind; `None` if there is nothing to record.
-    fn interval_ms(&self, kind: RecordingKind, ways: CrashKinds) -> Option<u64> {
+    fn interval_ms(&self, kind: RecordingKind, crashes: CrashKinds) -> Option<u64> {
         let is_early = self.total.deeper < EARLY_DEEPER && self.total.reopened < EARLY_STATES;
         match kind {
             RecordingKind::FirstStart if self.firsts == 1 => Some(LONG_RECORDING_INTERVAL_MS),
@@ -130,7 +143,7 @@ impl WorkQueue {
                 if self.errors.is_urgent()? {
                     interval_ms /= 2;
                 }
-                if ways.only_errors {
+                if crashes.only_errors {
                     interval_ms /= 2;
                 }
                 Some(interval_ms)
@@ -152,20 +165,23 @@ impl WorkQueue {
             RecordingKind::Recovery => Source::After(Box::new(self.base.take().expect("it is only due with a base"))),
             RecordingKind::Error => {
                 let item = self.errors.next().expect("it is only due with an item");
-                // It has to make all requests before its call again.
+                // The recording has to make all requests before its call again.
                 interval_start_ms += SHORTCUT_MS * item.progress.sent.saturating_sub(FREE_REQUESTS) as u64;
                 Source::Error(Box::new(item))
             }
         };
         self.interval_starts.insert(kind, interval_start_ms);
-        self.under_way += 1;
+        self.recordings_in_progress += 1;
         self.begun += 1;
         Task::Record(self.begun - 1, source)
     }
 
-    /// Whether another recording has had this state of the first start.
-    pub fn is_known(&mut self, state: &State, digest: Digest) -> bool {
-        state.call().progress.period == Some(Period::FirstStart) && !self.unused.insert((digest, state.is_kill()))
+    /// Claims a state for trying. Returns false for a state of the first start that was claimed before.
+    pub fn claim(&mut self, state: &State, digest: Digest) -> bool {
+        if state.call().progress.period != Some(Period::FirstStart) {
+            return true;
+        }
+        self.first_start_states.insert(StateKey { digest, is_kill: state.is_kill() })
     }
 
     /// Counts a state that is about to be judged, at this cost.
@@ -190,7 +206,8 @@ impl WorkQueue {
     /// Offers a state that has held as the base of the next recording of a recovery.
     pub fn offer(&mut self, state: &State) {
         let lineage = &state.recording.lineage;
-        // A recording gets only one error, so these would keep errors from the first recoveries.
+        // A recording gets only one error, so an early base with an error would keep errors out of the first
+        // recoveries.
         let is_premature = lineage.error().is_some() && self.total.reopened < EARLY / 4;
         if is_premature || lineage.faults.len() >= DEPTH_MAX || state.period() == Period::Closing {
             return;

@@ -1,4 +1,8 @@
-//! Makes recordings: from the first start, from a crash state, and with an error.
+//! Makes *recordings*: runs whose disk calls are logged, with a *crash point* before each sync and each change.
+//!
+//! A recording begins with the store's first start, continues from a *state* (the files that a crash left), or repeats
+//! an earlier recording with an error at one call. Its *lineage* is its workload and the faults that led to it. Its
+//! points and calls are then added to the work queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,140 +15,199 @@ use temblor_workloads::plan::{CloseBy, Kind, Plan};
 
 use super::counts::Explored;
 use super::crash_kinds::CrashKinds;
+use super::errors::Item;
 use super::failures::{Suspect, comes_after_points};
-use super::plans::Lineage;
+use super::plans::{Lineage, RecordingSize};
 use super::queue::Source;
 use super::runs::{Finding, Run};
-use super::states::{Recording, State};
+use super::states::{Recording, State, StateKey};
 use super::{Explorer, Worker};
 use crate::executor::processes::Continuation;
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::sources::worklist::Outcome;
 use crate::testbed::disk::served::{LIMIT, Period};
-use crate::runner::engine::outcome::RunOutcome;
 
-/// The operations and the clients of the recordings that begin with the first start, in turns. Short ones give small examples, long ones
-/// reach compactions, and one client makes a plan repeat itself.
-pub(super) const FIRSTS: [(usize, u32); 8] =
-    [(12, 1), (400, 1), (60, 1), (40, 4), (1_200, 1), (25, 1), (150, 4), (300, 1)];
-/// The one with large values. An exploration of fewer states than this would end before it.
+/// The sizes of the recordings that begin with the first start, used in rotation. Short ones give small examples, long
+/// ones reach compactions, and a single client makes a plan repeatable.
+pub(super) const FIRST_START_SIZES: [RecordingSize; 8] = [
+    RecordingSize { operations: 12, clients: 1 },
+    RecordingSize { operations: 400, clients: 1 },
+    RecordingSize { operations: 60, clients: 1 },
+    RecordingSize { operations: 40, clients: 4 },
+    RecordingSize { operations: 1_200, clients: 1 },
+    RecordingSize { operations: 25, clients: 1 },
+    RecordingSize { operations: 150, clients: 4 },
+    RecordingSize { operations: 300, clients: 1 },
+];
+/// The position in [`FIRST_START_SIZES`] of the recording with large values.
 const LARGE: u64 = 1;
+/// An exploration of fewer states skips the recording with large values, because it would end before that does.
 const STATES_FOR_LARGE: u64 = 60;
-/// How long the operations of such a recording should take at most, in us.
+/// How long the operations of a recording from the first start should take at most, in us.
 const RECORDING_US: u64 = 6_000_000;
-/// After so many recordings without a crash point, no later one will have any.
+/// The seeds of workloads are below this.
+const SEED_LIMIT: u64 = 1_000_000_000;
+/// After this many recordings without a crash point, no later one will have any.
 const EMPTY_MAX: u64 = 3;
-/// How recordings end, in turns: the store is closed, or it crashes.
+/// How recordings end, in rotation: the store is closed, or (`None`) it crashes.
 const ENDINGS: [Option<CloseBy>; 5] = [Some(CloseBy::Stdin), Some(CloseBy::Sigterm), None, None, None];
+/// A position in [`ENDINGS`] at which the store crashes.
+const CRASH_TURN: u64 = ENDINGS.len() as u64 - 1;
+
+/// A recording that is about to be made.
+struct PlannedRecording {
+    plan: Plan,
+    lineage: Lineage,
+    /// The state from which the recording continues; `None` if it begins with the first start.
+    base: Option<State>,
+}
 
 impl Explorer<'_> {
-    /// The plan of the recording with this number, its lineage, and the state from which it goes on.
-    fn plan_recording(&self, number: u64, source: &Source) -> Result<(Plan, Lineage, Option<State>)> {
-        let store = self.trials.store;
-        let last = |lineage: &mut Lineage, turn: u64, ways: CrashKinds| {
-            let close_by = ENDINGS[turn as usize % ENDINGS.len()].filter(|_| lineage.has_operations());
-            lineage.close_by = close_by.filter(|_| store.is_library());
-            close_by.map_or(ways.last(number, lineage.name()), |_| Kind::Shutdown { node: lineage.name().to_owned() })
-        };
-        Ok(match source {
-            Source::First(nth) => {
-                let skips = *nth >= LARGE && store.states_max.is_some_and(|most| most < STATES_FOR_LARGE);
-                let at = (nth + u64::from(skips)) % FIRSTS.len() as u64;
-                let ((operations, clients), most) =
-                    (FIRSTS[at as usize], RECORDING_US / self.operation_us.load(Ordering::Relaxed).max(1));
-                let (operations, seed) =
-                    (operations.min(FIRSTS[0].0.max(most as usize)), mix(self.seed, &[*nth]) % 1_000_000_000);
-                let draw = if at == LARGE { Lineage::draw_large } else { Lineage::draw };
-                let mut lineage = draw(store.system, store.profile, (operations, clients), seed)?;
-                let last = last(&mut lineage, *nth, self.ways);
-                (lineage.first_plan(operations, last), lineage, None)
-            }
-            Source::Error(item) if item.progress.period == Some(Period::Closing) => {
-                (item.lineage.plan_until(item.progress), item.lineage.clone(), item.base.as_deref().cloned())
-            }
-            Source::Error(item) => {
-                let mut lineage = item.lineage.clone();
-                // A loss of power would hide what the store itself has lost, and a close could repair it. So a close is for later tries.
-                let turn = if item.is_urgent() { ENDINGS.len() as u64 - 1 } else { number };
-                let last = last(&mut lineage, turn, CrashKinds { power: false, ..self.ways });
-                (lineage.plan_beyond(item.progress, last), lineage, item.base.as_deref().cloned())
-            }
+    /// Plans the recording with this number.
+    fn plan_recording(&self, number: u64, source: &Source) -> Result<PlannedRecording> {
+        match source {
+            Source::First(nth) => self.plan_first_start(number, *nth),
+            Source::Error(item) => Ok(self.plan_error(number, item)),
             Source::After(state) => {
                 let mut lineage = state.lineage();
-                let last = last(&mut lineage, number, self.ways);
-                (lineage.plan_beyond(state.call().progress, last), lineage, Some((**state).clone()))
+                let last = self.choose_ending(&mut lineage, number, number, self.kinds);
+                let plan = lineage.plan_beyond(state.call().progress, last);
+                Ok(PlannedRecording { plan, lineage, base: Some((**state).clone()) })
             }
-        })
+        }
+    }
+
+    /// Plans the `nth` of the recordings that begin with the first start.
+    fn plan_first_start(&self, number: u64, nth: u64) -> Result<PlannedRecording> {
+        let store = self.runs.store;
+        let skips_large = nth >= LARGE && store.states_max.is_some_and(|most| most < STATES_FOR_LARGE);
+        let position = (nth + u64::from(skips_large)) % FIRST_START_SIZES.len() as u64;
+        let mut size = FIRST_START_SIZES[position as usize];
+        // A slow store gets fewer operations, but at least as many as the very first recording.
+        let affordable = RECORDING_US / self.operation_us.load(Ordering::Relaxed).max(1);
+        size.operations = size.operations.min(FIRST_START_SIZES[0].operations.max(affordable as usize));
+
+        let seed = mix(self.seed, &[nth]) % SEED_LIMIT;
+        let draw = if position == LARGE { Lineage::draw_large } else { Lineage::draw };
+        let mut lineage = draw(store.system, store.profile, size, seed)?;
+        let last = self.choose_ending(&mut lineage, number, nth, self.kinds);
+        Ok(PlannedRecording { plan: lineage.first_plan(size.operations, last), lineage, base: None })
+    }
+
+    /// Plans a recording in which one call gets an error.
+    fn plan_error(&self, number: u64, item: &Item) -> PlannedRecording {
+        let mut lineage = item.lineage.clone();
+        let plan = if item.progress.period == Some(Period::Closing) {
+            lineage.plan_until(item.progress)
+        } else {
+            // A power failure would hide what the store itself has lost, and a close could repair it. So the former is
+            // never used, and the latter only for items that are not urgent.
+            let turn = if item.is_urgent() { CRASH_TURN } else { number };
+            let last = self.choose_ending(&mut lineage, number, turn, CrashKinds { power: false, ..self.kinds });
+            lineage.plan_beyond(item.progress, last)
+        };
+        PlannedRecording { plan, lineage, base: item.base.as_deref().cloned() }
+    }
+
+    /// Returns the fault that ends the recording with this number, and notes in its lineage how a library is closed.
+    /// `turn` selects one of the [`ENDINGS`].
+    fn choose_ending(&self, lineage: &mut Lineage, number: u64, turn: u64, kinds: CrashKinds) -> Kind {
+        let close_by = ENDINGS[turn as usize % ENDINGS.len()];
+        if close_by.is_none() || !lineage.has_operations() {
+            lineage.close_by = None;
+            return kinds.final_crash(number, lineage.name());
+        }
+        lineage.close_by = if self.runs.store.is_library() { close_by } else { None };
+        Kind::Shutdown { node: lineage.name().to_owned() }
+    }
+
+    /// Measures how long the store takes to start and to serve an operation, from a recording without earlier faults.
+    fn update_timings(&self, recording: &Recording) {
+        if !recording.lineage.faults.is_empty() {
+            return;
+        }
+        let all = recording.recorded.points.calls.iter().map(|call| call.progress);
+        let mut in_service = all.filter(|progress| progress.sent > 0 && progress.period == Some(Period::Service));
+        let Some(first) = in_service.next() else { return };
+        let last = in_service.next_back().unwrap_or(first);
+        self.start_us.fetch_max(first.at_us, Ordering::Relaxed);
+        self.operation_us.store((last.at_us - first.at_us) / last.sent as u64, Ordering::Relaxed);
     }
 }
 
 impl Worker<'_, '_> {
+    /// Makes the recording with this number, queues its crash points, and judges its run.
     pub(super) fn record(&mut self, number: u64, source: Source) -> Result<()> {
         let explorer = self.explorer;
-        let (plan, lineage, base) = explorer.plan_recording(number, &source)?;
-        let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.trials.store.init_timeout_us };
+        let PlannedRecording { plan, lineage, base } = explorer.plan_recording(number, &source)?;
+        let ready_us = if base.is_some() { explorer.ready_us() } else { explorer.runs.store.init_timeout_us };
         let past = base.as_ref().map(State::past);
         let continuation =
             Continuation { node: lineage.node, past, hasty_ready_us: Some(ready_us), records: true, recorded: None };
-        let mut trial = explorer.trials.run(plan, continuation, self.interrupts)?;
-        if trial.finding == Finding::Aborted {
+        let mut run = explorer.runs.run(plan, continuation, self.interrupts)?;
+        if run.finding == Finding::Aborted {
             return Ok(());
         }
-        let recorded = trial.recorded.take().expect("it has recorded");
-        let is_missed = matches!(source, Source::Error(_)) && !recorded.points.has_failed;
-        let is_approximate = base.as_ref().is_some_and(State::is_approximate);
-        let first = base.as_ref().map(|base| (base.disk.digest(), base.is_kill()));
-        let mut recording = Recording { number, lineage, recorded, is_approximate, base: first };
+
+        let mut recorded = run.recorded.take().expect("it has recorded");
+        let has_hit_error = recorded.points.has_failed;
         if matches!(source, Source::Error(_)) {
-            // Until the error it repeats an earlier recording.
-            let all = &mut recording.recorded.points;
+            // The points before the error repeat an earlier recording.
+            let all = &mut recorded.points;
             all.points.retain(|point| all.calls[point.call].progress.period == Some(Period::AfterError));
         }
-        let recording = Arc::new(recording);
-        // Every state would have the same failure in its history.
-        let is_sound = !RunOutcome::of(&trial.execution.record.judged).never_started() && comes_after_points(&trial, &recording);
-        self.add(&recording, base.as_ref(), &trial, is_sound);
-        let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), trial)?;
+        let is_approximate = base.as_ref().is_some_and(State::is_approximate);
+        let base_key = base.as_ref().map(|base| StateKey { digest: base.disk.digest(), is_kill: base.is_kill() });
+        let recording = Arc::new(Recording { number, lineage, recorded, is_approximate, base: base_key });
+        self.add_recording(&recording, base.as_ref(), &run);
+
+        let outcome = self.follow_up(Suspect::Recording(recording, base.map(Box::new)), run)?;
         if let Source::Error(item) = source {
+            let outcome = if has_hit_error { outcome } else { Outcome::NotMet };
             let mut counts = Explored::default();
-            explorer.queue().errors.end(*item, if is_missed { Outcome::NotMet } else { outcome }, &mut counts);
+            explorer.queue().errors.finish(*item, outcome, &mut counts);
             self.count(&counts);
         }
         Ok(())
     }
 
-    /// Counts a recording, and adds its points and calls if they can be judged.
-    fn add(&mut self, recording: &Arc<Recording>, base: Option<&State>, trial: &Run<'_>, is_sound: bool) {
-        let (explorer, points) = (self.explorer, &recording.recorded.points);
-        let mut counts = coverage(recording, &trial.plan, explorer.ways);
-        let served = || {
-            points.calls.iter().map(|call| call.progress).filter(|of| of.sent > 0 && of.period == Some(Period::Service))
-        };
-        if let Some((first, last)) =
-            served().next().zip(served().next_back()).filter(|_| recording.lineage.faults.is_empty())
-        {
-            explorer.start_us.fetch_max(first.at_us, Ordering::Relaxed);
-            explorer.operation_us.store((last.at_us - first.at_us) / last.sent as u64, Ordering::Relaxed);
-        }
+    /// Counts a recording, and queues its points and calls if they can be judged.
+    fn add_recording(&mut self, recording: &Arc<Recording>, base: Option<&State>, run: &Run<'_>) {
+        let explorer = self.explorer;
+        let points = &recording.recorded.points;
+        // A failure before the last point would be in the history of the states too, whatever their crash did.
+        let is_usable =
+            !RunOutcome::of(&run.execution.record.judged).never_started() && comes_after_points(run, recording);
+        let mut counts = coverage(recording, &run.plan, explorer.kinds);
+        explorer.update_timings(recording);
+
         let mut queue = explorer.queue();
-        for file in counts.files.keys().filter(|_| base.is_none()) {
-            *queue.first_starts_with.entry(file.clone()).or_default() += 1;
+        if base.is_none() {
+            for file in counts.files.keys() {
+                *queue.first_starts_with.entry(file.clone()).or_default() += 1;
+            }
         }
-        queue.is_hopeless |= recording.number == 0 && !is_sound;
-        if is_sound {
-            let limit = trial.plan.surroundings.disk.and_then(|disk| disk.limit_bytes).unwrap_or(LIMIT);
-            counts.kind_hashes = queue.frontier.add(recording, limit / 2);
-            (counts.points, counts.kinds) = (points.points.len() as u64, counts.kind_hashes.len() as u64);
+        if is_usable {
+            let disk_limit = run.plan.surroundings.disk.and_then(|disk| disk.limit_bytes).unwrap_or(LIMIT);
+            counts.kind_hashes = queue.frontier.add(recording, disk_limit / 2);
+            counts.points = points.points.len() as u64;
+            counts.kinds = counts.kind_hashes.len() as u64;
             counts.exhausted = u64::from(points.points.is_empty() && !points.is_thinned);
-            queue.errors.add(recording, base, explorer.ways, &mut counts);
+            queue.errors.add(recording, base, explorer.kinds, &mut counts);
+        } else if recording.number == 0 {
+            queue.is_hopeless = true;
         }
-        queue.is_hopeless |= queue.total.points + counts.points == 0 && queue.total.recordings + 1 >= EMPTY_MAX;
+        let has_no_points = queue.total.points + counts.points == 0;
+        if has_no_points && queue.total.recordings + 1 >= EMPTY_MAX {
+            queue.is_hopeless = true;
+        }
         drop(queue);
         self.count(&counts);
     }
 }
 
-/// What a recording with this plan has reached.
-fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, ways: CrashKinds) -> Explored {
+/// Counts what a recording with this plan has reached.
+fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, kinds: CrashKinds) -> Explored {
     let points = &recorded.points;
     let disks = points.points.iter().map(|point| &point.disk).chain([&recorded.disk]);
     let mut counts = Explored {
@@ -153,19 +216,22 @@ fn coverage(Recording { lineage, recorded, .. }: &Recording, plan: &Plan, ways: 
         most_bytes: disks.map(|disk| disk.data_bytes()).max().unwrap_or(0),
         closed: plan.faults.iter().any(|fault| matches!(fault.fault, Kind::Shutdown { .. })).into(),
         thinned: points.is_thinned.into(),
-        left_out: ways.names(false).map(str::to_owned).collect(),
+        left_out: kinds.names_left_out().map(str::to_owned).collect(),
         ..Explored::default()
     };
-    counts
-        .faults
-        .extend(lineage.error().filter(|_| points.has_failed).map(|error| (name_of(&error.fault).to_owned(), 1)));
-    for (pattern, call) in points.calls.iter().map(|of| (&*of.pattern, of.call)).collect::<BTreeSet<_>>() {
+    if points.has_failed
+        && let Some(error) = lineage.error()
+    {
+        counts.faults.insert(name_of(&error.fault).to_owned(), 1);
+    }
+    let distinct_calls = BTreeSet::from_iter(points.calls.iter().map(|call| (&*call.pattern, call.call)));
+    for (pattern, call) in distinct_calls {
         counts.files.entry(pattern.to_owned()).or_default().insert(call.name().to_owned());
     }
     for period in points.points.iter().filter_map(|point| points.calls[point.call].progress.period) {
-        CrashKinds { no_room: false, io_error: false, ..ways }
-            .names(true)
-            .for_each(|fault| counts.items_of(period, fault).listed += 1);
+        for fault in kinds.crash_names() {
+            counts.items_of(period, fault).listed += 1;
+        }
     }
     counts
 }

@@ -1,6 +1,10 @@
-//! One run of an exploration, and what its verdict means there.
+//! Executes the runs of an exploration, and turns each verdict into a [`Finding`].
+//!
+//! An exploration makes thousands of runs, one for each recording and each crash state, so their folders are reused.
+//! Failures with the same [`GroupName`] count as one [`FailureGroup`].
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -8,12 +12,12 @@ use std::sync::Mutex;
 use anyhow::{Context, Result, anyhow};
 use serde_json::Value;
 use temblor_checkers::options::Options;
+use temblor_checkers::steps::TypedVerdict;
 use temblor_checkers::table::{CHECKERS, PropertyKind};
-use temblor_checkers::verdict::Outcome;
+use temblor_checkers::verdict::{Outcome, Verdict};
 use temblor_workloads::faults::name_of;
 use temblor_workloads::plan::Plan;
 use temblor_workloads::workloads;
-use temblor_checkers::steps::TypedVerdict;
 
 use super::Store;
 use crate::config::options::Executor;
@@ -23,19 +27,20 @@ use crate::runner::engine::outcome::{Doubt, RunOutcome, reason};
 use crate::runner::engine::settings::{RunSettings, Runner};
 use crate::runner::engine::tally::Tolerance;
 use crate::runner::execution::{ExecutedRun, RunSpec, block_on, complete, execute_continued};
-use crate::runner::expected::sort;
+use crate::runner::expected::{Sorted, sort};
+use crate::store::crashes::FIRST_START;
 use crate::store::folder::RunFolder;
 use crate::store::ranking::{Violation, broken, violations};
-use crate::systems::daemons::test_commands::TESTS_PASS;
 use crate::store::record::RunRecord;
+use crate::systems::daemons::test_commands::TESTS_PASS;
 
-/// Makes the runs.
+/// Executes runs, and owns their folders.
 #[derive(Debug)]
 pub(super) struct Runs<'a> {
     pub store: Store<'a>,
     runner: Runner,
     scratch: tempfile::TempDir,
-    /// The folders of runs that are over.
+    /// The folders of finished runs, which can be reused.
     free: Mutex<Vec<PathBuf>>,
 }
 
@@ -52,32 +57,113 @@ pub(super) struct Run<'t> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     Held,
-    /// The store stayed away after an error, as it may.
+    /// The store stayed down after an error that it does not claim to survive.
     Stopped,
     /// A promised property lacks its events. Other states can make up for that.
     Untested,
-    /// It could not be judged.
-    Undecided { doubt: Doubt, why: String },
+    /// The run could not be judged.
+    Undecided {
+        doubt: Doubt,
+        why: String,
+    },
     Failed(FailureGroup),
     /// The exploration is over.
     Aborted,
 }
 
-/// A failure.
+/// A failure, with the name of the group that it is counted in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FailureGroup {
-    /// The same text for all failures with this cause.
+    /// The printed name, which is the same for all failures in the group.
     pub name: String,
-    /// Its violation; `None` if all are expected.
+    /// The parts from which `name` is printed.
+    pub(super) name_parts: Box<GroupName>,
+    /// The main violation; `None` if all are expected.
     pub violation: Option<Cause>,
     /// For the label of each expected failure, 1 if the run has it.
     pub expected: BTreeMap<String, u64>,
-    /// Whether more patience could not have changed it.
+    /// Whether longer timeouts could not have changed the verdict.
     pub is_proven: bool,
 }
 
+/// The name of a failure group, printed as `kind` or `kind: detail`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct GroupName {
+    /// The property, its shape and any injected error, such as `survives (exit) after disk-full`. For an expected
+    /// failure, the labels that matched.
+    pub kind: String,
+    pub detail: Option<Detail>,
+    /// Whether the user expects all violations. The name is then printed after `expected: `.
+    pub is_expected: bool,
+    /// Whether the store failed to open after a crash during its first start.
+    pub is_first_start: bool,
+}
+
+/// What tells failures of one kind apart.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Detail {
+    /// The store's own error message.
+    Error(String),
+    /// Why data was lost, such as "a directory was not synced".
+    Blame(String),
+}
+
+impl Finding {
+    /// Whether the run failed in a way that longer timeouts could not change.
+    pub fn is_proven_failure(&self) -> bool {
+        matches!(self, Self::Failed(group) if group.is_proven)
+    }
+}
+
+impl FailureGroup {
+    pub(super) fn rename(&mut self, name: GroupName) {
+        self.name = name.to_string();
+        *self.name_parts = name;
+    }
+}
+
+impl GroupName {
+    /// Names a violation. `injected_error` is the name of the error in the plan, if it has one.
+    fn of_violation(cause: &Cause, injected_error: Option<&str>) -> Self {
+        let mut kind = format!("{} ({})", cause.property, cause.shape);
+        // For a loss of data, the blame names the injected error instead.
+        if let Some(error) = injected_error
+            && !is_loss(cause)
+        {
+            kind = format!("{kind} after {error}");
+        }
+        let detail = cause.error.clone().map(Detail::Error);
+        Self { kind, detail, is_expected: false, is_first_start: cause.shape == FIRST_START }
+    }
+
+    /// Names a run whose violations are all expected. `met` counts the matches of each label.
+    fn of_expected(met: &BTreeMap<String, u64>) -> Self {
+        let labels = Vec::from_iter(met.iter().filter(|(_, count)| **count > 0).map(|(label, _)| label.as_str()));
+        // Unless the user names an expected failure, its label includes its shape.
+        let is_first_start = labels.iter().any(|label| label.contains(FIRST_START));
+        Self { kind: labels.join(", "), detail: None, is_expected: true, is_first_start }
+    }
+
+    /// Names a broken property that has no witness.
+    fn of_property(property: String) -> Self {
+        Self { kind: property, detail: None, is_expected: false, is_first_start: false }
+    }
+}
+
+impl fmt::Display for GroupName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let prefix = if self.is_expected { "expected: " } else { "" };
+        write!(formatter, "{prefix}{}", self.kind)?;
+        match &self.detail {
+            Some(Detail::Error(message)) => write!(formatter, ": \"{message}\""),
+            Some(Detail::Blame(blame)) => write!(formatter, ": {blame}"),
+            None => Ok(()),
+        }
+    }
+}
+
 impl<'a> Runs<'a> {
-    /// Its folders lie in this one.
+    /// Prepares to run a store. The folders of the runs are created in `scratch`.
     pub fn new(store: Store<'a>, scratch: tempfile::TempDir) -> Result<Self> {
         let settings = RunSettings {
             system: store.system.clone(),
@@ -90,35 +176,42 @@ impl<'a> Runs<'a> {
         Ok(Self { store, runner: settings.runner()?, scratch, free: Mutex::default() })
     }
 
+    /// Executes a plan and judges it.
     pub fn run(&self, plan: Plan, mut continuation: Continuation<'_>, interrupts: &Interrupts) -> Result<Run<'_>> {
         let folder = self.run_folder()?;
-        let mut execution = block_on(execute_continued(&self.order(&plan), folder, interrupts, &mut continuation))?;
-        if let Some(failure) = execution.failures.pop().filter(|_| execution.record.verdict().outcome != Outcome::Violation) {
+        let mut execution = block_on(execute_continued(&self.spec(&plan), folder, interrupts, &mut continuation))?;
+        // A file that could not be written is an error, unless that would hide a violation.
+        if let Some(failure) = execution.failures.pop()
+            && execution.record.verdict().outcome != Outcome::Violation
+        {
             return Err(failure);
         }
-        let finding = match self.finding(&plan, &execution.record) {
-            Finding::Failed(cause) if cause.is_proven => Finding::Failed(cause),
-            _ if interrupts.count() > 0 => Finding::Aborted,
-            finding => finding,
-        };
+        let mut finding = self.finding(&plan, &execution.record);
+        if !finding.is_proven_failure() && interrupts.count() > 0 {
+            finding = Finding::Aborted;
+        }
         Ok(Run { plan, execution, recorded: continuation.recorded, finding, free: &self.free })
     }
 
-    /// Makes the folder of a trial that of an ordinary run, at this path.
-    pub fn keep(&self, trial: &mut Run<'_>, path: &Path) -> Result<()> {
-        let ExecutedRun { record, notes, .. } = &mut trial.execution;
+    /// Moves the folder of a run to `path`, and adds the remaining files of an ordinary run.
+    pub fn keep(&self, run: &mut Run<'_>, path: &Path) -> Result<()> {
+        let ExecutedRun { record, notes, .. } = &mut run.execution;
         let folder = &mut record.folder;
-        let (from, to) = (folder.path().display().to_string(), path.display().to_string());
+        let from = folder.path().display().to_string();
+        let to = path.display().to_string();
         fs::create_dir_all(path)
             .and_then(|()| fs::rename(folder.path(), path))
             .with_context(|| anyhow!("failed to create {to}"))?;
-        notes.iter_mut().for_each(|note| *note = note.replace(&from, &to));
+        for note in notes {
+            *note = note.replace(&from, &to);
+        }
         *folder = RunFolder::again(path.to_owned())?;
-        complete(&self.order(&trial.plan), &trial.execution)
+        complete(&self.spec(&run.plan), &run.execution)
     }
 
+    /// Takes an empty folder for a run.
     pub fn run_folder(&self) -> Result<RunFolder> {
-        RunFolder::again(self.folder().context("failed to create a directory for a crash state")?)
+        RunFolder::again(self.take_folder().context("failed to create a directory for a crash state")?)
     }
 
     /// Lets another run have this folder.
@@ -126,22 +219,24 @@ impl<'a> Runs<'a> {
         self.free.lock().expect("a panic ends the process").push(folder.path().to_owned());
     }
 
-    pub fn order<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
+    /// The specification of a run with this plan.
+    pub fn spec<'o>(&'o self, plan: &'o Plan) -> RunSpec<'o> {
         self.runner.spec(plan, self.scratch.path())
     }
 
-    /// An empty folder. Stores and their configurations name their own paths; with a sign in its name, every machine sees the same ones.
-    fn folder(&self) -> std::io::Result<PathBuf> {
+    /// Empties a free folder, or creates one. Stores and their configurations name their own paths. With a `+` in the
+    /// name of the folder, every machine sees the same paths.
+    fn take_folder(&self) -> std::io::Result<PathBuf> {
         let Some(folder) = self.free.lock().expect("a panic ends the process").pop() else {
             return Ok(tempfile::Builder::new().prefix("run+").tempdir_in(self.scratch.path())?.keep());
         };
         // The files of a bundled system stay, with what Python has compiled of them.
         for entry in fs::read_dir(&folder)?.chain(fs::read_dir(folder.join("nodes"))?) {
             let entry = entry?;
-            match entry.file_type()?.is_dir() {
-                true if entry.file_name() == "nodes" || entry.file_name() == "system" => {}
-                true => fs::remove_dir_all(entry.path())?,
-                false => fs::remove_file(entry.path())?,
+            if !entry.file_type()?.is_dir() {
+                fs::remove_file(entry.path())?;
+            } else if entry.file_name() != "nodes" && entry.file_name() != "system" {
+                fs::remove_dir_all(entry.path())?;
             }
         }
         Ok(folder)
@@ -151,52 +246,57 @@ impl<'a> Runs<'a> {
         let error = plan.faults.iter().find(|fault| fault.on.is_some()).map(|fault| name_of(&fault.fault));
         let claims =
             self.store.system.real().map(|real| real.description.guarantees().recovers_from).unwrap_or_default();
-        let may_stay_away = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
+        let may_stay_down = error.is_some_and(|name| !claims.iter().any(|claim| claim == name));
         match outcome(&run.judged) {
-            RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.cause(plan, error, run)),
+            RunOutcome::Failed | RunOutcome::Expected => Finding::Failed(self.failure_group(plan, error, run)),
             RunOutcome::Held => Finding::Held,
-            _ if may_stay_away => Finding::Stopped,
+            _ if may_stay_down => Finding::Stopped,
             RunOutcome::Untested { .. } => Finding::Untested,
             RunOutcome::Undecided(doubt) => Finding::Undecided { doubt, why: reason(run.verdict()) },
         }
     }
 
-    fn cause(&self, plan: &Plan, error: Option<&str>, run: &RunRecord) -> FailureGroup {
+    /// Describes the failure of a run by its first unexpected violation.
+    fn failure_group(&self, plan: &Plan, injected_error: Option<&str>, run: &RunRecord) -> FailureGroup {
         let verdict = run.verdict();
-        let mut sorted = sort(&self.store.system.expected_failures(), verdict, run.path());
-        // A store that exits in place of opening breaks both, and `recovers` quotes its error.
-        if violations(verdict).iter().any(|(property, _)| property.property == "recovers") {
-            sorted.others.retain(|(of, witness)| {
-                of.property != "survives" || !["exit", "first-start"].contains(&&*witness.shape)
+        let sorted = self.sort_violations(verdict, run.path());
+        let mut violation = None;
+        let name = if sorted.are_all_expected() {
+            GroupName::of_expected(&sorted.met)
+        } else if let Some(first) = sorted.others.first().copied().or(violations(verdict).first().copied()) {
+            let cause = violation.insert(Cause::of(first, run));
+            GroupName::of_violation(cause, injected_error)
+        } else {
+            let property = broken(verdict)[0].property.clone();
+            violation = Some(Cause { property: property.clone(), sentence: property.clone(), ..Cause::default() });
+            GroupName::of_property(property)
+        };
+        let is_proven = violations(verdict).into_iter().any(|violation| is_proof(violation, plan));
+        FailureGroup { name: name.to_string(), name_parts: Box::new(name), violation, expected: sorted.met, is_proven }
+    }
+
+    /// Separates the expected violations of the run in this folder from the others.
+    fn sort_violations<'v>(&self, verdict: &'v Verdict, folder: &Path) -> Sorted<'v> {
+        let mut sorted = sort(&self.store.system.expected_failures(), verdict, folder);
+        // A store that exits instead of opening breaks both `recovers` and `survives`. The former quotes its error.
+        if violations(verdict).iter().any(|(judged, _)| judged.property == "recovers") {
+            sorted.others.retain(|(judged, witness)| {
+                judged.property != "survives" || !["exit", FIRST_START].contains(&&*witness.shape)
             });
         }
-        let first = sorted
-            .others
-            .first()
-            .copied()
-            .or(violations(verdict).first().copied().filter(|_| !sorted.are_all_expected()));
-        let first = first.map(|violation| Cause::of(violation, run));
-        let name = match &first {
-            Some(violation) => name(violation, error),
-            None if sorted.are_all_expected() => {
-                format!(
-                    "expected: {}",
-                    Vec::from_iter(sorted.met.iter().filter(|of| *of.1 > 0).map(|of| &**of.0)).join(", ")
-                )
-            }
-            None => broken(verdict)[0].property.clone(),
-        };
-        let unproven = || Cause { property: name.clone(), sentence: name.clone(), ..Cause::default() };
-        let violation = first.or_else(|| (!sorted.are_all_expected()).then(unproven));
-        let is_proof = |(of, witness): &Violation<'_>| match &*of.property {
-            "survives" => witness.shape != "silent",
-            TESTS_PASS => false,
-            name => {
-                CHECKERS.iter().any(|checker| checker.name == name && checker.kind == PropertyKind::Safety)
-                    && !workloads::of_plan(plan).settles_unseen
-            }
-        };
-        FailureGroup { name, violation, expected: sorted.met, is_proven: violations(verdict).iter().any(is_proof) }
+        sorted
+    }
+}
+
+/// Whether a violation would stand even if the run had had more time.
+fn is_proof((judged, witness): Violation<'_>, plan: &Plan) -> bool {
+    match &*judged.property {
+        "survives" => witness.shape != "silent",
+        TESTS_PASS => false,
+        name => {
+            let is_safety = CHECKERS.iter().any(|checker| checker.name == name && checker.kind == PropertyKind::Safety);
+            is_safety && !workloads::of_plan(plan).settles_unseen
+        }
     }
 }
 
@@ -211,7 +311,7 @@ pub(super) fn is_loss(cause: &Cause) -> bool {
 }
 
 impl Run<'_> {
-    /// The ops of its history.
+    /// Reads the ops of the run's history.
     pub fn ops(&self) -> Result<Vec<Value>> {
         let history = fs::read_to_string(self.execution.record.folder.file("history.jsonl"))
             .context("failed to read the history of a crash state")?;
@@ -219,15 +319,10 @@ impl Run<'_> {
     }
 }
 
-fn name(cause: &Cause, error: Option<&str>) -> String {
-    let words = cause.error.as_ref().map_or(String::new(), |words| format!(": \"{words}\""));
-    let after = error.filter(|_| !is_loss(cause)).map_or(String::new(), |error| format!(" after {error}"));
-    format!("{} ({}){after}{words}", cause.property, cause.shape)
-}
-
 impl Drop for Run<'_> {
     fn drop(&mut self) {
         let folder = self.execution.record.folder.path();
+        // Only a kept run has its plan in its folder.
         if !folder.join("plan.json").exists() {
             self.free.lock().expect("a panic ends the process").push(folder.to_owned());
         }

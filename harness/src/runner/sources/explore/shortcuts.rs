@@ -1,4 +1,6 @@
-//! When states are reopened by a shortcut. Only its OK counts: anything else is left to an ordinary start.
+//! Shortcuts: reopening a crash state (the files that a crash left) on a reused machine, without an ordinary start.
+//!
+//! A shortcut is only trusted if the state holds. After any other result, the state is reopened with an ordinary start.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -7,23 +9,47 @@ use anyhow::Result;
 use temblor_checkers::check::check_typed;
 use temblor_checkers::steps::TypedVerdict;
 
+use super::runs::outcome;
 use super::states::State;
 use super::{Store, Worker};
 use crate::executor::processes::{ReplyCache, Setup, Shortcut};
+use crate::runner::engine::outcome::RunOutcome;
 use crate::runner::execution::header;
+use crate::store::folder::RunFolder;
 
-/// They are given up when so many more states have held only with an ordinary start than with a shortcut.
+/// Shortcuts are given up once their misses outnumber their hits by this much.
 const MISSES_MAX: i64 = 6;
 
-/// What all threads share.
+/// The state of shortcuts that all threads share.
 #[derive(Debug)]
 pub(super) struct Shortcuts {
+    /// Shortcuts are used while this is positive.
     credit: AtomicI64,
     cache: Mutex<ReplyCache>,
 }
 
+/// The machine that one thread reuses for its shortcuts.
+pub(super) struct ReusedMachine {
+    pub shortcut: Shortcut,
+    pub folder: RunFolder,
+}
+
+/// The result of reopening a state by a shortcut.
+pub(super) struct ShortcutResult {
+    pub judged: TypedVerdict,
+    /// Whether the store's replies came from the cache.
+    pub is_cached: bool,
+}
+
+impl ShortcutResult {
+    pub fn has_held(&self) -> bool {
+        outcome(&self.judged) == RunOutcome::Held
+    }
+}
+
 impl Shortcuts {
-    /// They suit a library whose replies and log are all that is judged, and whose machine keeps nothing but its data directory.
+    /// Enables shortcuts if they suit the store: a library that is judged only by its replies and its log, and whose
+    /// machine keeps nothing but its data directory.
     pub fn of(store: &Store<'_>) -> Self {
         let is_plain = store
             .system
@@ -41,28 +67,36 @@ impl Shortcuts {
         self.credit.load(Ordering::Relaxed) > 0
     }
 
-    /// Counts a state that has held.
-    pub fn count(&self, by_shortcut: bool) {
-        self.credit.fetch_add(if by_shortcut { 1 } else { -1 }, Ordering::Relaxed);
+    /// Counts a state that held by a shortcut.
+    pub fn count_hit(&self) {
+        self.credit.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a state that held only with an ordinary start.
+    pub fn count_miss(&self) {
+        self.credit.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Worker<'_, '_> {
-    /// The verdict of a state, and whether its replies were known; `None` if no shortcut led to one.
-    pub(super) fn by_shortcut(&mut self, state: &State) -> Result<Option<(TypedVerdict, bool)>> {
-        let (trials, shortcuts) = (&self.explorer.trials, &self.explorer.shortcuts);
+    /// Reopens a state by a shortcut. Returns `None` if shortcuts are off or gave no verdict.
+    pub(super) fn try_shortcut(&mut self, state: &State) -> Result<Option<ShortcutResult>> {
+        let runs = &self.explorer.runs;
+        let shortcuts = &self.explorer.shortcuts;
         if !shortcuts.are_used() {
             return Ok(None);
         }
-        let (plan, continuation) = (&state.plan(), self.hastily(state));
-        let (order, Store { system, launch, init_timeout_us, .. }) = (trials.order(plan), trials.store);
-        let header = &header(&order)?;
+        let plan = &state.plan();
+        let continuation = self.hasty_continuation(state);
+        let spec = runs.spec(plan);
+        let Store { system, launch, init_timeout_us, .. } = runs.store;
+        let header = &header(&spec)?;
         if header.checker.is_some() {
             return Ok(None);
         }
-        let (shortcut, folder) = match &mut self.shortcut {
-            Some(both) => both,
-            none => none.insert((Shortcut::default(), trials.run_folder()?)),
+        let ReusedMachine { shortcut, folder } = match &mut self.machine {
+            Some(machine) => machine,
+            empty => empty.insert(ReusedMachine { shortcut: Shortcut::default(), folder: runs.run_folder()? }),
         };
         let setup = Setup {
             plan,
@@ -73,7 +107,10 @@ impl Worker<'_, '_> {
             init_timeout_us,
             interrupts: self.interrupts,
         };
-        let history = shortcut.history(&setup, &continuation, &shortcuts.cache);
-        Ok(history.and_then(|(history, is_cached)| Some((check_typed(|| Ok(&history[..]), order.options).ok()?, is_cached))))
+        let Some((history, is_cached)) = shortcut.history(&setup, &continuation, &shortcuts.cache) else {
+            return Ok(None);
+        };
+        let judged = check_typed(|| Ok(&history[..]), spec.options).ok();
+        Ok(judged.map(|judged| ShortcutResult { judged, is_cached }))
     }
 }

@@ -1,4 +1,7 @@
-//! A recording, and the states that crashes at its points leave.
+//! Recordings and crash states, the two things that an exploration works on.
+//!
+//! A *recording* is a run whose disk calls were logged, with a copy of the disk at each *crash point*. A *state* is the
+//! set of files that one crash at one point leaves. A *lineage* is the workload and the faults that led to either.
 
 use std::sync::Arc;
 
@@ -11,43 +14,60 @@ use crate::executor::processes::{Past, Recorded};
 use crate::run::continuation::CrashReport;
 use crate::testbed::disk::served::{Digest, DiskState, Period, RecordedCall, evidence_of, seed_of};
 
+/// In the size of an example, one fault weighs as much as this many requests.
+pub(super) const FAULT_SIZE: usize = 1_000;
+/// This many earlier requests add 1 ms to the estimated cost of a state.
+const REQUESTS_PER_MS: u64 = 8;
+/// This many bytes on disk add 1 ms to the estimated cost of a state.
+const BYTES_PER_MS: u64 = 15_000;
+
 /// A run whose crash points are known.
 #[derive(Debug)]
 pub(super) struct Recording {
     pub number: u64,
     pub lineage: Lineage,
     pub recorded: Recorded,
-    /// Whether it began with a state that [is approximate](State::is_approximate).
+    /// Whether the recording began with a state that [is approximate](State::is_approximate).
     pub is_approximate: bool,
-    /// The state that it began with, and whether a kill left that.
-    pub base: Option<(Digest, bool)>,
+    /// The state that the recording began with; `None` if it began with the first start.
+    pub base: Option<StateKey>,
 }
 
-/// What one crash at one point leaves.
+/// Identifies a state. The same files count twice, because only a power failure gives the machine a new boot id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct StateKey {
+    pub digest: Digest,
+    pub is_kill: bool,
+}
+
+/// The files that one crash at one point leaves.
 #[derive(Clone, Debug)]
 pub(super) struct State {
     pub recording: Arc<Recording>,
+    /// The position of the crash point in the recording.
     pub point: usize,
+    /// Numbers the crashes at this point, from 0.
     pub draw: u32,
     pub crash: Crash,
-    /// Whether it was made to tear a write, which random draws would hardly ever do at its point.
+    /// Whether the crash was made to tear a write, which random draws would hardly ever do at its point.
     pub is_rare_tear: bool,
     pub disk: DiskState,
-    /// The evidence of a loss of power.
+    /// What a power failure took from each file, as the history reports it.
     pub lost: Vec<Value>,
 }
 
 impl State {
-    /// The number of the draw decides what is torn.
+    /// Simulates a crash at a point. The number of the draw decides what is torn.
     pub fn new(recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         Self::from_disk(&recording.recorded.points.points[point].disk, recording, point, crash, draw)
     }
 
+    /// Simulates a crash at a point, with `before` as the disk at that moment.
     fn from_disk(before: &DiskState, recording: &Arc<Recording>, point: usize, crash: Crash, draw: u32) -> Self {
         let lineage = &recording.lineage;
         let points = &recording.recorded.points;
         let is_rare_tear = points.points[point].is_rare_tear && crash == TEARING;
-        let tear = points.calls[points.points[point].call].tear(draw).filter(|_| is_rare_tear);
+        let tear = if is_rare_tear { points.calls[points.points[point].call].tear(draw) } else { None };
         let (disk, lost) = match crash {
             Crash::PowerFailure { keep_ppm } => {
                 before.without_power((seed_of(lineage.seed(), lineage.node), lineage.next_id(draw)), keep_ppm, tear)
@@ -72,54 +92,57 @@ impl State {
         self.crash == Crash::Kill
     }
 
-    /// Whether a real kill may leave more: the kernel keeps what was written to a mapped file, and no disk has seen that yet.
+    /// Whether a real kill may leave more data. The kernel keeps writes to a mapped file that no disk has seen yet.
     pub fn is_approximate(&self) -> bool {
         self.recording.is_approximate || self.is_kill() && self.recording.recorded.points.has_mapped_writes
     }
 
+    /// The name of the crash, as on the command line.
     pub fn fault(&self) -> &'static str {
         if self.is_kill() { "kill" } else { "power-failure" }
     }
 
+    /// What the store was doing when it crashed.
     pub fn period(&self) -> Period {
         self.call().progress.period.expect("a point has one")
     }
 
-    /// About how long it takes to recover and to judge, without the start of its program, in ms.
+    /// The estimated time to recover and judge this state, without the start of the program, in ms.
     pub fn cost(&self) -> u64 {
-        self.call().progress.sent as u64 / 8 + self.disk.data_bytes() / 15_000
+        self.call().progress.sent as u64 / REQUESTS_PER_MS + self.disk.data_bytes() / BYTES_PER_MS
     }
 
-    /// The same loss of power, had the store synced its directories and the files with such a path just before.
-    pub fn with_syncs(&self, is_meant: impl Fn(&str) -> bool) -> Self {
-        let before = self.recording.recorded.points.points[self.point].disk.synced(is_meant);
+    /// The state that this crash would leave if the store had just synced all directories and the matching files.
+    pub fn with_syncs(&self, is_synced: impl Fn(&str) -> bool) -> Self {
+        let before = self.recording.recorded.points.points[self.point].disk.synced(is_synced);
         Self::from_disk(&before, &self.recording, self.point, self.crash, self.draw)
     }
 
-    /// How hard it is to read as an example.
+    /// How hard this state is to read as an example. Smaller is better.
     pub fn size(&self) -> usize {
-        1_000 * self.recording.lineage.faults.len() + self.call().progress.sent
+        FAULT_SIZE * self.recording.lineage.faults.len() + self.call().progress.sent
     }
 
-    /// That of its recording, with this crash.
+    /// The lineage of the recording, extended by this crash.
     pub fn lineage(&self) -> Lineage {
         self.recording.lineage.with_crash(self.call(), self.crash, self.draw, self.is_rare_tear)
     }
 
-    /// The plan that ends with it.
+    /// The plan that ends with this crash.
     pub fn plan(&self) -> Plan {
         self.lineage().plan_until(self.call().progress)
     }
 
-    /// What a run needs to go on from it.
+    /// The inputs, calls and files that a run needs to continue from this state.
     pub fn past(&self) -> Past<'_> {
-        let (call, Recording { lineage, recorded, .. }) = (self.call(), &*self.recording);
+        let call = self.call();
+        let Recording { lineage, recorded, .. } = &*self.recording;
         let paths = Vec::from_iter(call.old_path.clone().into_iter().chain([call.path.to_string()]));
         let crash = CrashReport {
             fault: lineage.next_id(self.draw),
             node: lineage.node,
             call: json!({ "at": evidence_of(&call.point(), &paths) }),
-            files: (!self.is_kill()).then(|| self.lost.clone()),
+            files: if self.is_kill() { None } else { Some(self.lost.clone()) },
         };
         Past { inputs: &recorded.inputs[..call.progress.inputs], calls: self.calls(), crash, disk: &self.disk }
     }
