@@ -1,6 +1,6 @@
-//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Each module exports its own.
+//! The names of earlier releases, as hidden and deprecated aliases (`harness/docs/stability.md`). Their old modules re-export them.
 //!
-//! Enums are re-exported, because `use` can't reach variants through a type alias.
+//! They are re-exports, because `use` can't reach variants through a type alias.
 
 mod sentences;
 

@@ -18,6 +18,7 @@ impl Verdict {
     /// The reasons of a verdict that was read from a file, recovered from its sentences. For a history at hand, use
     /// [`TypedVerdict::reasons`](crate::steps::TypedVerdict::reasons).
     pub fn parse_reasons(&self) -> Vec<Reason> {
+        // `bites` counts the faults that had an effect.
         let has_faults = !self.counts.bites.is_empty();
         match &self.outcome {
             Outcome::Clean | Outcome::Violation => Vec::new(),
@@ -40,7 +41,7 @@ impl Verdict {
         matches!(self.parse_reasons()[..], [Reason::NeverStarted { .. }])
     }
 
-    /// Whether a requested fault had no effect, and nothing else was found.
+    /// Whether a requested fault had no effect, in a run without a violation.
     #[deprecated(note = "use `TypedVerdict::reasons`")]
     pub fn misses_a_fault(&self) -> bool {
         self.parse_reasons().iter().any(|reason| matches!(reason, Reason::NoEffect { .. }))
@@ -121,6 +122,7 @@ fn parse_inconclusive(sentence: &str, has_faults: bool) -> Reason {
         return Reason::Unresolved { why: sentence.to_owned() };
     };
     let lacks_requests = why.starts_with("the history has no `") && why.ends_with(" requests");
+    // Without a fault to explain them, missing deliveries and replies may hide a bug.
     let lacks_deliveries = has_faults && why.ends_with("no node reported `deliver`");
     if lacks_requests || lacks_deliveries {
         Reason::NoEvents { property, why }

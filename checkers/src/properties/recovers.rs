@@ -1,7 +1,8 @@
 //! Recovers: after the heal, every restarted node gets ready, no daemon keeps exiting, and all of the system serves requests again.
 //!
-//! Only a history whose clients kept asking can show this; its first line has `settle_us`. A key, lock or log may be gone with a
-//! faulty node, so then the property is unknown. So it is if the attempts were too few to prove anything.
+//! Only a history whose clients kept asking can show this; its first line has `settle_us`. A *part* of the system is one key, lock or
+//! log. If a part stays unserved while a node is faulty, it may be gone with that node, so the property is unknown. It is also
+//! unknown if the attempts were too few to prove anything.
 
 mod exits;
 mod parts;
@@ -16,7 +17,7 @@ use crate::property::{Ending, Finding, NodeReport, Property, Remark, listed};
 use crate::tally::{Rank, Tally};
 use crate::text::seconds;
 
-/// Its name.
+/// The name of the property.
 pub const NAME: &str = "recovers";
 /// How often the only node that serves may change after the heal.
 const FAILOVERS: u64 = 1;
@@ -37,8 +38,10 @@ impl Property for Recovers {
     }
 
     fn finish(self: Box<Self>, end: &Ending<'_>) -> Finding {
-        let (service, mut tally) = (&end.ledger.service, Tally::new());
+        let service = &end.ledger.service;
+        let mut tally = Tally::new();
         let (Some(healed), Some(settle_us)) = (service.healed, end.settle_us) else {
+            // Nothing was owed by any time, so there is no obligation for a late or cut history to excuse.
             let why = "the history does not show that clients kept asking after a heal";
             let unknown = end.promises.contains_key(NAME).then(|| why.to_owned());
             return Finding::of_safety(tally, 0).or_unknown(unknown);
@@ -57,15 +60,24 @@ impl Property for Recovers {
             tally.add(None, Rank::First, end.last.index, || serves_nothing(after.asked, healed, end));
         }
         let settle_ns = settle_us.saturating_mul(1_000);
-        let doubt = unserved(healed, settle_ns, &mut tally, end);
-        let doubt = doubt.or(self.exits.judge(healed, settle_ns, &mut tally, end));
-        let is_back = tally.count(|_| true) == 0;
+        let doubt_of_parts = unserved(healed, settle_ns, &mut tally, end);
+        let doubt_of_exits = self.exits.judge(healed, settle_ns, &mut tally, end);
+        let has_violation = tally.count(|_| true) > 0;
         if service.is_first_start {
+            // Many correct systems don't survive a fault in their first start. One shape lets users expect all such failures.
             tally = tally.map(|proof| Proof { shape: super::survives::FIRST_START, ..proof });
         }
-        let mut finding = end.finding_of_liveness(tally, u64::from(after.asked > 0 || self.exits.has_any));
-        let doubt = || partly_served(end).or(doubt).or_else(|| unread(end)).or_else(|| left_behind(end));
-        finding.unknown = finding.unknown.or_else(|| doubt().filter(|_| is_back).map(Into::into));
+        let is_exercised = after.asked > 0 || self.exits.has_any;
+        let mut finding = end.finding_of_liveness(tally, u64::from(is_exercised));
+        if !has_violation {
+            // Signs that the system is not quite back, but no proof. Only the first one is reported.
+            finding = finding
+                .or_unknown(partly_served(end))
+                .or_unknown(doubt_of_parts.or(doubt_of_exits))
+                .or_unknown(unread(end))
+                .or_unknown(left_behind(end));
+        }
+        // The verdict names the nodes that did not have to come back because their disks failed.
         Finding { remark: end.excused().map(Remark::Excused), ..finding }
     }
 }
@@ -81,11 +93,12 @@ fn missing(end: &Ending<'_>) -> Option<String> {
     end.processes.iter().find(is_missing).map(|node| format!("{} is faulty", end.name(*node)))
 }
 
-/// Adds the parts that are gone. Returns the doubt about the first one that may be.
+/// Adds a violation for each part that is provably no longer served. Returns why the first other unserved part proves nothing.
 fn unserved(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Ending<'_>) -> Option<String> {
     let (ledger, missing) = (end.ledger, missing(end));
     let mut doubt = None;
     for part in parts::unserved(end) {
+        // Keys are written again only at the very end, after the final reads. If the host was busy then, those writes had no time.
         let is_late = ledger.parts.rewrite.is_some_and(|rewrite| {
             part.began() > rewrite.index && ledger.service.late_ns(rewrite.time, end.last.time) > 0
         });
@@ -99,6 +112,7 @@ fn unserved(healed: Moment, settle_ns: u64, tally: &mut Tally<Proof>, end: &Endi
     doubt
 }
 
+/// Describes a system that served only reads or only writes after the heal.
 fn partly_served(end: &Ending<'_>) -> Option<String> {
     let service = &end.ledger.service;
     let after = service.of(Period::Healed);
@@ -108,6 +122,7 @@ fn partly_served(end: &Ending<'_>) -> Option<String> {
     Some(format!("no {what} succeeded after the heal ({advice})"))
 }
 
+/// Describes the first key that no client could read after the heal.
 fn unread(end: &Ending<'_>) -> Option<String> {
     end.ledger.service.unread.first().map(|key| format!("no read of key {key} succeeded after the heal"))
 }
@@ -119,11 +134,14 @@ fn errors(end: &Ending<'_>) -> Option<String> {
     each.min().map(|(_, node, error)| format!("{}: {error}", end.name(node)))
 }
 
-/// In many systems only the leader serves. So a single node is missed only if all of them served at first: before any fault or,
-/// if the others serve side by side in the end, before the heal.
+/// Describes a correct node that was asked after the heal and served no read.
+///
+/// In many systems only the leader serves, so that is suspicious only if every initial member has served reads earlier. Reads under
+/// faults could be due to changes of the leader, so they count only if the nodes are peers.
 fn left_behind(end: &Ending<'_>) -> Option<String> {
     let (service, correct) = (&end.ledger.service, end.correct());
     let node = correct.iter().find(|node| service.read_after_heal.get(node) == Some(&false))?;
+    // A real system (only that has guarantees) in which the serving node kept changing after the heal has no single leader.
     let are_peers = end.ledger.guarantees.is_some() && service.reader_changes > FAILOVERS;
     let error =
         end.ledger.nodes.get(*node).error.as_ref().map_or(String::new(), |error| format!("its last error: {error}; "));

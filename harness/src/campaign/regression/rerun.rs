@@ -30,28 +30,28 @@ pub const TRIES_MAX: u32 = FIRST_ATTEMPTS + ATTEMPTS;
 /// The time that is left for tries. None begins that would probably end too late.
 #[derive(Debug, Default)]
 pub struct TimeLeft {
-    /// When it is over; `None` if there is no limit.
+    /// When the last try should have ended; `None` if there is no limit. Tries that run longer are not stopped.
     until: Option<Instant>,
     /// How long a try takes, as far as that is known.
     longest: Duration,
-    /// When runs that have begun are stopped.
+    /// When runs that have begun are stopped. Only a search has this hard limit.
     bound: Option<Instant>,
     /// How many more tries may run beside the first.
     beside: usize,
 }
 
 impl TimeLeft {
-    /// The time until then, where a run took so long before.
+    /// The time until this deadline, for tries that probably take as long as the run that `took` this time.
     pub fn new(until: Option<Instant>, took: Duration) -> Self {
         Self { until, longest: took, ..Self::default() }
     }
 
-    /// The same with a time at which runs are stopped, and with so many at once.
+    /// Adds the hard limit, and lets `width` tries run in parallel.
     pub(crate) fn bounded(self, bound: Option<Instant>, width: usize) -> Self {
         Self { bound, beside: width.saturating_sub(1), ..self }
     }
 
-    /// Whether runs are stopped by now.
+    /// Whether the hard limit has passed.
     pub(crate) fn is_over(&self) -> bool {
         self.bound.is_some_and(|bound| Instant::now() >= bound)
     }
@@ -94,7 +94,8 @@ impl Regression {
         }
     }
 
-    /// What it takes to call it fixed.
+    /// The tries that it takes to call the failure fixed. New plans are only needed as substitutes for a saved plan that tests
+    /// nothing any more, and then half as many as `temblor regressions verify` tries.
     pub(crate) fn effort(&self) -> Effort {
         let substitutes = self.new_plans() as u32 / 2;
         Effort { passes: self.enough(), new_plans: 0, substitutes, checks_faults: true }
@@ -115,7 +116,8 @@ impl Regression {
         if !self.is_real() {
             return 1;
         }
-        // A few tries only hint at how often a plan fails. One that never failed again may do so as rarely as the next rare one.
+        // A few tries only hint at the rate, so it is estimated low, as if one more try had passed. A plan that failed in no try has
+        // still failed once, when it was found.
         let Tries { failed, of } = self.found.unwrap_or(Tries { failed: 0, of: FIRST_ATTEMPTS });
         let holds = 1.0 - f64::from(failed.max(1)) / f64::from(of + 1);
         (ATTEMPTS..)
@@ -135,14 +137,17 @@ impl Regression {
     pub(crate) fn examine_with(&mut self, runner: &Runner, scratch: &Path, time: &TimeLeft) -> Result<()> {
         if self.is_real() {
             let evidence = self.observe(runner, scratch, &self.plan, FIRST_ATTEMPTS, time)?;
-            (self.found, self.symptoms) = (Some(evidence.tries).filter(|tries| tries.of > 0), evidence.symptoms);
+            self.found = Some(evidence.tries).filter(|tries| tries.of > 0);
+            self.symptoms = evidence.symptoms;
         }
-        // A search shrinks the plan next, and needs no faults to know a crash again.
-        let is_known = time.bound.is_some() && self.identity().error().is_some();
-        if !self.plan.faults.is_empty() && !is_known {
+        // The runs without faults help to recognise the failure later, and simplify its plan. A search can skip them if the failure has
+        // an error message: that identifies it, and the search shrinks the plan next.
+        let is_search = time.bound.is_some();
+        let can_skip = is_search && self.identity().error().is_some();
+        if !self.plan.faults.is_empty() && !can_skip {
             let calm = calm(&self.plan);
             let evidence = self.observe(runner, scratch, &calm, self.attempts(), time)?;
-            // A rare failure may miss the runs without faults by chance.
+            // A rare failure may miss the runs without faults by chance, so they only count if it failed in every try with faults.
             let is_sure = !self.is_real() || self.found.is_some_and(Tries::is_sure);
             let is_sure = is_sure && evidence.tries.of == self.attempts();
             if evidence.tries.failed == 0 && is_sure {
@@ -150,7 +155,9 @@ impl Regression {
             }
             if evidence.tries.failed > 0 {
                 self.plan = calm;
-                (self.found, self.symptoms) = (self.found.map(|_| evidence.tries), evidence.symptoms);
+                // Only a failure on real processes has a rate.
+                self.found = self.found.map(|_| evidence.tries);
+                self.symptoms = evidence.symptoms;
             }
         }
         Ok(())

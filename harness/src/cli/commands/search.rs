@@ -38,7 +38,9 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
         (SearchClock::begin(args.executor, UsageWho::RUSAGE_SELF), Duration::from_micros(args.budget));
     let (mut runs, mut undecided, mut idle) = (0, Vec::new(), Vec::new());
     let mut tally = Tally::new(Tolerance::HUNT);
-    explore_typed(&trials, args.seed, true, &mut |plan, is_of_seed, trial| {
+    // With feedback, some plans are variants of earlier ones. Those can't be drawn from a seed alone (`is_of_seed`).
+    let uses_feedback = true;
+    explore_typed(&trials, args.seed, uses_feedback, &mut |plan, is_of_seed, trial| {
         let seed = args.seed.wrapping_add(runs);
         runs += 1;
         let outcome = RunOutcome::of(&trial.judged);
@@ -63,6 +65,7 @@ pub fn search(args: &HuntArgs, algorithm: &str) -> Result<Exit> {
     if tally.failed > 0 {
         return Ok(Exit::Violation);
     }
+    // If too many runs tested little, they are why there is no verdict, so they are listed with the undecided ones.
     if tally.objections().iter().any(|objection| !matches!(objection, Objection::Undecided(_))) {
         undecided.append(&mut idle);
     } else if !idle.is_empty() {

@@ -7,7 +7,7 @@ use super::outcome::{Doubt, Gap, RunOutcome};
 use crate::host::exit::Exit;
 use crate::host::text::counted;
 
-/// After so many failed starts in a row, the system counts as one that does not start.
+/// After this many failed starts in a row, or if the very first run fails to start, the system counts as one that does not start.
 const UNSTARTED_MAX: u64 = 3;
 
 /// What a command accepts among runs without a violation.
@@ -22,7 +22,7 @@ pub(crate) struct Tolerance {
 }
 
 impl Tolerance {
-    /// For `--runs`, which is asked for that much evidence.
+    /// For a series of `--runs N`. The user expects N runs of evidence, so nearly all have to test something.
     pub const RUNS: Self = Self { untested_one_in: Some(10), excuses_failed_starts: true, needs_only_recovery: false };
     /// For `hunt`, where a system that fails to start is a finding.
     pub const HUNT: Self = Self { excuses_failed_starts: false, ..Self::RUNS };
@@ -36,10 +36,11 @@ impl Tolerance {
         if !self.needs_only_recovery {
             return outcome;
         }
+        // A gap names what the run did not test.
         match outcome.gap() {
             Some(Gap::SomeFaults | Gap::AllFaults | Gap::Answers | Gap::AllButRecovery) => RunOutcome::Held,
             Some(Gap::Everything) => RunOutcome::Undecided(Doubt::Unchecked),
-            // Without its events, a property has not held in this state.
+            // A property that lacks the requests which it is about has not held in this state.
             Some(Gap::Events) | None => outcome,
         }
     }
@@ -150,6 +151,7 @@ impl Tally {
             all.push(Objection::NeverStarts);
         }
         let one_in = self.tolerance.untested_one_in;
+        // With a limit on untested runs, `TooManyUntested` covers a series in which each run tested just a little.
         if self.empty == self.runs || one_in.is_none() && self.untested == self.runs {
             all.push(Objection::NothingTested);
         }
@@ -157,6 +159,7 @@ impl Tally {
             all.push(Objection::Undecided(self.undecided));
         }
         for (fault, missed) in &self.missed {
+            // An empty run lists no missed faults, and shows no effect either.
             if missed + self.empty == self.runs {
                 all.push(Objection::NoEffect { fault: fault.clone() });
             }

@@ -1,6 +1,9 @@
 //! Creates the plan that the user asked for: random from a seed, or from a file.
 //!
 //! All commands get their plans here. `run` sets the size and length of its runs; searches vary them too.
+//!
+//! Random plans consist of *scenes*: short sequences of related faults. A run is inconclusive if a fault that the user requested has no
+//! effect, so a short plan for a bundled algorithm is simulated first, and replaced if that would happen.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -31,15 +34,16 @@ use crate::systems::needs::leave_out_impossible;
 
 /// The most plans that are drawn for one run.
 const DRAWS: u64 = 8;
-/// The same for a plan with few requests: it is tried quickly, and its faults miss more often.
+/// The most draws for a plan with few requests: it is simulated quickly, and its faults miss more often.
 const DRAWS_SPARSE: u64 = 64;
-/// How many requests are few.
+/// A plan with at most this many requests has few.
 const SPARSE_OPERATIONS: usize = 50;
-/// Plans are tried before they run if their length, for each pair of nodes, is at most this in all, us ...
+/// A plan is only simulated first if its length times its pairs of nodes is at most this, in us.
 const SHORT_US: u64 = 1_500_000_000;
-/// ... if they have no more requests than this.
+/// It may also have no more requests than this, or than `SHORT_FRAMES` allows.
 const SHORT_OPERATIONS: usize = 2_000;
-/// A small cluster may have more requests, up to this many in all for each pair of nodes. It has few links that a fault can hit.
+/// A bound on requests times pairs of nodes, which estimates the messages. It allows more requests in a small cluster, where a fault has
+/// few links to hit.
 const SHORT_FRAMES: usize = 200_000;
 
 /// The plan for a seed and nodes with these names. In virtual time, nodes can also crash in the middle of a step.
@@ -50,7 +54,8 @@ pub fn draw_for(executor: Executor, system: &System, nodes: Vec<String>, wishes:
     Ok(draw_as_guided(executor, system, nodes, (wishes, None), seed)?.0)
 }
 
-/// The same with the guide of a search, if there is one. Also returns the scenes of the plan.
+/// Like [`draw_for`], and also returns the scenes of the plan. A search of a real system passes a `guide`, which holds its wishes
+/// for this one plan.
 pub(crate) fn draw_as_guided(
     executor: Executor,
     system: &System,
@@ -69,7 +74,7 @@ pub(crate) fn draw_as_guided(
     Ok((fitted(plan, executor, system), scenes))
 }
 
-/// The storm for a seed; `None` if none fits the wishes and the limits.
+/// Draws a storm: a plan with few requests, and faults from beginning to end. `None` if none fits the wishes and the limits.
 ///
 /// # Errors
 /// The system's model does not allow what is wished for.
@@ -102,6 +107,7 @@ fn setting_for(system: &System, nodes: Vec<String>, wishes: &Wishes) -> Result<S
 fn fitted(mut plan: Plan, executor: Executor, system: &System) -> Plan {
     plan.surroundings.disk = plan.surroundings.disk.map(|disk| system.described_disk(disk));
     if executor != Executor::Processes {
+        // Virtual time can crash a node between two outputs of one step, so some kills are moved there.
         to_points(&mut plan);
     }
     plan.settle_us = system.settle_us();
@@ -128,7 +134,7 @@ pub(crate) fn length_us(system: &System, nodes: Vec<String>, wishes: &Wishes, ch
 /// The plan of a search for a seed, which also decides the number of nodes, the workload and the length.
 ///
 /// # Errors
-/// There are none for systems of the table.
+/// The system's model allows no such plan. That does not happen for a bundled algorithm.
 pub fn varied(executor: Executor, system: &System, seed: u64) -> Result<Plan> {
     let (nodes, wishes) = vary(system.asks(), system.is_judged_as_statistic(), seed);
     let size = system.nearest_size(nodes.len() as u16);
@@ -161,6 +167,7 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         plan.limit_clients(args.concurrency.map(|clients| clients.of(count)));
         plan.settle_us = args.settle.or(plan.settle_us);
         choose_disk(&mut plan, args);
+        // `temblor test` follows the rules of Maelstrom, whose faults need not have an effect.
         if args.may_miss {
             plan.maelstrom = true;
             plan.requested.retain(|name| is_beyond_maelstrom(name));
@@ -168,9 +175,13 @@ pub fn drawn(system: &System, args: &WishArgs, executor: Executor, seed: u64) ->
         Ok(plan)
     };
     let plan = finished(seed)?;
-    let is_tried = |plan: &Plan| !plan.requested.is_empty() && is_short(plan) && !system.needs_machines(plan, executor);
-    let Some(sound) = system.sound().filter(|_| is_tried(&plan)) else { return Ok(plan) };
-    // Where a requested fault has nothing to disturb, another plan is drawn.
+    // A simulation has no machines, so it can't tell whether their faults would have an effect.
+    if plan.requested.is_empty() || !is_short(&plan) || system.needs_machines(&plan, executor) {
+        return Ok(plan);
+    }
+    // The simulation runs without the planted bug, so that the plan does not depend on it. Other programs can't be simulated.
+    let Some(sound) = system.sound() else { return Ok(plan) };
+    // Where a requested fault has nothing to disturb, another plan is drawn. If none is better, the first one stays.
     let draws = if plan.operations.len() <= SPARSE_OPERATIONS { DRAWS_SPARSE } else { DRAWS };
     let others = (1..draws).map(|nth| finished(mix(seed, &[nth])));
     for plan in std::iter::once(Ok(plan.clone())).chain(others) {
@@ -188,9 +199,12 @@ fn misses_a_fault(system: &System, plan: &Plan) -> Result<bool> {
     Ok(trial.judged.reasons().iter().any(|reason| matches!(reason, Reason::NoEffect { .. })))
 }
 
-/// Whether Maelstrom lacks this fault or class. Only those must have an effect under its rules: none of its command lines names one.
+/// Whether a requested fault or class is one that Maelstrom lacks. `temblor test` requires an effect only of these, because no command
+/// line that was written for Maelstrom asks for one.
 pub(crate) fn is_beyond_maelstrom(requested: &str) -> bool {
     let (name, _) = Aim::split(requested);
+    // Opt-in faults are those that `all` leaves out. A class counts if its name selects one: `disk` also has ordinary faults, and no
+    // class includes the faults that were added to it after its release.
     FAULTS.iter().any(|fault| {
         fault.is_opt_in() && (fault.name == name || fault.class == name && name != "disk" && !fault.is_added())
     })
@@ -224,7 +238,7 @@ fn choose_disk(plan: &mut Plan, args: &WishArgs) {
     }
 }
 
-/// Whether a plan is tried in a moment. Longer ones have room for every fault.
+/// Whether a plan can be simulated in a moment. Longer ones have room for every fault.
 fn is_short(plan: &Plan) -> bool {
     let pairs = plan.nodes.len().pow(2) as u64;
     plan.length_us.saturating_mul(pairs) <= SHORT_US
@@ -243,19 +257,19 @@ pub fn read(system: &System, wishes: &WishArgs, path: &Path) -> Result<Plan> {
     let place = |error: temblor_workloads::text::PlanError| usage(format!("{}, {error}", path.display()));
     let mut plan = Plan::parse(&text).map_err(place)?;
     if is_named {
-        // It tells a story, and that can be tried on others.
+        // A ready-made plan was written for one algorithm, but the user may run it on any.
         let Setting { algorithm, over, fanout, .. } = system.setting(Vec::new());
         if plan.algorithm != algorithm && plan.requested.is_empty() {
-            // Its faults may miss them: not every algorithm has a leader to kill.
+            // On another algorithm its faults may miss, for example without a leader to kill. As requested ones, they are reported then.
             let classes: BTreeSet<&str> = plan.faults.iter().map(|fault| class_of(&fault.fault)).collect();
             plan.requested = classes.into_iter().map(str::to_owned).collect();
         }
         (plan.algorithm, plan.over, plan.fanout) = (algorithm, over, fanout);
     }
     system.check_nodes(&plan.nodes)?;
-    let is_of_real = plan.algorithm.ends_with(".toml") || bundled().any(|(name, _)| name == plan.algorithm);
-    if is_of_real && system.real().is_some() {
-        // The same plan on another variant or version is the control of a finding.
+    let is_for_real_system = plan.algorithm.ends_with(".toml") || bundled().any(|(name, _)| name == plan.algorithm);
+    if is_for_real_system && system.real().is_some() {
+        // Users check a finding by running its plan on another variant or version, so the plan takes the name of this system.
         let Setting { algorithm, over, .. } = system.setting(Vec::new());
         if plan.over != over || Path::new(&plan.algorithm).file_name() != Path::new(&algorithm).file_name() {
             let variant = plan.over.map_or(String::new(), |variant| format!(" {variant}"));

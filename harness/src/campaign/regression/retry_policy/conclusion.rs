@@ -1,4 +1,12 @@
-//! What the tries of a saved failure prove, in words and for the next search.
+//! What the tries of a saved failure prove: whether it is back, fixed or unclear, in words and as the state for the next search.
+//!
+//! A *try* is one run. It is *clean* if it passed and could have shown the failure. After a fix, a saved plan may pass without being
+//! clean: it tests too little, or its fault waits for a *step* (a disk call, remote call or log line) that no longer comes. Such passes
+//! count only with further evidence:
+//!
+//! - *Substitutes* are new random plans with the same faults, which have to be clean.
+//! - If a step is gone, the fault is tried at each step that the run has now. Such a try is *open* until it has passed.
+//! - If the step still comes, the fault is also tried at its *neighbours*, the occurrences just before and after it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,12 +23,13 @@ use crate::config::options::Executor;
 use crate::host::text::counted;
 
 impl RetryPolicy {
-    /// The tries of a saved plan that count as clean.
+    /// The tries of a saved plan that count towards a fix: the clean ones, or all passes once a substitute and the other steps have passed.
     fn credit(&self, saved: &Saved) -> u32 {
         let has_open_steps = saved.steps.as_ref().is_some_and(|steps| steps.open > 0);
         if self.new.clean == 0 || has_open_steps { saved.clean } else { saved.passes() }
     }
 
+    /// The credit of a saved plan, with that of earlier searches.
     fn total(&self, saved: &Saved) -> u32 {
         self.earlier_passes(saved) + self.credit(saved)
     }
@@ -34,6 +43,7 @@ impl RetryPolicy {
         self.unproven().is_none() && self.saved.iter().any(|saved| self.credit(saved) > 0)
     }
 
+    /// Whether some passes were not clean, and too few new plans have made up for that.
     fn lacks_substitutes(&self) -> bool {
         self.needs_substitutes()
             && self.earlier.clean_new_plans.saturating_add(self.new.clean) < self.effort.substitutes
@@ -66,9 +76,11 @@ impl RetryPolicy {
         if self.returned.is_some() && self.without_faults.is_none() {
             return Today::Fails;
         }
+        // Another bug breaks the plan now: it fails without the faults that this failure needed, or in another way.
         if self.without_faults.is_some() || self.hidden_by.is_some() {
             return Today::FailsOtherwise;
         }
+        // A fixed failure is only tried to notice a reverted fix. Without the time for that, it doesn't make the search inconclusive.
         if self.earlier.fixed {
             return match self.saved.iter().any(|saved| saved.clean > 0) {
                 _ if self.was_cut => Today::Unclear,
@@ -76,12 +88,15 @@ impl RetryPolicy {
                 false => Today::NotRun,
             };
         }
+        // A plan could not be read, drawn or run to its end, and that one may be the one that fails.
         if self.unusable.is_some() || self.new.error.is_some() || self.was_cut {
             return Today::Unclear;
         }
+        // Either the time ran out before the required tries, or they were made and proved nothing.
         if !self.has_clean_try() {
             return if self.required_runs() > 0 { Today::Untried } else { Today::Unclear };
         }
+        // It has not been seen again. It is fixed only if each saved plan has passed often enough, and all further evidence is in.
         let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.regression.enough());
         let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
         let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
@@ -92,20 +107,22 @@ impl RetryPolicy {
         }
     }
 
-    /// The result for the journal.
+    /// The result for the journal. Its identity describes what failed today, so that the summary can group it with today's runs.
     pub fn line(&self) -> RegressionLine {
         let today = self.today();
         let mut identity = self.regression.identity();
         let why = match (&self.without_faults, &self.returned, &self.hidden_by) {
             (Some(other), ..) => {
+                // What fails today needs no kind of fault.
                 identity.needs.clear();
                 other.sentence.clone()
             }
             (_, Some((tried, now)), _) => {
+                // A shrunk plan shows only one bug, so everything that it breaks today belongs to this failure.
                 if identity.is_small {
                     identity.shows.clone_from(&now.symptoms);
                 }
-                // An earlier release kept it without its error.
+                // Earlier releases saved crashes without their errors. Failures in `sim` are never told apart by errors.
                 if now.cause.error.is_some()
                     && identity.error().is_none()
                     && self.regression.executor != Executor::Sim.name()
@@ -115,6 +132,7 @@ impl RetryPolicy {
                 self.return_in_words(tried, now)
             }
             (.., Some(other)) => {
+                // The summary lists the other failure under this symptom.
                 identity.shows = [Symptom::of_cause(other)].into();
                 other.sentence.clone()
             }
@@ -208,10 +226,14 @@ impl RetryPolicy {
     pub fn save(&self, folder: &Path) -> Result<()> {
         let name = self.regression.name();
         if let Some((tried, _)) = &self.returned {
+            // The clean tries so far are void.
             let mut progress = self.earlier.reopened();
             if !matches!(tried.purpose, Purpose::Saved(_)) {
                 situations::keep_latest(folder, &name, &tried.plan)?;
-                self.run.iter().for_each(|run| progress.learn_idle_faults(&tried.plan, run));
+                // Later tries of that plan need only the faults that had an effect in this run.
+                if let Some(run) = &self.run {
+                    progress.learn_idle_faults(&tried.plan, run);
+                }
             }
             return progress.save(folder, &name);
         }
@@ -227,7 +249,7 @@ impl RetryPolicy {
             steps: &self.earlier.steps | &self.passed_steps,
             drawn: self.earlier.drawn.saturating_add(self.new.begun),
             clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),
-            ..self.earlier.reopened()
+            ..self.earlier.clone()
         };
         progress.save(folder, &name)
     }

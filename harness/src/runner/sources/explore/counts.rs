@@ -25,7 +25,8 @@ pub(crate) struct Explored {
     pub in_first_start: u64,
     /// The states that follow an earlier crash or an error.
     pub deeper: u64,
-    /// How often a state was reopened. Some are reopened again with a new boot id, or with more requests to keep.
+    /// How often a state was reopened. The same files are reopened again after another kind of crash, or when more
+    /// writes had been acknowledged.
     pub reopened: u64,
     /// How often each fault had an effect.
     pub faults: BTreeMap<String, u64>,
@@ -44,7 +45,7 @@ pub(crate) struct Explored {
     pub exhausted: u64,
     /// How often the store stayed down after an error that it does not claim to survive.
     pub stopped: u64,
-    /// The kills that failed only without the pages of mapped files.
+    /// The failures that real kills did not confirm. A simulated kill drops the unwritten pages of mapped files, which a real one keeps.
     pub unconfirmed: u64,
     /// The runs without a verdict.
     pub undecided: u64,
@@ -63,7 +64,7 @@ pub(crate) struct Explored {
     /// The calls that were made on each kind of file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, BTreeSet<String>>,
-    /// The faults that were neither claimed nor named.
+    /// The faults that were not tried, because neither `--nemesis` nor the description selects them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub left_out: BTreeSet<String>,
     /// The counts by period (what the store was doing), then by fault.
