@@ -24,7 +24,9 @@ pub fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });
-    let others: [(&str, fn()); 5] = [
+    let others: [(&str, fn()); 7] = [
+        ("exploring retries only the saved plans whose faults were requested", plans_in_scope),
+        ("exploring reports a new cause of a known failure as new, within the claims", new_cause),
         ("exploring knows its failures on the next night, until they are fixed", nights),
         ("exploring shares its failures with a search, within the same options", shared_with_a_search),
         ("exploring finds the same causes with and without shortcuts", shortcuts),
@@ -117,6 +119,37 @@ fn shared_with_a_search() {
     // A kill keeps unsynced data, and nobody asked for a power failure.
     temblor.run_in_time("explore store.toml --for 4m --nemesis kill --states 12 --jobs 1", 0);
     assert_eq!(news(&temblor), (Vec::new(), vec!["not-run".to_owned()]));
+}
+
+fn plans_in_scope() {
+    let (temblor, _) = explore("unsynced truncates", "--nemesis kill,power-failure --states 12", 1);
+    let night = |nemesis: &str, code| {
+        temblor.run_in_time(&format!("explore store.toml --jobs 1 --for 8m --states 4 --nemesis {nemesis}"), code);
+        news(&temblor).1
+    };
+    for nemesis in ["kill", "power-failure"] {
+        assert_eq!(night(nemesis, 1), ["fails"], "under {nemesis}");
+    }
+    // Kills do no harm now, but the plan with the power failure would still fail.
+    temblor.write("store.toml", temblor.read("store.toml").replace(", 'truncates'", ""));
+    assert_eq!(night("kill", 0), ["not-seen"]);
+    assert_eq!(night("power-failure", 1), ["fails"]);
+}
+
+fn new_cause() {
+    let (temblor, _) = explore("sound", "--states 1", 0);
+    let sound = temblor.read("store.toml");
+    let night = |claims: &str, flaws: &str, code| {
+        temblor.write("store.toml", format!("survives = [{claims}]\n{}", sound.replace("'sound'", flaws)));
+        temblor.run_in_time("explore store.toml --jobs 1 --for 8m --seed 1 --states 12", code);
+        let (mut found, saved) = news(&temblor);
+        found.sort_unstable();
+        (found, saved)
+    };
+    assert_eq!(night("'power-failure'", "'unsynced'", 1), (vec![true], Vec::new()));
+    // Without the claim, `all` has no power failures.
+    assert_eq!(night("", "'unsynced'", 0), (Vec::new(), vec!["not-run".to_owned()]));
+    assert_eq!(night("'power-failure'", "'unsynced', 'truncates'", 1), (vec![false, true], vec!["fails".to_owned()]));
 }
 
 fn refuted() {

@@ -16,6 +16,7 @@ use temblor_workloads::validity::{Flaw, check};
 
 use super::situations;
 use crate::campaign::records::identity::{Identity, Symptom, Tries, split_error, with_error};
+use crate::campaign::records::migration;
 use crate::campaign::records::shape::needs;
 use crate::campaign::settings::cells::Cell;
 use crate::config::node_command::NodeCommand;
@@ -148,12 +149,12 @@ impl Regression {
     /// What identifies the failure.
     pub fn identity(&self) -> Identity {
         let plan = &self.plan;
+        let (_, stored_error) = split_error(&self.shape);
+        let error =
+            stored_error.map(|stored| migration::error(&self.property, &self.violation, &self.sentence, stored));
         Identity {
             system: self.what(),
-            symptom: Symptom {
-                property: self.property.clone(),
-                shape: with_error(&self.violation, split_error(&self.shape).1),
-            },
+            symptom: Symptom { property: self.property.clone(), shape: with_error(&self.violation, error.as_deref()) },
             shows: self.symptoms.clone(),
             needs: needs(plan),
             is_small: !self.is_real(),

@@ -118,6 +118,8 @@ pub(crate) struct RetryPolicy {
     /// What was known before.
     earlier: RegressionState,
     saved: Vec<Saved>,
+    /// The keys of the saved plans that are out of this campaign's scope. Only their passes in other campaigns count.
+    skipped: BTreeSet<String>,
     /// Why some of its plans can't be run.
     unusable: Option<String>,
     new: NewPlans,
@@ -146,17 +148,30 @@ impl RetryPolicy {
         earlier: RegressionState,
         effort: Effort,
     ) -> Self {
+        Self::within(&|_| true, regression, folder, settings, earlier, effort)
+    }
+
+    /// Like [`RetryPolicy::new`], but it runs only the saved plans that are in scope.
+    pub fn within(
+        is_in_scope: &dyn Fn(&Plan) -> bool,
+        regression: Regression,
+        folder: Option<&Path>,
+        settings: &dyn Fn(&Regression) -> Result<RunSettings>,
+        earlier: RegressionState,
+        effort: Effort,
+    ) -> Self {
         let mut plans = vec![(None, Ok(regression.plan.clone()))];
         let others = folder.into_iter().flat_map(|folder| situations::others(folder, &regression));
         plans.extend(others.map(|(file, plan)| (Some(file), plan)));
-        let signature =
-            earlier.signature.clone().or_else(|| migration::signature(&regression.property, &regression.sentence));
+        let from_sentence = || migration::signature(&regression.property, &regression.violation, &regression.sentence);
+        let signature = earlier.signature.clone().or_else(from_sentence);
         let mut policy = Self {
             cause: Cause { signature, ..regression.cause() },
             regression,
             effort,
             earlier,
             saved: Vec::new(),
+            skipped: BTreeSet::new(),
             unusable: None,
             new: NewPlans::default(),
             passed_steps: BTreeSet::new(),
@@ -172,6 +187,10 @@ impl RetryPolicy {
         let mut runners: BTreeMap<String, Arc<Runner>> = BTreeMap::new();
         for (file, plan) in plans {
             let added = plan.and_then(|plan| {
+                if !is_in_scope(&plan) {
+                    policy.skipped.insert(key(&plan));
+                    return Ok(());
+                }
                 if !runners.contains_key(&plan.workload) {
                     let runner = settings(&Regression { plan: plan.clone(), ..policy.regression.clone() })?.runner()?;
                     runners.insert(plan.workload.clone(), Arc::new(runner));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use temblor_workloads::plan::Plan;
 
 use crate::campaign::cells::Cell;
 use crate::campaign::definition::Definition;
@@ -192,7 +193,14 @@ fn policy(
         effort.passes = regression.attempts();
     }
     let earlier = RegressionState::read(folder, &regression.name());
-    RetryPolicy::new(regression, Some(folder), &|saved| saved.settings_in(cell, base), earlier, effort)
+    let settings = |saved: &Regression| saved.settings_in(cell, base);
+    if !remembered::is_used(context) {
+        return RetryPolicy::new(regression, Some(folder), &settings, earlier, effort);
+    }
+    let is_in_scope = |plan: &Plan| remembered::scope_of_plan(&regression, plan, cell) == Scope::Within;
+    let mut restricted = regression.clone();
+    remembered::restrict_new_plans(&mut restricted, cell);
+    RetryPolicy::within(&is_in_scope, restricted, Some(folder), &settings, earlier, effort)
 }
 
 /// How to give a campaign enough time for tries that take so long.

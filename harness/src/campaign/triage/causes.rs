@@ -129,7 +129,20 @@ fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [Regr
         .chain(cases.clone())
         .map(|sight| (identity(&sight), sight))
         .collect();
-    sights.sort_cold_by_key(|(identity, sight)| sight.rank(identity));
+    // A saved failure joins the first cause that fits, and that should be one which an earlier exploration has seen.
+    let mut new_causes = BTreeSet::new();
+    if regressions.iter().any(|line| fails(&line)) {
+        for (_, sight) in &sights {
+            if let Sight::Run(case) = sight {
+                new_causes.extend(case.new_explored_cause().map(str::to_owned));
+            }
+        }
+    }
+    let is_new_cause = |sight: &Sight<'_>| match sight {
+        Sight::Run(case) => case.explored_cause().is_some_and(|cause| new_causes.contains(cause)),
+        Sight::Regression(_) => false,
+    };
+    sights.sort_cold_by_key(|(identity, sight)| (is_new_cause(sight), sight.rank(identity)));
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (identity, sight) in sights {
         let cause = if let Sight::Run(case) = &sight { case.explored_cause() } else { None };
@@ -203,6 +216,11 @@ impl Case<'_> {
     /// The cause that an exploration has found. Crashes differ only by their errors, as their regressions do.
     fn explored_cause(&self) -> Option<&str> {
         self.run.cause().filter(|_| self.cause.crash().is_none())
+    }
+
+    /// That cause, if its regression had no plan for it before this run.
+    fn new_explored_cause(&self) -> Option<&str> {
+        self.explored_cause().filter(|_| self.state.is_some_and(|state| state.is_first_in_situation))
     }
 
     fn has_cause(&self) -> bool {
@@ -321,6 +339,7 @@ impl Group<'_> {
             let is_kept_as_it =
                 |case: &Case<'_>| case.triage.is_some_and(|triage| triage.regression.as_ref() == Some(&line.name));
             line.today == Today::Fails
+                && self.cases.iter().all(|case| case.new_explored_cause().is_none())
                 && self.cases.iter().any(|case| case.explored_cause().is_some() && is_kept_as_it(case))
         };
         fails.or_else(|| regressions.iter().find(is_shared)).or_else(|| regressions.iter().find(is_open))

@@ -72,7 +72,7 @@ impl Signature {
     }
 
     /// The error of a failed test: its status and the beginning of its message.
-    fn test_error(&self) -> String {
+    pub fn test_error(&self) -> String {
         let words = self.message.trim_end_matches(['"', '.']).split_whitespace().take(TEST_WORDS);
         Vec::from_iter(self.status.as_deref().into_iter().chain(words)).join(" ")
     }

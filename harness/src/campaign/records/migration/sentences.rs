@@ -105,20 +105,42 @@ pub(crate) fn read_note<'de, D: Deserializer<'de>>(from: D) -> Result<String, D:
     Ok(earlier.into_iter().fold(String::deserialize(from)?, |note, (old, new)| note.replace(old, new)))
 }
 
-/// The signature of a saved test failure or assertion, from the sentence of its witness.
-pub(crate) fn signature(property: &str, sentence: &str) -> Option<Signature> {
-    let mut details = Details::default();
+/// The signature of a saved test failure or assertion, from the shape and the sentence of its witness.
+pub(crate) fn signature(property: &str, shape: &str, sentence: &str) -> Option<Signature> {
     match property {
-        ASSERTIONS_HOLD => details.is_unreachable = sentence.contains("\", which must be unreachable"),
-        TESTS_PASS => {
-            let quote = sentence.split_once(": \"");
-            let head = quote.map_or(sentence, |(head, _)| head);
-            let is_status = |part: &&str| part.starts_with("signal ") || part.starts_with("code ");
-            details.is_before_faults = head.ends_with("without any fault");
-            details.status = head.split(['(', ')']).find(is_status).map(str::to_owned);
-            details.message = quote.map(|(_, message)| message.strip_suffix('"').unwrap_or(message).to_owned());
+        ASSERTIONS_HOLD => {
+            let mut details = Details::default();
+            details.is_unreachable = sentence.contains("\", which must be unreachable");
+            Some(Signature::of(&details))
         }
-        _ => return None,
+        TESTS_PASS => Some(signature_of_test(without_case(shape, sentence))),
+        _ => None,
     }
-    Some(Signature::of(&details))
+}
+
+/// The error of a saved failure. 0.5 cut that of a test out of the wrong place if the name of its case looked like a quote or a status.
+pub(crate) fn error(property: &str, shape: &str, sentence: &str, stored: &str) -> String {
+    if property == TESTS_PASS && signature_of_test(sentence).test_error() == stored {
+        signature_of_test(without_case(shape, sentence)).test_error()
+    } else {
+        stored.to_owned()
+    }
+}
+
+/// The sentence about a test without the name of its case, with which it begins and its shape ends.
+fn without_case<'a>(shape: &str, sentence: &'a str) -> &'a str {
+    let ends = sentence.match_indices(" of the test ").map(|(end, _)| end);
+    let end_of_case = ends.filter(|end| shape.ends_with(&sentence[..*end])).last();
+    &sentence[end_of_case.unwrap_or(0)..]
+}
+
+fn signature_of_test(sentence: &str) -> Signature {
+    let quote = sentence.split_once(": \"");
+    let head = quote.map_or(sentence, |(head, _)| head);
+    let is_status = |part: &&str| part.starts_with("signal ") || part.starts_with("code ");
+    let mut details = Details::default();
+    details.is_before_faults = head.ends_with("without any fault");
+    details.status = head.split(['(', ')']).find(is_status).map(str::to_owned);
+    details.message = quote.map(|(_, message)| message.strip_suffix('"').unwrap_or(message).to_owned());
+    Signature::of(&details)
 }

@@ -49,6 +49,12 @@ impl RetryPolicy {
             && self.earlier.clean_new_plans.saturating_add(self.new.clean) < self.effort.substitutes
     }
 
+    /// How many plans that are out of scope still lack the passes for a fix.
+    fn skipped_unproven(&self) -> usize {
+        let passes = |key: &String| self.earlier.clean.get(key).copied().unwrap_or(0);
+        self.skipped.iter().filter(|key| passes(key) < self.regression.enough()).count()
+    }
+
     /// How many more runs it takes at least to say anything.
     pub fn required_runs(&self) -> usize {
         if self.earlier.fixed || self.returned.is_some() || self.hidden_by.is_some() {
@@ -100,7 +106,7 @@ impl RetryPolicy {
         let has_passed = self.saved.iter().all(|saved| self.total(saved) >= self.regression.enough());
         let has_new_plans = u64::from(self.new.begun - self.new.running) >= self.effort.new_plans;
         let has_neighbours = self.saved.iter().all(|saved| saved.steps.is_some() || saved.neighbours.open == 0);
-        if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() {
+        if has_passed && has_new_plans && has_neighbours && !self.lacks_substitutes() && self.skipped_unproven() == 0 {
             Today::Fixed
         } else {
             Today::NotSeen
@@ -208,7 +214,10 @@ impl RetryPolicy {
         } else if let Some(other) = self.beside.first() {
             parts.push(format!("it violated {} instead", other.property));
         }
-        if today == Today::NotSeen && passes < regression.enough() {
+        if today == Today::NotSeen && self.skipped_unproven() > 0 {
+            let plans = counted(self.skipped_unproven(), "saved plan needs", "saved plans need");
+            parts.push(format!("{plans} other faults or options; `temblor regressions verify` runs all"));
+        } else if today == Today::NotSeen && passes < regression.enough() {
             parts.push(format!("{} runs would show whether it is fixed", regression.enough()));
         } else if today == Today::NotSeen {
             parts.push("too few other plans have tested it so far".to_owned());
@@ -243,9 +252,12 @@ impl RetryPolicy {
         if self.earlier.fixed || self.was_cut || self.hidden_by.is_some() || !has_served || !is_current {
             return Ok(());
         }
+        let mut clean = self.earlier.clean.clone();
+        clean.retain(|key, _| self.skipped.contains(key));
+        clean.extend(self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))));
         let progress = RegressionState {
             fixed: self.today() == Today::Fixed,
-            clean: self.saved.iter().map(|saved| (saved.key.clone(), self.total(saved))).collect(),
+            clean,
             steps: &self.earlier.steps | &self.passed_steps,
             drawn: self.earlier.drawn.saturating_add(self.new.begun),
             clean_new_plans: self.earlier.clean_new_plans.saturating_add(self.new.clean),

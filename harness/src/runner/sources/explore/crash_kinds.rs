@@ -67,15 +67,25 @@ impl CrashKinds {
         Ok(kinds)
     }
 
-    /// The names of the faults that are not explored.
-    pub(super) fn names_left_out(self) -> impl Iterator<Item = &'static str> {
-        let all = [
+    /// The name of each fault, and whether it is explored.
+    fn by_name(self) -> [(&'static str, bool); 4] {
+        [
             ("kill", self.kill),
             ("power-failure", self.power),
             ("disk-full", self.no_room),
             ("fsync-error", self.io_error),
-        ];
-        all.into_iter().filter(|(_, is_explored)| !is_explored).map(|(name, _)| name)
+        ]
+    }
+
+    /// The names of the faults that were asked for. The kills that only follow errors don't count.
+    pub(super) fn names_requested(self) -> impl Iterator<Item = &'static str> {
+        let requested = Self { kill: self.kill && !self.only_errors, ..self };
+        requested.by_name().into_iter().filter(|(_, is_explored)| *is_explored).map(|(name, _)| name)
+    }
+
+    /// The names of the faults that are not explored.
+    pub(super) fn names_left_out(self) -> impl Iterator<Item = &'static str> {
+        self.by_name().into_iter().filter(|(_, is_explored)| !is_explored).map(|(name, _)| name)
     }
 
     /// The names of the crashes that are explored, without the errors.

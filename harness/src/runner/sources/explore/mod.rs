@@ -140,6 +140,12 @@ struct Worker<'w, 'a> {
 }
 
 impl Store<'_> {
+    /// The faults that it is explored with, without `all` and classes. Empty if [`Store::check`] refuses them.
+    pub(crate) fn fault_names(&self) -> Vec<String> {
+        let kinds = CrashKinds::named(self.faults, &self.system.setting(self.system.node_names(1)));
+        kinds.unwrap_or_default().names_requested().map(str::to_owned).collect()
+    }
+
     /// Whether the store runs inside its adapter, without a daemon.
     fn is_library(&self) -> bool {
         self.system.setting(self.system.node_names(1)).features.roles[0].processes.is_empty()
