@@ -4,7 +4,6 @@
 //! temblor's own nodes run in `sim`, the fastest executor; those of other programs in `lockstep`. The budget is a number of
 //! plans, not a time, so the result is the same on every machine.
 
-#[doc(hidden)]
 pub mod causes;
 pub(crate) mod follow_up;
 mod longer_wait;
