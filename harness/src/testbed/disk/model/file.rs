@@ -125,7 +125,24 @@ impl File {
         self.sizes.clear();
     }
 
-    /// A failed attempt at that: programs go on to read the new data, while the disk has the old.
+    /// Writes back the pages with these bytes, and the size that is needed to read them. Its cuts have to be committed.
+    pub(super) fn flush_range(&mut self, bytes: &Range<u64>) {
+        let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
+        for number in Vec::from_iter(self.dirty.range(pages.clone()).copied()) {
+            self.dirty.remove(&number);
+            self.durable.share(number, &self.live);
+        }
+        let size = self.durable.size.max(self.live.size.min(pages.end * PAGE));
+        self.durable.size = size;
+        self.sizes.retain(|later| *later > size);
+    }
+
+    /// Whether nothing is left to write back.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.dirty.is_empty() && self.durable.size == self.live.size
+    }
+
+    /// A failed writeback: programs go on to read the new data, while the disk has the old.
     pub(super) fn drop_dirty(&mut self) {
         self.dropped.append(&mut self.dirty);
     }

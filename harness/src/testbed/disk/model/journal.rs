@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::ops::Range;
 use std::time::Duration;
 
 use temblor_workloads::plan::Profile;
@@ -48,6 +49,22 @@ pub(crate) enum Extent {
 
 impl Volume {
     pub fn sync(&mut self, ino: Ino, extent: Extent) {
+        self.commit_for_sync(ino, extent);
+        self.flush(ino);
+    }
+
+    /// The sync that ends a write with `O_SYNC`, `O_DSYNC` or `RWF_DSYNC`. It covers only the pages of that write.
+    pub fn sync_range(&mut self, ino: Ino, bytes: &Range<u64>, extent: Extent) {
+        self.commit_for_sync(ino, extent);
+        self.commit_cuts(ino);
+        let Some(inode) = self.inodes.get_mut(&ino) else { return };
+        inode.file.flush_range(bytes);
+        if inode.file.is_flushed() {
+            (inode.dirty_since, inode.is_emptied) = (None, false);
+        }
+    }
+
+    fn commit_for_sync(&mut self, ino: Ino, extent: Extent) {
         let Ok(inode) = self.get(ino) else { return };
         match self.profile {
             Profile::Ext4 if extent == Extent::Data && !inode.is_directory() => self.commit_through(inode.grown),
@@ -55,7 +72,6 @@ impl Volume {
             _ if inode.is_directory() => self.commit_chosen(|entry| entry.change.names().any(|(of, _)| of == ino)),
             _ => {}
         }
-        self.flush(ino);
     }
 
     /// Whether a sync of a file would have nothing to do.
@@ -75,7 +91,7 @@ impl Volume {
         self.flush_all(|_| true);
     }
 
-    /// A sync that fails, as on Linux: a second one succeeds, and writes nothing.
+    /// A sync that fails, as on Linux: its pages count as clean, so a later sync writes nothing.
     pub fn fail_sync(&mut self, ino: Ino) {
         self.commit_cuts(ino);
         self.inodes.entry(ino).and_modify(|inode| inode.file.drop_dirty());

@@ -327,6 +327,23 @@ fn a_sync_after_a_failed_one_writes_nothing() {
 }
 
 #[test]
+fn a_synchronous_write_makes_only_its_own_pages_durable() {
+    for profile in Profile::ALL {
+        let (mut volume, ino) = with_file(profile, &[b'o'; 4096]);
+        volume.sync_all();
+        volume.write(ino, 0, &[b'n'; 4096]).unwrap();
+        volume.write(ino, 3 * 4096, b"later").unwrap();
+        volume.write(ino, 2 * 4096, b"own").unwrap();
+        volume.sync_range(ino, &(2 * 4096..2 * 4096 + 3), Extent::Data);
+        let left = ["o".repeat(4096), "\0".repeat(4096), "own".to_owned(), "\0".repeat(4093)].concat();
+        assert_eq!(least(&volume), Some(left), "{profile:?}");
+        assert!(!volume.is_synced(ino));
+        volume.sync_range(ino, &(0..3 * 4096 + 5), Extent::Data);
+        assert!(volume.is_synced(ino));
+    }
+}
+
+#[test]
 fn a_full_disk_takes_what_fits_and_what_was_reserved() {
     let (mut volume, ino) = with_file(Profile::Ext4, b"data");
     volume.reserve(ino, 0..8192).unwrap();

@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use fuser::{
@@ -20,8 +20,9 @@ use nix::errno::Errno;
 use nix::libc::{self, FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
 use temblor_workloads::plan::Call;
 
+use super::descriptors::Descriptors;
 use super::injection::{Io, Origin, Subject};
-use super::server::Server;
+use super::server::{Answer, Server};
 use crate::testbed::disk::model::{CAPACITY, Extent, Ino, PAGE, Replace, Result, Volume};
 use crate::testbed::disk::mount::WHOLE_DISK;
 use crate::testbed::machines::user_inside;
@@ -30,8 +31,6 @@ use crate::testbed::machines::user_inside;
 const TRUSTED: Duration = Duration::from_secs(86_400);
 /// The handle of a directory whose sync stands for `sync`.
 const WHOLE: FileHandle = FileHandle(0);
-/// Files need no handle of their own.
-const FILE: FileHandle = FileHandle(1);
 const SECTOR: u64 = 512;
 const NEW: Generation = Generation(0);
 const CACHED: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
@@ -45,6 +44,8 @@ pub(super) struct Mount {
     trusted: Duration,
     /// What each open directory had when it was first read, so that changes don't make a reader skip names.
     listings: Arc<Mutex<BTreeMap<u64, Listing>>>,
+    /// Only the effects of calls change them, so they change in the same order as the volume.
+    descriptors: Arc<Mutex<Descriptors>>,
     handles: AtomicU64,
 }
 
@@ -61,7 +62,18 @@ macro_rules! serve {
 impl Mount {
     pub fn new(server: Arc<Server>, life: u64, revalidates: bool) -> Self {
         let trusted = if revalidates { Duration::ZERO } else { TRUSTED };
-        Self { server, life, trusted, listings: Arc::default(), handles: AtomicU64::new(1) }
+        Self {
+            server,
+            life,
+            trusted,
+            listings: Arc::default(),
+            descriptors: Arc::default(),
+            handles: AtomicU64::new(1),
+        }
+    }
+
+    fn new_handle(&self) -> FileHandle {
+        FileHandle(self.handles.fetch_add(1, Ordering::Relaxed))
     }
 
     fn submit<T: Send + 'static>(
@@ -92,8 +104,11 @@ impl Mount {
         make: impl FnOnce(&mut Volume) -> Result<FileAttr> + Send + 'static,
     ) {
         let trusted = self.trusted;
-        let answer = move |reply: ReplyCreate, attributes| reply.created(&trusted, &attributes, NEW, FILE, CACHED);
-        serve!(self, io, reply, make, answer);
+        let (handle, descriptors) = (self.new_handle(), Arc::clone(&self.descriptors));
+        let open =
+            move |volume: &mut Volume| make(volume).inspect(|made| locked(&descriptors).open(handle.0, made.ino.0));
+        let answer = move |reply: ReplyCreate, attributes| reply.created(&trusted, &attributes, NEW, handle, CACHED);
+        serve!(self, io, reply, open, answer);
     }
 
     fn empty(
@@ -248,8 +263,13 @@ impl Filesystem for Mount {
         self.entry(io, reply, move |volume| volume.link(ino.0, (directory.0, &name)).map(|()| ino.0));
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
-        serve!(self, None, reply, |_| Ok(()), |reply: ReplyOpen, ()| reply.opened(FILE, CACHED));
+    fn open(&self, _: &Request, ino: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+        let (handle, descriptors) = (self.new_handle(), Arc::clone(&self.descriptors));
+        let open = move |_: &mut Volume| {
+            locked(&descriptors).open(handle.0, ino.0);
+            Ok(())
+        };
+        serve!(self, None, reply, open, |reply: ReplyOpen, ()| reply.opened(handle, CACHED));
     }
 
     fn create(
@@ -301,9 +321,9 @@ impl Filesystem for Mount {
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         from: u64,
         bytes: &[u8],
         flags: WriteFlags,
@@ -319,20 +339,32 @@ impl Filesystem for Mount {
         let io = Some(Io { origin, ..Io::on(Some(Call::Write), ino.0, from..from.saturating_add(bytes.len() as u64)) });
         let write = if is_mapped { Volume::write_mapped } else { Volume::write };
         let answer = |reply: ReplyWrite, count: usize| reply.written(count as u32);
-        serve!(self, io, reply, move |volume| write(volume, ino.0, from, &bytes), answer);
+        // `O_SYNC` includes this bit, and the kernel also sets it for a write with `RWF_DSYNC`.
+        let is_synchronous = !is_mapped && opened.0 & libc::O_DSYNC != 0;
+        let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
+        let effect = move |volume: &mut Volume| {
+            let count = write(volume, ino.0, from, &bytes)?;
+            if is_synchronous && count > 0 {
+                locked(&descriptors).wrote_synchronously(handle.0, thread, from..from + count as u64);
+            }
+            Ok(count)
+        };
+        serve!(self, io, reply, effect, answer);
     }
 
     fn release(
         &self,
         _: &Request,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         flags: OpenFlags,
         _: Option<LockOwner>,
         _: bool,
         reply: ReplyEmpty,
     ) {
+        let descriptors = Arc::clone(&self.descriptors);
         self.empty(None, reply, move |volume| {
+            locked(&descriptors).close(handle.0);
             if flags.0 & libc::O_ACCMODE != libc::O_RDONLY {
                 volume.close(ino.0);
             }
@@ -340,21 +372,34 @@ impl Filesystem for Mount {
         });
     }
 
-    fn fsync(&self, _: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
+    fn fsync(&self, request: &Request, ino: INodeNo, handle: FileHandle, is_data_only: bool, reply: ReplyEmpty) {
         let origin = if handle == WHOLE { Origin::Cache } else { Origin::Program };
         let io = Some(Io { origin, ..Io::on(Some(Call::Sync), ino.0, 0..0) });
-        self.empty(io, reply, move |volume| {
-            match handle {
-                WHOLE => volume.sync_all(),
-                _ => volume.sync(ino.0, if is_data_only { Extent::Data } else { Extent::All }),
-            }
-            Ok(())
-        });
+        let extent = if is_data_only { Extent::Data } else { Extent::All };
+        let (thread, descriptors) = (request.pid(), Arc::clone(&self.descriptors));
+        // Unlike other calls, a sync also has an effect if a fault makes it fail.
+        let job = move |volume: Result<&mut Volume>| {
+            let mut descriptors = locked(&descriptors);
+            let range = descriptors.take_range(handle.0, thread);
+            let result = volume.inspect_err(|_| descriptors.sync_failed(handle.0, ino.0)).and_then(|volume| {
+                match range {
+                    _ if handle == WHOLE => volume.sync_all(),
+                    Some(bytes) => volume.sync_range(ino.0, &bytes, extent),
+                    None => volume.sync(ino.0, extent),
+                }
+                if descriptors.take_error(handle.0) { Err(Errno::EIO) } else { Ok(()) }
+            });
+            Box::new(move || match result {
+                Ok(()) => reply.ok(),
+                Err(error) => reply.error(fuser::Errno::from_i32(error as i32)),
+            }) as Answer
+        };
+        self.server.lock().call(self.life, io, Box::new(job));
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         let is_whole = flags.0 & WHOLE_DISK == WHOLE_DISK;
-        let handle = if is_whole { WHOLE } else { FileHandle(self.handles.fetch_add(1, Ordering::Relaxed)) };
+        let handle = if is_whole { WHOLE } else { self.new_handle() };
         reply.opened(handle, FopenFlags::empty());
     }
 
@@ -413,6 +458,10 @@ impl Filesystem for Mount {
             if extends { volume.truncate(ino.0, end) } else { Ok(()) }
         });
     }
+}
+
+fn locked(descriptors: &Mutex<Descriptors>) -> MutexGuard<'_, Descriptors> {
+    descriptors.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// With `O_DIRECT`, a disk takes whole sectors only.

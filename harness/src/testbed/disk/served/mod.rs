@@ -8,6 +8,7 @@
 
 mod calls;
 mod damage;
+mod descriptors;
 mod examination;
 mod files;
 mod fuse;
