@@ -130,14 +130,8 @@ fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [Regr
         .map(|sight| (identity(&sight), sight))
         .collect();
     // A saved failure joins the first cause that fits, and that should be one which an earlier exploration has seen.
-    let mut new_causes = BTreeSet::new();
-    if regressions.iter().any(|line| fails(&line)) {
-        for (_, sight) in &sights {
-            if let Sight::Run(case) = sight {
-                new_causes.extend(case.new_explored_cause().map(str::to_owned));
-            }
-        }
-    }
+    let has_retries = regressions.iter().any(|line| fails(&line));
+    let new_causes = if has_retries { new_explored_causes(&sights) } else { BTreeSet::new() };
     let is_new_cause = |sight: &Sight<'_>| match sight {
         Sight::Run(case) => case.explored_cause().is_some_and(|cause| new_causes.contains(cause)),
         Sight::Regression(_) => false,
@@ -182,6 +176,15 @@ fn groups<'a>(runs: &[&'a RunLine], entries: &'a Entries, regressions: &'a [Regr
         });
     }
     groups
+}
+
+/// The causes that explorations have found for the first time.
+fn new_explored_causes(sights: &[(Identity, Sight<'_>)]) -> BTreeSet<String> {
+    let new_cause = |sight: &Sight<'_>| match sight {
+        Sight::Run(case) => case.new_explored_cause().map(str::to_owned),
+        Sight::Regression(_) => None,
+    };
+    sights.iter().filter_map(|(_, sight)| new_cause(sight)).collect()
 }
 
 fn is_same(known: &Identity, other: &Identity, by_cause: bool) -> bool {
