@@ -362,6 +362,7 @@ impl<'a> Draft<'a> {
         self.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
         let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
         self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
+        self.add_tears();
         self.draw_disk();
         if self.has_no_requests() {
             // Tests make the load. The requests have only given the scenes their shape.

@@ -2,10 +2,13 @@
 
 use rand::seq::SliceRandom;
 
+use crate::chance::mix;
 use crate::draw::Draft;
 use crate::faults::{find, name_of};
 use crate::plan::{Call, Crash, Disk, Fault, IoPoint, Kind, When};
 
+/// Keeps the hashes that choose torn writes apart from others of the same seed.
+const TEARS: u64 = 0x7EA2;
 /// The shortest and the longest sync, us: from a fast SSD to a spinning disk.
 const SYNC_US: (u64, u64) = (100, 5_000);
 /// The largest jump of a clock, us: a wrong date.
@@ -154,6 +157,29 @@ impl Draft<'_> {
         if is_wanted || self.plan.faults.iter().any(|fault| needs(&fault.fault)) {
             self.plan.surroundings.disk =
                 Some(Disk { sync_us: self.log_uniform(SYNC_US.0, SYNC_US.1), ..Disk::default() });
+        }
+    }
+
+    /// Makes half of the power failures at a write or a sync tear unsynced data, which chance alone rarely does.
+    ///
+    /// The choice is a hash, not a draw, so that the rest of a seed's plan stays as released.
+    pub(in crate::draw) fn add_tears(&mut self) {
+        let seed = self.plan.seed;
+        for fault in &mut self.plan.faults {
+            let Kind::CrashAtIo { at, crash: Crash::PowerFailure { .. }, .. } = &mut fault.fault else { continue };
+            // A point without `nth_file` was aimed at a known call, or has to have an effect on any node.
+            let is_random = at.nth_file.is_some() && matches!(at.call, Call::Write | Call::Sync);
+            let choice = mix(seed, &[TEARS, fault.id.into()]);
+            if is_random && choice.is_multiple_of(2) {
+                // A store that syncs each write has unsynced data only just before a sync.
+                *at = IoPoint {
+                    call: Call::Sync,
+                    nth_file: None,
+                    after: false,
+                    tear: Some((choice >> 48) as u32),
+                    ..at.clone()
+                };
+            }
         }
     }
 

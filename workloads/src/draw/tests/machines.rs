@@ -73,6 +73,20 @@ fn rare_calls_are_drawn_as_often_as_common_ones_and_the_power_fails_at_any_numbe
 }
 
 #[test]
+fn some_power_failures_at_a_call_tear_a_write() {
+    let plans = (0..200).map(|seed| drawn(&claiming(1, 1), &["crash-at-io", "power-failure"], 4 * LENGTH_US, seed));
+    let (mut all, mut torn) = (0, 0);
+    for fault in plans.flat_map(|plan| plan.faults) {
+        if let Kind::CrashAtIo { at, crash, .. } = fault.fault {
+            assert_eq!(at.check_for(crash), Ok(()));
+            all += 1;
+            torn += usize::from(at.tear.is_some());
+        }
+    }
+    assert!(all / 20 < torn && torn < all / 4, "{torn} of {all}");
+}
+
+#[test]
 fn a_plan_that_damages_a_majority_or_makes_no_sense_is_refused() {
     let flaw = |faults: &[&str]| {
         let entries =
