@@ -114,7 +114,7 @@ pub struct Header {
     /// How long the system may take to serve again and to agree after the heal, in us. With it, clients kept asking for so long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settle_us: Option<u64>,
-    /// The profile of the disks that temblor served: `ext4` or `posix`. It does not affect the judgement.
+    /// The profile of the disks that temblor served, such as `ext4` or `posix`. It does not affect the judgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<String>,
     /// The program that judges the requests, if a description defines them.

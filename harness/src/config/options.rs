@@ -88,8 +88,8 @@ pub struct WishArgs {
     /// Time allowed for recovery after the last fault [default: from the system's model]
     #[arg(long, value_name = "TIME", value_parser = parse_us)]
     pub settle: Option<u64>,
-    /// Store the nodes' files on simulated disks with ext4 or posix guarantees [default: ext4 if a
-    /// fault needs a simulated disk]
+    /// Store the nodes' files on served disks: ext4, ext4-dioread-lock or posix [default: ext4 if a
+    /// fault needs a served disk]
     #[arg(long, value_name = "PROFILE", value_parser = parse_profile)]
     pub disk: Option<Profile>,
     /// Seed for all random choices [default: random]
@@ -244,6 +244,24 @@ pub(crate) fn parse_topology(text: &str) -> std::result::Result<Topology, String
 }
 
 pub(crate) fn parse_profile(text: &str) -> std::result::Result<Profile, String> {
-    let found = Profile::ALL.into_iter().find(|profile| profile.name() == text);
-    found.ok_or_else(|| format!("unknown profile\n\n  tip: use {}", Profile::ALL.map(Profile::name).join(" or ")))
+    profile_named(text).ok_or_else(|| format!("unknown profile\n\n  tip: use {}", profile_names()))
+}
+
+/// Reads a disk profile in a description or a campaign file, which name it as `--disk` does.
+pub(crate) fn deserialize_profile<'de, D, T>(from: D) -> std::result::Result<T, D::Error>
+where
+    D: serde::Deserializer<'de>,
+    T: From<Profile>,
+{
+    let text = <String as serde::Deserialize>::deserialize(from)?;
+    let unknown = || serde::de::Error::custom(format!("unknown disk profile {text:?}; use {}", profile_names()));
+    profile_named(&text).map(T::from).ok_or_else(unknown)
+}
+
+fn profile_named(text: &str) -> Option<Profile> {
+    Profile::KNOWN.iter().copied().find(|profile| profile.option_name() == text)
+}
+
+fn profile_names() -> String {
+    Vec::from_iter(Profile::KNOWN.iter().map(|profile| profile.option_name())).join(" or ")
 }

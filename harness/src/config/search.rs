@@ -8,7 +8,7 @@ use toml::Spanned;
 
 use super::diagnostic::Mistake;
 use super::durations::deserialize_some;
-use super::options::Concurrency;
+use super::options::{Concurrency, deserialize_profile};
 
 /// The table `[search]`.
 #[derive(Clone, Debug, Deserialize)]
@@ -23,6 +23,7 @@ pub(crate) struct SearchTable {
     /// The rest is as on the command line of `run`.
     #[serde(deserialize_with = "deserialize_some")]
     pub settle: Option<u64>,
+    #[serde(deserialize_with = "deserialize_profile")]
     pub disk: Option<Profile>,
     pub machines: bool,
     pub require: Option<Vec<String>>,
@@ -55,6 +56,7 @@ pub(crate) struct Search {
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case", expecting = "a table, such as explore = {}")]
 pub(crate) struct ExploreTable {
     /// The keys are as on the command line of `explore`.
+    #[serde(deserialize_with = "deserialize_profile")]
     pub disk: Option<Profile>,
     pub states: Option<std::num::NonZeroU32>,
     pub shortcuts: Option<bool>,

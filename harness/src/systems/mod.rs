@@ -268,7 +268,7 @@ impl System {
             fifo_gaps: self.real().and_then(|real| real.description.gaps),
             availability_ppm: None,
             settle_us: self.has_to_come_back().then(|| self.bound_ms(plan) * 1_000),
-            disk: plan.surroundings.disk.map(|disk| disk.profile.name().to_owned()),
+            disk: plan.surroundings.disk.map(|disk| disk.profile.option_name().to_owned()),
             checker: self.own_checker(&plan.requests)?,
             roles: self.roles(&setting),
             spares: plan.spares(),

@@ -4,6 +4,7 @@ use std::sync::Once;
 
 use anyhow::Result;
 use temblor_workloads::faults::{FAULTS, name_of};
+use temblor_workloads::plan::Profile;
 use temblor_workloads::plan::{Disk, Kind, Plan};
 use temblor_workloads::setting::Setting;
 
@@ -26,8 +27,7 @@ impl System {
             None if matches!(kind, Kind::PowerFailure { .. }) => self.is_foreign() && executor == Executor::Processes,
             None => kind.needs_disk(),
         };
-        let usual =
-            || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.described_disk(Disk::default()));
+        let usual = || plan.faults.iter().any(|fault| is_needed(&fault.fault)).then(|| self.disk_without_profile());
         let mut disk = plan.surroundings.disk.or_else(usual)?;
         disk.limit_bytes = disk.limit_bytes.or(self.real().and_then(|real| real.description.disk.limit));
         Some(disk)
@@ -40,9 +40,18 @@ impl System {
             || plan.faults.iter().any(|fault| fault.fault.needs_packets())
     }
 
-    /// A disk with the profile of its description.
+    /// The disk of a plan that names none. Saved plans keep their meaning, so there ext4 has the rule of the first releases.
+    fn disk_without_profile(&self) -> Disk {
+        let mut disk = self.described_disk(Disk::default());
+        if disk.profile.is_ext4() {
+            disk.profile = Profile::Ext4;
+        }
+        disk
+    }
+
+    /// A disk with the profile of its description, or else the usual one.
     pub(crate) fn described_disk(&self, mut disk: Disk) -> Disk {
-        disk.profile = self.real().map_or(disk.profile, |real| real.description.disk.profile);
+        disk.profile = self.real().map_or(Profile::USUAL, |real| real.description.disk.profile);
         disk
     }
 

@@ -32,7 +32,8 @@ const TWINS: [(&str, &str); 4] = [
     ("compacts", "--nemesis kill,power-failure"),
 ];
 
-const PROGRAMS: [(&str, &str); 4] = [
+const PROGRAMS: [(&str, &str); 5] = [
+    ("create a,append a,create b,append b,append b,fsync .", "ext4-dioread-lock"),
     ("create a,append a,create b,append b,append b,fsync .", "ext4"),
     ("create a,append a,create b,fsync b,rename a c,unlink b,fsync .", "posix"),
     ("create a,append a,create b,fsync a,rename a c,create d,fsync .", "ext4"),

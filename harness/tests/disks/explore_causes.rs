@@ -24,7 +24,10 @@ pub fn trials() -> Vec<Trial> {
     let found = FLAWS.map(|(flaws, fault, cause)| {
         trial(format!("exploring finds and replays {flaws}"), move || finds(flaws, fault, cause))
     });
-    let others: [(&str, fn()); 7] = [
+    let others: [(&str, fn()); 10] = [
+        ("linux: O_DSYNC does not sync the other writes to a file", synchronous_header),
+        ("linux: a file that replaces another needs a sync, except with dioread_lock", replacement),
+        ("linux: a failed sync is also reported to a second descriptor", two_descriptors),
         ("exploring retries only the saved plans whose faults were requested", plans_in_scope),
         ("exploring reports a new cause of a known failure as new, within the claims", new_cause),
         ("exploring knows its failures on the next night, until they are fixed", nights),
@@ -150,6 +153,26 @@ fn new_cause() {
     // Without the claim, `all` has no power failures.
     assert_eq!(night("", "'unsynced'", 0), (Vec::new(), vec!["not-run".to_owned()]));
     assert_eq!(night("'power-failure'", "'unsynced', 'truncates'", 1), (vec![false, true], vec!["fails".to_owned()]));
+}
+
+fn synchronous_header() {
+    let (_, ended) = explore("header", "--nemesis power-failure --fail-fast --states 59", 1);
+    assert_says(&ended, "log was not synced");
+}
+
+fn replacement() {
+    let flags = "--nemesis power-failure --fail-fast --states 25";
+    let (temblor, _) = explore("replaces", flags, 1);
+    let plan = temblor.read(&format!("{}/plan.json", example(&temblor)));
+    assert!(plan.contains(r#""profile":"ext4-dioread-nolock""#), "{plan}");
+    temblor.write("old.json", plan.replace("ext4-dioread-nolock", "ext4"));
+    temblor.run_in_time("run store.toml --plan old.json --out old", 0);
+    explore("replaces", &format!("{flags} --disk ext4-dioread-lock"), 0);
+}
+
+fn two_descriptors() {
+    let (temblor, _) = explore("two-descriptors", "--nemesis fsync-error --states 12", 0);
+    assert!(counts(&temblor)["faults"]["fsync-error"].as_u64() > Some(0), "{}", counts(&temblor));
 }
 
 fn refuted() {

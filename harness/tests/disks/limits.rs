@@ -70,7 +70,8 @@ fn claims() {
     let (none, some) = (all("[]"), all("['power-failure', 'io']"));
     assert!(!none.contains("disk") && !none.contains("power-failure") && !none.contains("-at-io"));
     assert!(some.contains("power-failure") && some.contains("stall-at-io") && !some.contains("disk-full"));
-    assert!(plan("[]", "--nemesis disk-full").expect(0).out.contains("\"profile\":\"ext4\""));
+    assert!(plan("[]", "--nemesis disk-full").expect(0).out.contains("\"profile\":\"ext4-dioread-nolock\""));
+    assert!(plan("[]", "--disk ext4-dioread-lock").expect(0).out.contains("\"profile\":\"ext4\""));
     assert!(plan("[]\ndisk.profile = 'posix'", "--nemesis disk-full").expect(0).out.contains("\"profile\":\"posix\""));
     assert_says(&plan("[]", "--nemesis wipe").expect(2), "or \"wipe\" to `survives` in its description");
     assert_says(

@@ -46,7 +46,7 @@ def survivors(journal: list[Change], profile: str) -> Iterator[list[Change]]:
     """ext4 keeps a prefix of the changes of names. POSIX keeps any, if it has the earlier ones of the same name."""
     for kept in itertools.product([False, True], repeat=len(journal)):
         skips = [(early, late) for early, late in itertools.combinations(range(len(journal)), 2) if kept[late] > kept[early]]
-        if not any(profile == "ext4" or journal[early].keys() & journal[late].keys() for early, late in skips):
+        if not any(profile != "posix" or journal[early].keys() & journal[late].keys() for early, late in skips):
             yield list(itertools.compress(journal, kept))
 
 
@@ -71,7 +71,7 @@ def states(calls: list[list[str]], profile: str) -> Iterator[str]:
             changes.append({names[0]: None, **dict.fromkeys(names[1:], file)})
         elif call == "append":
             longer = versions[file][-1] + "x"
-            versions[file] += [longer.replace("x", "\0")] * (profile == "posix") + [longer]
+            versions[file] += [longer.replace("x", "\0")] * (profile != "ext4-dioread-lock") + [longer]
         elif call == "page":
             old, new = versions[file][-1], names[1] * PAGE
             cuts = range(SECTOR, len(old), SECTOR)
@@ -80,7 +80,7 @@ def states(calls: list[list[str]], profile: str) -> Iterator[str]:
             committed = len(changes)
         else:
             versions[file] = versions[file][-1:]
-            committed = max(committed, changed[file] * (profile == "ext4"))
+            committed = max(committed, changed[file] * (profile != "posix"))
         if call != "fsync":
             changed[file] = len(changes)
         for kept in survivors(changes[committed:], profile):

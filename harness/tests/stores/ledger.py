@@ -1,5 +1,6 @@
 """`ledger.py [FLAW...]`: a log of batches, one line each. Without a flaw it is correct."""
 
+import contextlib
 import json
 import mmap
 import os
@@ -54,6 +55,7 @@ for line in os.read(log, 1 << 26).split(b"\n"):
     entries.update(json.loads(line) if line.endswith(b"]]") and line.startswith(b" ") and b"\0" not in line else [])
 os.write(log, b"\n")
 sync("error-in-recovery")
+second, folder = os.open("log", os.O_WRONLY | os.O_DSYNC), os.open(".", os.O_RDONLY)
 if "sigterm" in FLAWS:
     signal.signal(signal.SIGTERM, lambda *_: (rewrite(), sys.exit()))
 for count, line in enumerate(sys.stdin):
@@ -65,7 +67,18 @@ for count, line in enumerate(sys.stdin):
         except OSError:
             if "ignores-full" not in FLAWS:
                 raise
-        if "unsynced" not in FLAWS:
+        if "two-descriptors" in FLAWS:  # correct: the second one gets the error too
+            with contextlib.suppress(OSError):
+                os.fsync(second)
+        if "header" in FLAWS:
+            os.pwrite(second, b"\n", 0)
+        elif "replaces" in FLAWS:
+            os.close(log)
+            log = os.open("new", os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND, 0o644)
+            append(log, list({**entries, **dict(body["writes"])}.items()))
+            os.rename("new", "log")
+            os.fsync(folder)
+        elif "unsynced" not in FLAWS:
             sync("later-error" if count == 2 else None)
         entries.update(body["writes"])
         if "rewrites" in FLAWS and count == 4:

@@ -23,11 +23,14 @@ pub struct Disk {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Profile {
-    /// Those of ext4: names change in the order of one journal, and Linux writes old data back by itself.
+    /// Those of ext4 before Linux 5.6, or with `dioread_lock`: names change in the order of one journal, whose commits wait for
+    /// appended data, and Linux writes old data back by itself. A plan that names no profile has this one.
     #[default]
     Ext4,
     /// Only those of POSIX: a name is durable once its directory is synced.
     Posix,
+    /// Those of ext4 since Linux 5.6. A commit no longer waits for data, so unsynced data can come back as zeros.
+    Ext4DioreadNolock,
 }
 
 /// A call on a disk: `{"call":"rename","file":"*.snap","nth":2,"after":true}`.
@@ -111,15 +114,35 @@ impl Default for Disk {
 }
 
 impl Profile {
-    /// All of them.
+    /// The first two.
+    #[deprecated(since = "0.6.0", note = "use `Profile::KNOWN`")]
     pub const ALL: [Self; 2] = [Self::Ext4, Self::Posix];
+    /// All of them.
+    pub const KNOWN: &[Self] = &[Self::Ext4DioreadNolock, Self::Ext4, Self::Posix];
+    /// The profile of new plans, unless the user chooses another.
+    pub const USUAL: Self = Self::Ext4DioreadNolock;
 
-    /// Its name in plans and on the command line.
+    /// Its name in plans.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ext4 => "ext4",
             Self::Posix => "posix",
+            Self::Ext4DioreadNolock => "ext4-dioread-nolock",
         }
+    }
+
+    /// Its name in options, descriptions and results. There `ext4` means today's ext4, whereas plans have to keep their meaning.
+    pub fn option_name(self) -> &'static str {
+        match self {
+            Self::Ext4 => "ext4-dioread-lock",
+            Self::Posix => "posix",
+            Self::Ext4DioreadNolock => "ext4",
+        }
+    }
+
+    /// Whether it is one of the profiles of ext4.
+    pub fn is_ext4(self) -> bool {
+        matches!(self, Self::Ext4 | Self::Ext4DioreadNolock)
     }
 }
 

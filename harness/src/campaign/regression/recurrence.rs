@@ -205,7 +205,7 @@ impl Regression {
             ("--topology", (plan.maelstrom || !plan.topology.is_default()).then(|| plan.topology.name().to_owned())),
             ("--require", self.judged_by.require.as_ref().map(|names| names.join(","))),
             ("--fifo-gaps", (self.judged_by.fifo_gaps == Some(FifoGaps::Allowed)).then(|| "allowed".to_owned())),
-            ("--disk", wishes.disk.map(|profile| profile.name().to_owned())),
+            ("--disk", wishes.disk.map(|profile| profile.option_name().to_owned())),
             ("--init-timeout", (*init_timeout_us != INIT_TIMEOUT_US).then(|| seconds(*init_timeout_us))),
             ("--seed", Some(seed.to_string())),
         ];

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use temblor_checkers::options::Options;
 use temblor_workloads::faults::{FAULTS, name_of};
-use temblor_workloads::plan::{Aim, Crash, Disk, Fault, Kind, Plan};
+use temblor_workloads::plan::{Aim, Crash, Disk, Fault, Kind, Plan, Profile};
 
 use super::recurrence::nemesis_entry;
 use super::regressions::{self, Regression};
@@ -114,7 +114,9 @@ fn has_other_setup(plan: &Plan, cell: &Cell) -> bool {
         None => return false,
     };
     let profile = chosen_profile.unwrap_or(cell.system.described_disk(Disk::default()).profile);
-    plan.surroundings.disk.is_some_and(|disk| disk.profile != profile)
+    // Today's ext4 can leave all that the older one could.
+    let is_covered = |own: Profile| own == profile || own == Profile::Ext4 && profile == Profile::Ext4DioreadNolock;
+    plan.surroundings.disk.is_some_and(|disk| !is_covered(disk.profile))
 }
 
 /// The faults that a combination was asked for, to compare them with those of one saved plan.

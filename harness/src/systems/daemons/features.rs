@@ -15,6 +15,7 @@ use super::Description;
 use super::mistakes::near;
 use super::upgrades::Downgrade;
 use crate::config::diagnostic::Mistake;
+use crate::config::options::deserialize_profile;
 use crate::host::size::parse_size;
 use crate::host::text::suggested;
 
@@ -35,13 +36,20 @@ pub(crate) enum Rate {
 }
 
 /// The table `[disk]`.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Disk {
+    #[serde(deserialize_with = "deserialize_profile")]
     pub profile: Profile,
     /// The most memory for the files of one node, in bytes.
     #[serde(deserialize_with = "limit")]
     pub limit: Option<u64>,
+}
+
+impl Default for Disk {
+    fn default() -> Self {
+        Self { profile: Profile::USUAL, limit: None }
+    }
 }
 
 /// An optional ability of an adapter.

@@ -35,7 +35,7 @@ pub(in crate::cli::commands) fn explore(args: &ExploreArgs) -> Result<Exit> {
     .check()?;
     let (mut file, mut scenario, mut table) =
         (Table::new(), scenario_of(system, args.variant.as_deref()), Table::new());
-    set(&mut table, "disk", args.disk.map(|profile| profile.name()));
+    set(&mut table, "disk", args.disk.map(|profile| profile.option_name()));
     set(&mut table, "shortcuts", args.no_shortcuts.then_some(false));
     set(&mut table, "states", args.states);
     set(&mut table, "fail-fast", args.fail_fast.then_some(true));

@@ -16,6 +16,8 @@ const SIZES_MAX: usize = 1024;
 pub(crate) struct File {
     pub live: Contents,
     durable: Contents,
+    /// A version whose size is durable, but whose data is not yet, with the number of its entry in the journal.
+    unwritten: Option<(u64, Contents)>,
     /// The pages that wait to be written.
     dirty: BTreeSet<u64>,
     /// The pages of failed syncs. Linux takes them for clean, so they never get to the disk.
@@ -72,15 +74,39 @@ impl File {
 
     pub(super) fn commit_cut(&mut self, size: u64) {
         self.durable.resize(size.min(self.durable.size));
+        if let Some((_, contents)) = &mut self.unwritten {
+            contents.resize(size.min(contents.size));
+        }
     }
 
     pub(super) fn commit_rewrite(&mut self, contents: &Contents) {
         self.durable.clone_from(contents);
     }
 
-    /// Forgets all that is not durable.
+    /// Makes the size of a version durable. Its new pages read as zeros until [`File::commit_written`].
+    pub(super) fn commit_unwritten(&mut self, entry: u64, contents: &Contents) {
+        self.finish_writeback();
+        self.durable.resize(contents.size);
+        self.unwritten = Some((entry, contents.clone()));
+    }
+
+    /// Makes the data of that version durable, unless a sync or a later version has done so.
+    pub(super) fn commit_written(&mut self, entry: u64) {
+        if self.unwritten.as_ref().is_some_and(|(own, _)| *own == entry) {
+            self.finish_writeback();
+        }
+    }
+
+    fn finish_writeback(&mut self) {
+        if let Some((_, contents)) = self.unwritten.take() {
+            self.durable = contents;
+        }
+    }
+
+    /// Forgets all that is not durable, or on its way to the disk.
     pub(super) fn discard(&mut self) {
-        *self = Self { durable: std::mem::take(&mut self.durable), ..Self::default() };
+        *self =
+            Self { durable: std::mem::take(&mut self.durable), unwritten: self.unwritten.take(), ..Self::default() };
     }
 
     /// How many of these pages take room.
@@ -120,6 +146,7 @@ impl File {
 
     /// Writes it back. Its cuts have to be committed.
     pub(super) fn flush(&mut self) {
+        self.finish_writeback();
         std::mem::take(&mut self.dirty).into_iter().for_each(|number| self.durable.share(number, &self.live));
         self.durable.size = self.live.size;
         self.sizes.clear();
@@ -127,6 +154,7 @@ impl File {
 
     /// Writes back the pages with these bytes, and the size that is needed to read them. Its cuts have to be committed.
     pub(super) fn flush_range(&mut self, bytes: &Range<u64>) {
+        self.finish_writeback();
         let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
         for number in Vec::from_iter(self.dirty.range(pages.clone()).copied()) {
             self.dirty.remove(&number);
@@ -162,7 +190,7 @@ impl File {
         if let Some(survival) = survival {
             let size = self.surviving_size(survival);
             for number in self.dirty.range(..size.div_ceil(PAGE)).copied() {
-                // ext4 commits a size only after the data below it.
+                // With `dioread_lock`, ext4 commits a size only after the data below it.
                 let is_appended = size > self.durable.size && (number + 1) * PAGE > self.durable.size;
                 let new = survival.of(number).sectors(PAGE as usize);
                 if is_appended && profile == Profile::Ext4 || new.len() == PAGE as usize {

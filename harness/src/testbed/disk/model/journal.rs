@@ -2,6 +2,9 @@
 //!
 //! On ext4, names and cuts are one journal, and a sync commits it up to the last change of that file. POSIX promises no order: a
 //! name is durable once its directory is synced, and a cut once its file is.
+//!
+//! Since Linux 5.6, ext4 allocates new blocks as *unwritten*: they read as zeros, and a commit does not wait for their data. Marking
+//! them as written is a change of its own, which may come only after the commit of the file's size and name.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -36,6 +39,10 @@ pub(super) enum Change {
     Cut(Ino, u64),
     /// A file was written back with these contents. It has them on the disk once its new size is committed.
     Rewrite(Ino, Contents),
+    /// The same into unwritten blocks. Its commit makes only the size durable, and adds [`Change::Written`] to the journal.
+    Unwritten(Ino, Contents),
+    /// The blocks of the entry with this number have got their data.
+    Written(Ino, u64),
 }
 
 /// What a sync covers.
@@ -67,8 +74,10 @@ impl Volume {
     fn commit_for_sync(&mut self, ino: Ino, extent: Extent) {
         let Ok(inode) = self.get(ino) else { return };
         match self.profile {
-            Profile::Ext4 if extent == Extent::Data && !inode.is_directory() => self.commit_through(inode.grown),
-            Profile::Ext4 => self.commit_through(inode.changed),
+            profile if profile.is_ext4() && extent == Extent::Data && !inode.is_directory() => {
+                self.commit_through(inode.grown)
+            }
+            profile if profile.is_ext4() => self.commit_through(inode.changed),
             _ if inode.is_directory() => self.commit_chosen(|entry| entry.change.names().any(|(of, _)| of == ino)),
             _ => {}
         }
@@ -99,13 +108,20 @@ impl Volume {
 
     /// ext4 writes a file back that was emptied, written anew and closed. That is no sync: the file is old until the next commit.
     pub fn close(&mut self, ino: Ino) {
-        let Some(inode) = self.inodes.get_mut(&ino).filter(|inode| inode.is_emptied && self.profile == Profile::Ext4)
-        else {
-            return;
-        };
+        if self.profile.is_ext4() && self.get(ino).is_ok_and(|inode| inode.is_emptied) {
+            self.start_writeback(ino);
+        }
+    }
+
+    /// Begins to write a file back. Its present contents become durable through the journal.
+    pub(super) fn start_writeback(&mut self, ino: Ino) {
+        let Some(inode) = self.inodes.get_mut(&ino) else { return };
         let contents = inode.file.live.clone();
         (inode.is_emptied, self.rewritten) = (false, self.rewritten + contents.size);
-        let number = self.record(Change::Rewrite(ino, contents));
+        let number = self.record(match self.profile {
+            Profile::Ext4DioreadNolock => Change::Unwritten(ino, contents),
+            _ => Change::Rewrite(ino, contents),
+        });
         self.inodes.entry(ino).and_modify(|inode| inode.cut = number);
         if self.rewritten > REWRITTEN_MAX {
             self.commit_through(number);
@@ -124,7 +140,7 @@ impl Volume {
     /// Lets time pass, in which Linux writes old changes back.
     pub fn advance(&mut self, now: Duration) {
         self.now = now;
-        if self.profile != Profile::Ext4 {
+        if !self.profile.is_ext4() {
             return;
         }
         if self.journal.front().is_some_and(|oldest| now >= oldest.time + COMMIT) {
@@ -158,7 +174,7 @@ impl Volume {
     pub(super) fn commit_through(&mut self, number: u64) {
         while self.journal.front().is_some_and(|entry| entry.number <= number) {
             let entry = self.journal.pop_front().expect("it has a front");
-            self.apply(&entry.change);
+            self.apply(&entry);
         }
     }
 
@@ -183,9 +199,9 @@ impl Volume {
                 files.insert(ino);
             }
             has_moved |= moves;
-            chosen.push(entry.change);
+            chosen.push(entry);
         }
-        chosen.iter().rev().for_each(|change| self.apply(change));
+        chosen.iter().rev().for_each(|entry| self.apply(entry));
     }
 
     fn moves_directory(&self, change: &Change) -> bool {
@@ -202,18 +218,26 @@ impl Volume {
     fn commit_cuts(&mut self, ino: Ino) {
         match (self.inodes.get_mut(&ino).map_or(0, |inode| std::mem::take(&mut inode.cut)), self.profile) {
             (0, _) => {}
-            (number, Profile::Ext4) => self.commit_through(number),
+            (number, profile) if profile.is_ext4() => self.commit_through(number),
             (number, _) => self.commit_chosen(|entry| entry.number == number),
         }
     }
 
-    fn apply(&mut self, change: &Change) {
+    fn apply(&mut self, Entry { number, change, .. }: &Entry) {
         let mut released: Vec<Ino> = change.inodes().collect();
         match change {
             Change::Cut(ino, size) => drop(self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_cut(*size))),
             Change::Rewrite(ino, contents) => {
                 self.rewritten -= contents.size;
                 self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_rewrite(contents));
+            }
+            Change::Unwritten(ino, contents) => {
+                self.rewritten -= contents.size;
+                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_unwritten(*number, contents));
+                self.record(Change::Written(*ino, *number));
+            }
+            Change::Written(ino, unwritten) => {
+                self.inodes.entry(*ino).and_modify(|inode| inode.file.commit_written(*unwritten));
             }
             Change::Names(names) => {
                 for (directory, name, ino) in names {
@@ -242,7 +266,9 @@ impl Change {
     fn inodes(&self) -> impl Iterator<Item = Ino> {
         let (names, file) = match self {
             Change::Names(names) => (&names[..], None),
-            Change::Cut(ino, _) | Change::Rewrite(ino, _) => (&[][..], Some(*ino)),
+            Change::Cut(ino, _) | Change::Rewrite(ino, _) | Change::Unwritten(ino, _) | Change::Written(ino, _) => {
+                (&[][..], Some(*ino))
+            }
         };
         names.iter().flat_map(|(directory, _, ino)| [Some(*directory), *ino]).chain([file]).flatten()
     }

@@ -72,9 +72,11 @@ impl Volume {
             (Ok(old), Replace::Exchange) => self.rebind(&[(to, Some(ino)), (from, Some(old))]),
             (Ok(old), Replace::Yes) => {
                 self.check_empty(old)?;
-                // ext4 never leaves a file empty that has replaced another one.
-                if self.profile == Profile::Ext4 {
-                    self.flush(ino);
+                // ext4 writes back a file that replaces another one. Only with `dioread_lock` does the name wait for that.
+                match self.profile {
+                    Profile::Ext4 => self.flush(ino),
+                    Profile::Ext4DioreadNolock if self.get(ino)?.dirty_since.is_some() => self.start_writeback(ino),
+                    _ => {}
                 }
                 self.rebind(&[(to, Some(ino)), (from, None)]);
             }

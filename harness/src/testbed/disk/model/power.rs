@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use temblor_workloads::plan::Profile;
 
 use super::journal::Change;
 use super::{Contents, Ino, Inode, Volume};
@@ -37,7 +36,7 @@ impl Volume {
         let before = self.leaves();
         let of_journal = survival.of(0);
         match self.profile {
-            Profile::Ext4 => {
+            profile if profile.is_ext4() => {
                 let first_lost = self.journal.get(of_journal.prefix(self.journal.len()));
                 self.commit_through(first_lost.map_or(u64::MAX, |entry| entry.number - 1));
             }

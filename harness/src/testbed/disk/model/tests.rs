@@ -33,7 +33,7 @@ struct Naive {
     grown: BTreeMap<Ino, usize>,
     /// The last sync of each file or directory.
     synced: BTreeMap<Ino, usize>,
-    /// Each with its new size; without one, the file was closed after it had been emptied.
+    /// Each with its new size; without one, ext4 has begun to write the file back.
     cuts: Vec<(usize, Ino, Option<usize>)>,
     emptied: BTreeSet<Ino>,
     committed: usize,
@@ -100,7 +100,7 @@ impl Program {
             6..=9 => self.rename(state, name, ino),
             10 => {
                 self.volume.close(ino);
-                if self.naive.emptied.remove(&ino) && self.profile == Profile::Ext4 {
+                if self.naive.emptied.remove(&ino) && self.profile.is_ext4() {
                     self.naive.cuts.push((self.naive.steps.len(), ino, None));
                     self.naive.step(state, &[], &[]);
                 }
@@ -163,7 +163,13 @@ impl Program {
                 vec![from.0, to.0, ino, old]
             }
             _ => {
+                let is_dirty = self.volume.get(ino).unwrap().dirty_since.is_some();
                 self.volume.rename(real(from), real(to), Replace::Yes).unwrap();
+                if old.is_some() && is_dirty && self.profile == Profile::Ext4DioreadNolock {
+                    self.naive.emptied.remove(&ino);
+                    self.naive.cuts.push((self.naive.steps.len(), ino, None));
+                    self.naive.step(state.clone(), &[], &[]);
+                }
                 if old.is_some() && self.profile == Profile::Ext4 {
                     self.naive.flush(ino);
                 }
@@ -185,8 +191,10 @@ impl Program {
         let last = naive.steps.last().unwrap();
         match (keep_ppm, self.profile) {
             (1_000_000, _) => assert_eq!(names, last.names),
-            (0, Profile::Ext4) => assert_eq!(names, naive.steps[naive.committed].names),
-            (_, Profile::Ext4) => assert!(naive.steps[naive.committed..].iter().any(|state| state.names == names)),
+            (0, profile) if profile.is_ext4() => assert_eq!(names, naive.steps[naive.committed].names),
+            (_, profile) if profile.is_ext4() => {
+                assert!(naive.steps[naive.committed..].iter().any(|state| state.names == names))
+            }
             _ => assert!(all.into_iter().all(|name| {
                 naive.since_sync(name.0).iter().any(|state| state.names.get(&name) == names.get(&name))
             })),
@@ -211,7 +219,15 @@ impl Program {
             })
         };
         match keep_ppm {
-            0 => assert_eq!(left, cut_to(if self.profile == Profile::Ext4 { naive.committed } else { 0 })),
+            0 if self.profile == Profile::Ext4DioreadNolock && left != cut_to(naive.committed) => {
+                // Only the last writeback may lack its data: the file is as before it, with zeros up to its size.
+                let mut writebacks = cuts().filter(|(step, _, size)| *step <= naive.committed && size.is_none());
+                let (step, ..) = writebacks.next_back().expect("data is missing without a writeback");
+                let mut before = cut_to(step - 1).to_vec();
+                before.resize(cut_to(naive.committed).len(), 0);
+                assert_eq!(left, before);
+            }
+            0 => assert_eq!(left, cut_to(if self.profile.is_ext4() { naive.committed } else { 0 })),
             1_000_000 => assert_eq!(left, versions[versions.len() - 1]),
             _ => {}
         }
@@ -238,7 +254,7 @@ fn real((directory, name): Name) -> (Ino, &'static OsStr) {
 
 #[test]
 fn a_power_failure_leaves_what_the_naive_model_allows() {
-    for profile in Profile::ALL {
+    for &profile in Profile::KNOWN {
         let mut partial = 0;
         for seed in 0..PROGRAMS {
             let program = Program::run(profile, seed);
@@ -252,7 +268,7 @@ fn a_power_failure_leaves_what_the_naive_model_allows() {
 #[test]
 fn memory_is_freed_with_the_files() {
     for seed in 0..100 {
-        let Program { mut volume, .. } = Program::run(Profile::ALL[seed as usize % 2], seed);
+        let Program { mut volume, .. } = Program::run(Profile::KNOWN[seed as usize % Profile::KNOWN.len()], seed);
         for (path, _) in volume.walk().into_iter().rev() {
             let directory = volume.walk().get(path.parent().unwrap()).copied().unwrap_or(ROOT);
             volume.unlink((directory, path.file_name().unwrap())).unwrap();
@@ -328,7 +344,7 @@ fn a_sync_after_a_failed_one_writes_nothing() {
 
 #[test]
 fn a_synchronous_write_makes_only_its_own_pages_durable() {
-    for profile in Profile::ALL {
+    for &profile in Profile::KNOWN {
         let (mut volume, ino) = with_file(profile, &[b'o'; 4096]);
         volume.sync_all();
         volume.write(ino, 0, &[b'n'; 4096]).unwrap();
@@ -365,6 +381,59 @@ fn a_file_that_is_rewritten_and_closed_is_old_until_the_next_commit() {
     assert_eq!(least(&volume).as_deref(), Some("old"));
     volume.advance(Duration::from_secs(5));
     assert_eq!(least(&volume).as_deref(), Some("newer"));
+}
+
+/// A synced `f`, which an unsynced file replaces. Only the directory is synced then.
+fn replaced(profile: Profile) -> (Volume, Ino) {
+    let (mut volume, _) = with_file(profile, b"old");
+    volume.sync_all();
+    let new = volume.create(real((ROOT, "t")), S_IFREG).unwrap();
+    volume.write(new, 0, b"newer").unwrap();
+    volume.rename(real((ROOT, "t")), real((ROOT, "f")), Replace::Yes).unwrap();
+    volume.sync(ROOT, Extent::All);
+    (volume, new)
+}
+
+#[test]
+fn on_todays_ext4_a_replaced_file_is_zeros_until_the_next_commit() {
+    assert_eq!(least(&replaced(Profile::Ext4).0).as_deref(), Some("newer"));
+    let (mut volume, _) = replaced(Profile::USUAL);
+    assert_eq!(least(&volume), Some("\0".repeat(5)));
+    volume.create(real((ROOT, "other")), S_IFREG).unwrap();
+    volume.sync(ROOT, Extent::All);
+    assert_eq!(least(&volume).as_deref(), Some("newer"));
+}
+
+#[test]
+fn a_writeback_that_ends_late_does_not_undo_a_sync() {
+    for is_ranged in [false, true] {
+        let (mut volume, ino) = replaced(Profile::USUAL);
+        volume.write(ino, 0, b"N").unwrap();
+        if is_ranged {
+            volume.sync_range(ino, &(0..1), Extent::Data)
+        } else {
+            volume.sync(ino, Extent::Data)
+        }
+        assert_eq!(least(&volume).as_deref(), Some("Newer"));
+        volume.advance(Duration::from_secs(6));
+        assert_eq!(least(&volume).as_deref(), Some("Newer"));
+    }
+}
+
+#[test]
+fn only_on_todays_ext4_can_an_append_come_back_as_zeros() {
+    for (profile, can) in [(Profile::Ext4, false), (Profile::USUAL, true)] {
+        let (mut volume, ino) = with_file(profile, b"old");
+        volume.sync_all();
+        volume.write(ino, 3, b"new").unwrap();
+        let left = BTreeSet::from_iter((0..100).map(|seed| {
+            let mut volume = volume.clone();
+            volume.lose_power(Survival::new(seed, 500_000), None);
+            volume.get(ino).unwrap().file.live.read(0, 9)
+        }));
+        assert_eq!(left.contains(&b"old\0\0\0"[..]), can, "{profile:?}");
+        assert!(left.iter().all(|bytes| bytes.starts_with(b"old")));
+    }
 }
 
 #[test]

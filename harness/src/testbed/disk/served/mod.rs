@@ -228,7 +228,7 @@ impl ServedDisk {
 
     /// Does now what Linux would do in time. POSIX promises nothing of the kind.
     pub fn write_back(&self) {
-        if self.settings.profile == Profile::Ext4 {
+        if self.settings.profile.is_ext4() {
             self.server.lock().volume.sync_all();
         }
     }

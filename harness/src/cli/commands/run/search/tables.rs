@@ -142,7 +142,7 @@ impl Tables {
         set(scenario, "concurrency", concurrency.map(|clients| clients.text()));
         set(scenario, "beyond-model", beyond_model.then_some(true));
         set(search, "settle", settle.map(time));
-        set(search, "disk", disk.map(|profile| profile.name()));
+        set(search, "disk", disk.map(|profile| profile.option_name()));
         set(search, "node-names", (is_sized && !names.is_empty()).then(|| names.clone()));
         set(search, "latency-dist", (*latency_dist != Latency::Constant).then_some(Value::try_from(latency_dist)?));
         set(search, "requests", requests.filter(|_| is_fixed("rate")).map(Value::try_from).transpose()?);
