@@ -157,5 +157,9 @@ fn kept_plan(system: &System, live: &Plan, mut faults: Vec<Fault>, length_us: u6
         had_links != fault.links().is_empty() && fault.victims().into_iter().chain(fault.target()).all(has)
     });
     (plan.faults, plan.beyond_model) = (faults, live.beyond_model);
+    // Without its profile, the plan would replay with the older rule of ext4.
+    if system.disk(&plan, Executor::Processes).is_some() {
+        plan.surroundings.disk = live.surroundings.disk;
+    }
     Ok(plan)
 }
