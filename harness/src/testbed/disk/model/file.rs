@@ -24,6 +24,10 @@ pub(crate) struct File {
     dropped: BTreeSet<u64>,
     /// Its sizes since it was last synced or cut.
     sizes: Vec<u64>,
+    /// What `ftruncate` and `fallocate` have changed since then: the size that they set, and the pages that they zeroed. That is
+    /// metadata, so even the sync of another range makes it durable.
+    explicit_size: u64,
+    zeroed: BTreeSet<u64>,
     /// The pages that `fallocate` has reserved.
     reserved: Ranges,
     /// The room that it takes on the disk, in pages.
@@ -61,6 +65,12 @@ impl File {
         true
     }
 
+    /// The same without a write.
+    pub(super) fn extend_explicitly(&mut self, size: u64) -> bool {
+        self.explicit_size = size;
+        self.extend(size)
+    }
+
     /// Makes it shorter. The durable version follows with [`File::commit_cut`].
     pub(super) fn cut(&mut self, size: u64) {
         let pages = size.div_ceil(PAGE);
@@ -68,6 +78,7 @@ impl File {
         self.dirty.split_off(&pages);
         self.dropped.split_off(&pages);
         self.sizes = vec![size];
+        self.explicit_size = size;
         self.reserved.remove(pages..u64::MAX);
         self.count_blocks();
     }
@@ -132,6 +143,7 @@ impl File {
         let numbers: Vec<u64> = self.live.numbers(bytes.start / PAGE..bytes.end.div_ceil(PAGE)).collect();
         for number in numbers {
             let hole = within(number, &bytes);
+            self.zeroed.insert(number);
             self.change(number, meter)[hole.clone()].fill(0);
             if hole.len() == PAGE as usize {
                 self.live.share(number, &Contents::default());
@@ -150,18 +162,25 @@ impl File {
         std::mem::take(&mut self.dirty).into_iter().for_each(|number| self.durable.share(number, &self.live));
         self.durable.size = self.live.size;
         self.sizes.clear();
+        self.zeroed.clear();
     }
 
     /// Writes back the pages with these bytes, and the size that is needed to read them. Its cuts have to be committed.
     pub(super) fn flush_range(&mut self, bytes: &Range<u64>) {
         self.finish_writeback();
         let pages = bytes.start / PAGE..bytes.end.div_ceil(PAGE);
-        for number in Vec::from_iter(self.dirty.range(pages.clone()).copied()) {
-            self.dirty.remove(&number);
+        let needed = self.explicit_size.max(pages.end * PAGE);
+        let size = self.durable.size.max(self.live.size.min(needed));
+        let mut numbers = &std::mem::take(&mut self.zeroed) & &self.dirty;
+        numbers.extend(self.dirty.range(pages));
+        for number in numbers {
             self.durable.share(number, &self.live);
+            // What lies beyond the durable size still has to be written.
+            if self.live.size.min((number + 1) * PAGE) <= size {
+                self.dirty.remove(&number);
+            }
         }
-        let size = self.durable.size.max(self.live.size.min(pages.end * PAGE));
-        self.durable.size = size;
+        self.durable.resize(size);
         self.sizes.retain(|later| *later > size);
     }
 
@@ -173,6 +192,17 @@ impl File {
     /// A failed writeback: programs go on to read the new data, while the disk has the old.
     pub(super) fn drop_dirty(&mut self) {
         self.dropped.append(&mut self.dirty);
+        self.unwritten = None;
+    }
+
+    /// What a writeback that begins now leaves on the disk: all but the pages of failed syncs.
+    pub(super) fn written_back(&self) -> Contents {
+        let mut contents = self.live.clone();
+        for number in &self.dropped {
+            contents.share(*number, &self.durable);
+        }
+        contents.resize(self.live.size);
+        contents
     }
 
     /// Forgets the pages that only memory has.

@@ -116,7 +116,7 @@ impl Volume {
     /// Begins to write a file back. Its present contents become durable through the journal.
     pub(super) fn start_writeback(&mut self, ino: Ino) {
         let Some(inode) = self.inodes.get_mut(&ino) else { return };
-        let contents = inode.file.live.clone();
+        let contents = inode.file.written_back();
         (inode.is_emptied, self.rewritten) = (false, self.rewritten + contents.size);
         let number = self.record(match self.profile {
             Profile::Ext4DioreadNolock => Change::Unwritten(ino, contents),

@@ -191,7 +191,7 @@ impl Volume {
     pub fn truncate(&mut self, ino: Ino, size: u64) -> Result<()> {
         check_size(size, 0)?;
         if size >= self.get(ino)?.file.live.size {
-            return self.modify(ino, |file, _| file.extend(size));
+            return self.modify(ino, |file, _| file.extend_explicitly(size));
         }
         let number = self.record(Change::Cut(ino, size));
         let inode = self.touch(ino)?;

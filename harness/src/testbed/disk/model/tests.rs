@@ -360,6 +360,42 @@ fn a_synchronous_write_makes_only_its_own_pages_durable() {
 }
 
 #[test]
+fn a_synchronous_write_also_makes_an_earlier_truncation_and_hole_durable() {
+    for &profile in Profile::KNOWN {
+        let (mut volume, ino) = with_file(profile, &[b'o'; 2 * 4096]);
+        volume.sync_all();
+        volume.punch(ino, 4096..2 * 4096).unwrap();
+        volume.truncate(ino, 10_000).unwrap();
+        volume.write(ino, 0, &[b'n'; 4096]).unwrap();
+        volume.sync_range(ino, &(0..4096), Extent::Data);
+        assert_eq!(least(&volume), Some("n".repeat(4096) + &"\0".repeat(10_000 - 4096)), "{profile:?}");
+    }
+}
+
+#[test]
+fn a_sync_writes_all_that_the_sync_of_a_range_has_left() {
+    let (mut volume, ino) = with_file(Profile::USUAL, &[b'n'; 3 * 4096]);
+    volume.zero(ino, 2 * 4096..2 * 4096 + 1).unwrap();
+    volume.sync_range(ino, &(0..1), Extent::Data);
+    assert_eq!(least(&volume), Some("n".repeat(4096)));
+    volume.sync(ino, Extent::Data);
+    assert_eq!(least(&volume), Some("n".repeat(2 * 4096) + "\0" + &"n".repeat(4095)));
+}
+
+#[test]
+fn a_rename_does_not_write_the_pages_of_a_failed_sync() {
+    for &profile in Profile::KNOWN {
+        let (mut volume, _) = with_file(profile, b"old");
+        let new = volume.create(real((ROOT, "t")), S_IFREG).unwrap();
+        volume.write(new, 0, b"newer").unwrap();
+        volume.fail_sync(new);
+        volume.rename(real((ROOT, "t")), real((ROOT, "f")), Replace::Yes).unwrap();
+        volume.sync_all();
+        assert_eq!(least(&volume), Some("\0".repeat(5)), "{profile:?}");
+    }
+}
+
+#[test]
 fn a_full_disk_takes_what_fits_and_what_was_reserved() {
     let (mut volume, ino) = with_file(Profile::Ext4, b"data");
     volume.reserve(ino, 0..8192).unwrap();
