@@ -6,7 +6,8 @@ use super::{assert_says, link, run, store};
 use crate::command::Temblor;
 use crate::described::describe;
 
-pub const CASES: [(&str, fn()); 7] = [
+pub const CASES: [(&str, fn()); 8] = [
+    ("linux: the plan that a script leaves has the profile of its disk", profile_of_a_script),
     ("a store that refuses writes after a full disk is restarted, and one that goes on is not", restarted),
     ("a store that never opens after a full disk violates recovers", never_opens),
     ("after EIO a store has to open only if it says so", after_eio),
@@ -92,6 +93,16 @@ fn rare_calls() {
     script(&temblor, "rare_calls.py");
     temblor.run_in_time("run store.toml --disk ext4 --nemesis none --time-limit 500ms --seed 1", 0);
     assert_eq!(temblor.read("results/latest/nodes/n1.prepare-1.log"), "as on ext4\n");
+}
+
+fn profile_of_a_script() {
+    let temblor = store("fsync", "");
+    let program = env!("CARGO_BIN_EXE_temblor");
+    temblor.write("steps.sh", format!("'{program}' ctl power-failure n1 && '{program}' ctl heal"));
+    // Without requests the disk may have nothing to lose, so the verdict is of no interest.
+    temblor.run("up store.toml -- sh steps.sh");
+    let plan = temblor.read("results/latest/plan.json");
+    assert!(plan.contains("power-failure") && plan.contains(r#""profile":"ext4-dioread-nolock""#), "{plan}");
 }
 
 fn no_effect() {
