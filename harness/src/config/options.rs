@@ -254,7 +254,7 @@ where
     T: From<Profile>,
 {
     let text = <String as serde::Deserialize>::deserialize(from)?;
-    let unknown = || serde::de::Error::custom(format!("unknown disk profile {text:?}; use {}", profile_names()));
+    let unknown = || serde::de::Error::custom(format!("unknown disk profile {text:?}, expected {}", profile_names()));
     profile_named(&text).map(T::from).ok_or_else(unknown)
 }
 

@@ -96,6 +96,8 @@ fn without_peers() {
 
 fn torn_record() {
     let temblor = records("appends");
+    // On today's ext4 any append can come back as zeros, which would break the store before it meets a page boundary.
+    describe(&temblor, "disk.profile = 'ext4-dioread-lock'");
     for command in ["run store.toml --jobs 2 --rate 200 --time-limit 200ms", "explore store.toml --out explored"] {
         let ended = temblor.run(&format!("{command} --nemesis power-failure --for 3m --fail-fast --seed 1")).expect(1);
         assert_says(&ended, "JSONDecodeError");

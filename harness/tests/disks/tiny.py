@@ -74,6 +74,9 @@ def states(calls: list[list[str]], profile: str) -> Iterator[str]:
             versions[file] += [longer.replace("x", "\0")] * (profile != "ext4-dioread-lock") + [longer]
         elif call == "page":
             old, new = versions[file][-1], names[1] * PAGE
+            if not old and profile != "ext4-dioread-lock":
+                old = "\0" * PAGE
+                versions[file].append(old)
             cuts = range(SECTOR, len(old), SECTOR)
             versions[file] += [*(new[:at] + old[at:] for at in cuts), *(old[:at] + new[at:] for at in cuts), new]
         elif names[0] == ".":

@@ -1,6 +1,6 @@
 """records.py MODE: a set in a log of small records, each synced before its reply. A flipped bit goes unnoticed.
 
-`trims` survives power failures. `appends` does not: it writes on behind an incomplete record.
+`trims` survives power failures on `ext4-dioread-lock`. `appends` does not: it writes on behind an incomplete record.
 """
 
 import json
