@@ -263,5 +263,7 @@ fn profile_named(text: &str) -> Option<Profile> {
 }
 
 fn profile_names() -> String {
-    Vec::from_iter(Profile::KNOWN.iter().map(|profile| profile.option_name())).join(" or ")
+    let names = Vec::from_iter(Profile::KNOWN.iter().map(|profile| profile.option_name()));
+    let (last, others) = names.split_last().expect("there are profiles");
+    format!("{} or {last}", others.join(", "))
 }

@@ -6,7 +6,7 @@ use crate::testbed::disk::served::{REMEDY, examine};
 /// The result of trying it.
 pub(crate) fn disks() -> Diagnosis {
     match examine() {
-        Ok(()) => Diagnosis::ok("disks", "a simulated disk kept its synced data through a power failure"),
+        Ok(()) => Diagnosis::ok("disks", "a served disk kept its synced data through a power failure"),
         Err(why) => {
             let check = Diagnosis::limited(
                 "disks",
