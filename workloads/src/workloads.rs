@@ -10,6 +10,7 @@ mod bank;
 mod batches;
 mod broadcasts;
 pub mod clients;
+pub(crate) mod evidence;
 mod locks;
 mod logs;
 mod own;
@@ -17,6 +18,7 @@ mod queue;
 mod registers;
 pub mod request;
 mod sets;
+mod storage;
 mod transactions;
 mod watches;
 
@@ -27,9 +29,11 @@ use crate::plan::{Ask, Operation, Plan};
 use crate::setting::{Features, Setting};
 use clients::{Clients, Stateless};
 use request::RequestType;
+use storage::Storage;
 
 pub use crate::setting::Transactions;
 pub use asked::{Asked, RequestContext};
+pub use evidence::{Evidence, RequestEnd, Route};
 pub use locks::{LEASE_MS, LEASES_MS};
 pub use logs::Positions;
 pub use own::{FINALS_MAX, TESTS, own};
@@ -65,6 +69,8 @@ pub struct Workload {
     pub(crate) read: Option<Ask>,
     /// How to treat the bodies of its requests, if plans have them.
     pub(crate) bodies: Option<Bodies>,
+    /// How it stores data, if it does.
+    pub(crate) storage: Option<Storage>,
 }
 
 /// How operations follow each other.
@@ -127,6 +133,7 @@ const BASE: Workload = Workload {
     pattern: Pattern::Steady,
     read: None,
     bodies: None,
+    storage: None,
 };
 
 /// Every bundled workload.

@@ -103,7 +103,7 @@ impl<'a> Conductor<'a> {
             recorder,
             nodes: std::iter::repeat_with(ClusterNode::default).take(nodes).collect(),
             phases: Phases::new(task.plan, workload),
-            requests: Requests::new((workload.clients)(task.plan)),
+            requests: Requests::new(&task, workload),
             own_tests: OwnTests::default(),
             nemesis: Nemesis::default(),
             workload,
@@ -140,6 +140,7 @@ impl<'a> Conductor<'a> {
             Event::NotStarted { node, why } => self.not_started(node, &why),
             Event::Ready { node, reports_syncs } => {
                 (self.nodes[node].stage, self.nodes[node].reports_syncs) = (Stage::Ready, reports_syncs);
+                self.note_disruption();
                 self.restarted(node);
             }
             Event::Refused { node, why } => self.nodes[node].refusal = Some(why),
@@ -271,7 +272,7 @@ impl<'a> Conductor<'a> {
             ScheduleEntry::Fault(at) => self.begin_fault(at),
             ScheduleEntry::Lift(id) => self.lift_fault(id),
             ScheduleEntry::Turn(id) => self.turn(id),
-            ScheduleEntry::Overdue(client, msg_id) => self.requests.mark_overdue(client, msg_id),
+            ScheduleEntry::Overdue(client, msg_id) => self.mark_overdue(client, msg_id),
             ScheduleEntry::Timeout(client, msg_id) => self.timed_out(client, msg_id),
         }
     }

@@ -362,6 +362,8 @@ impl<'a> Draft<'a> {
         self.plan.surroundings.lease_ms = setting.features.lease_ms.filter(|_| setting.asks == Ask::Acquire);
         let goes_on = setting.is_real() && !self.plan.requested.is_empty() && !self.is_like_maelstrom();
         self.plan.surroundings.overtime_us = goes_on.then(|| OVERTIME.saturating_mul(self.patience_us()));
+        self.plan.surroundings.keeps_evidence =
+            self.workload.storage.is_some_and(|storage| storage.has_overwrites()) && !self.is_like_maelstrom();
         self.add_tears();
         self.draw_disk();
         if self.has_no_requests() {

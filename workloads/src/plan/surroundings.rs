@@ -49,6 +49,9 @@ pub struct Surroundings {
     /// How long a node may take to answer `init`, us, unless `--init-timeout` sets another time than the default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub init_timeout_us: Option<u64>,
+    /// Whether clients read a key after a fault before they overwrite it. See [`crate::workloads::Evidence`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_evidence: bool,
 }
 
 /// What tells an adapter to close its store.

@@ -87,7 +87,11 @@ impl Search<'_> {
     }
 
     fn simplify(&mut self) {
-        let mentioned = self.oracle.mentioned().unwrap_or_default();
+        let mut mentioned = self.oracle.mentioned().unwrap_or_default();
+        // A substitute key stands for a key of the plan.
+        if let Some(stride) = workloads::evidence::stride(&self.best, workloads::of_plan(&self.best)) {
+            mentioned.keys = mentioned.keys.iter().map(|key| key % u64::from(stride)).collect();
+        }
         // The events of a watch are in one order for all keys, so a violation there is not about the keys that it mentions.
         let is_watched = self.best.operations.iter().any(|operation| operation.ask.principal() == Ask::Put);
         let alone = retaining(&self.best, |_, operation| mentioned.has(&self.best, operation));

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::clients::{Clients, Completion, Reaction, RunState, Turn};
 use super::sets::{ADD, Contents, READ};
+use super::storage::Storage;
 use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
 use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
@@ -21,6 +22,7 @@ pub(super) const APPENDS: Workload = Workload {
     clients: |_| Box::new(Appenders),
     pattern: Pattern::Contended,
     bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller: |_| Vec::new() }),
+    storage: Some(Storage::cumulative(|_| Asked::Content)),
     ..BASE
 };
 

@@ -308,7 +308,7 @@ impl Asked {
     /// The fields of its ops' `value` in a run of this plan, without the node.
     pub fn value_in(self, plan: &Plan) -> Value {
         match self {
-            Self::Body(Body { of, number, key }) => (of.fields)(plan, number, key),
+            Self::Body(body) => body.fields(plan),
             Self::Acquire(_) | Self::Renew { .. } => {
                 let mut value = self.value();
                 value["lease_ms"] = plan.surroundings.lease_ms().into();

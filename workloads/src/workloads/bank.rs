@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::request::{Effect, RequestType, request};
+use super::storage::Storage;
 use super::{BASE, Bodies, Finals, Pattern, Workload};
 use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
@@ -41,6 +42,7 @@ pub(super) const BANK: Workload = Workload {
     pattern: Pattern::Contended,
     read: Some(Ask::Balances),
     bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller: |_| Vec::new() }),
+    storage: Some(Storage::cumulative(|key| BALANCES.with(0, key))),
     ..BASE
 };
 

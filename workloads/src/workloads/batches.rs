@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::clients::{Clients, Turn};
 use super::request::{Effect, Record, RequestType, are_rows, column, items, request};
+use super::storage::{Access, Storage, Substitutes};
 use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
+use crate::chance::of_bytes;
 use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
 use crate::setting::Setting;
@@ -23,9 +25,12 @@ const MIXED: &[u64] = &[100, 100, 4_000, 4_000, 30_000, 400_000];
 /// One request in so many is a scan, and one write in so many a delete.
 const SCANS: u32 = 25;
 const DELETES: u32 = 4;
+/// The limit of substitute keys. It is low, because every scan returns their values.
+const SUBSTITUTES_MAX: usize = 32;
 
 pub(super) const BATCH: RequestType = RequestType {
     fields,
+    substitute,
     sent: |fields| column(fields.get_mut("writes"), 1),
     size,
     ..request!("batch", "batches-survive")
@@ -49,6 +54,13 @@ pub(super) const BATCHES: Workload = Workload {
     clients: |_| Box::new(Writers),
     pattern: Pattern::Contended,
     bodies: Some(Bodies { draw, check, keys: |_| vec![0], smaller }),
+    storage: Some(Storage {
+        accesses,
+        reads_all: true,
+        substitutes_max: SUBSTITUTES_MAX,
+        has_named_keys: true,
+        ..Storage::cumulative(|key| SCAN.with(0, key))
+    }),
     ..BASE
 };
 
@@ -78,6 +90,24 @@ fn fields(plan: &Plan, number: u64, _key: u64) -> Value {
     let writes = plan.bodies.get(&number).map_or(&probe[..], |body| items(&body["writes"]));
     let numbered = |(write, at): (&Value, u64)| json!([write[0], write[1].as_u64().map(|_| number * WRITES_MAX + at)]);
     json!({ "writes": Vec::from_iter(writes.iter().zip(0..).map(numbered)) })
+}
+
+fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
+    let Asked::Body(body) = asked else { return Vec::new() };
+    if asked.is_read() || plan.bodies.get(&body.number) == Some(&scan()) {
+        return vec![(0, Access::Read)];
+    }
+    let hash = |write: &Value| of_bytes(write[0].as_str().unwrap_or_default().as_bytes());
+    items(&fields(plan, body.number, 0)["writes"]).iter().map(|write| (hash(write), Access::Overwrite)).collect()
+}
+
+/// The second substitute of `k03` is `k03.2`.
+fn substitute(fields: &mut Value, substitutes: &Substitutes) {
+    for (position, key) in column(fields.get_mut("writes"), 0).into_iter().enumerate() {
+        if let (Value::String(name), generation @ 1..) = (key, substitutes.generation(position)) {
+            *name = format!("{name}.{generation}");
+        }
+    }
 }
 
 /// The bytes of the value with this number.

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::clients::{Clients, Completion, Fact, NOTHING, Next, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, RequestType, column, items, request};
+use super::storage::{Access, Storage};
 use super::{Asked, BASE, Finals, Pattern, RequestContext, Workload};
 use crate::plan::{Ask, Plan};
 
@@ -42,8 +43,27 @@ pub(super) const KAFKA: Workload = Workload {
     clients: |_| Box::<Consumers>::default(),
     pattern: Pattern::Contended,
     read: Some(Ask::Poll),
+    storage: Some(Storage { accesses, read_instead: Some(Ask::Committed), ..Storage::cumulative(read) }),
     ..BASE
 };
+
+/// The bit that sets the committed offset of a log apart from its messages, among the stored keys.
+const OF_COMMITS: u64 = 1 << 63;
+
+/// Only a poll from the beginning can show every message.
+fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
+    match asked {
+        Asked::Send { key, .. } => vec![(key, Access::Append)],
+        Asked::Poll { key, from: 0 } => vec![(key, Access::Read)],
+        Asked::Commit { key, .. } => vec![(key ^ OF_COMMITS, Access::Overwrite)],
+        Asked::Committed(key) => vec![(key ^ OF_COMMITS, Access::Read)],
+        _ => Vec::new(),
+    }
+}
+
+fn read(key: u64) -> Asked {
+    if key & OF_COMMITS == 0 { Asked::Poll { key, from: 0 } } else { Asked::Committed(key ^ OF_COMMITS) }
+}
 
 fn are_offsets(result: &Value) -> bool {
     let is_offset = |offset: &Value| offset.is_null() || offset.is_i64() || offset.is_u64();

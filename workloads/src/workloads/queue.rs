@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::clients::{Clients, Completion, Fact, Outcome, Reaction, RunState, Step};
 use super::request::{Body, Effect, RequestType, request};
+use super::storage::Storage;
 use super::{Asked, BASE, Pattern, Workload};
 use crate::plan::Ask;
 
@@ -27,6 +28,7 @@ pub(super) const QUEUE: Workload = Workload {
     clients: |_| Box::<Consumers>::default(),
     pattern: Pattern::Contended,
     read: Some(Ask::Dequeue),
+    storage: Some(Storage::cumulative(|key| DEQUEUE.with(0, key))),
     ..BASE
 };
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::clients::{Clients, Completion, NOTHING, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, RequestType, request};
+use super::storage::{Access, SUBSTITUTES_MAX, Storage};
 use super::{Asked, BASE, Finals, Pattern, RequestContext, Workload};
 use crate::plan::{Ask, Operation, Plan};
 
@@ -28,8 +29,22 @@ pub(super) const LIN_KV: Workload = Workload {
     clients: |_| Box::<Registers>::default(),
     pattern: Pattern::Contended,
     read: Some(Ask::Read),
+    storage: Some(Storage {
+        accesses,
+        substitutes_max: SUBSTITUTES_MAX,
+        has_blind_writes: true,
+        ..Storage::cumulative(Asked::Read)
+    }),
     ..BASE
 };
+
+fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
+    match asked {
+        Asked::Read(key) => vec![(key, Access::Read)],
+        Asked::Write { key, .. } | Asked::Cas { key, .. } | Asked::Delete(key) => vec![(key, Access::Overwrite)],
+        _ => Vec::new(),
+    }
+}
 
 /// What clients know.
 #[derive(Debug, Default)]

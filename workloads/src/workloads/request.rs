@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde_json::{Map, Value};
 
 use super::Asked;
+use super::storage::Substitutes;
 use crate::plan::Plan;
 
 /// A type of request.
@@ -37,6 +38,8 @@ pub struct RequestType {
     pub(super) form: Option<Form>,
     /// The fields of the [`Body`] with this number and key.
     pub(super) fields: fn(&Plan, u64, u64) -> Value,
+    /// Replaces the keys in those fields with their substitutes.
+    pub(super) substitute: fn(&mut Value, &Substitutes),
 }
 
 /// A test of a result, and the form that passes it, in words.
@@ -80,6 +83,7 @@ pub struct Body {
     pub(super) of: &'static RequestType,
     pub(super) number: u64,
     pub(super) key: u64,
+    pub(super) substitutes: Substitutes,
 }
 
 /// The type with this name and property, as a write without a result.
@@ -106,12 +110,13 @@ impl RequestType {
             returned: |_| Vec::new(),
             form: None,
             fields: |_, _, _| Value::Object(Map::new()),
+            substitute: |_, _| {},
         }
     }
 
     /// The request of this type with this number and key.
     pub(super) fn with(&'static self, number: u64, key: u64) -> Asked {
-        Asked::Body(Body { of: self, number, key })
+        Asked::Body(Body { of: self, number, key, substitutes: Substitutes::default() })
     }
 
     /// The form that this result should have had, if it lacks it.
@@ -136,8 +141,17 @@ pub(super) fn column(list: Option<&mut Value>, at: usize) -> Vec<&mut Value> {
 }
 
 impl Body {
-    fn rank(&self) -> (&'static str, u8, u64, u64) {
-        (self.of.name, self.of.effect as u8, self.number, self.key)
+    /// Its fields as they are sent.
+    pub(super) fn fields(&self, plan: &Plan) -> Value {
+        let mut fields = (self.of.fields)(plan, self.number, self.key);
+        if self.substitutes.generations.iter().any(|generation| *generation > 0) {
+            (self.of.substitute)(&mut fields, &self.substitutes);
+        }
+        fields
+    }
+
+    fn rank(&self) -> (&'static str, u8, u64, u64, Substitutes) {
+        (self.of.name, self.of.effect as u8, self.number, self.key, self.substitutes)
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::clients::{Clients, Completion, Fact, NOTHING, Outcome, Reaction, RunState, Turn};
 use super::request::{Effect, Record, RequestType, items, request};
+use super::storage::Storage;
 use super::{Asked, BASE, Finals, RequestContext, Workload};
 use crate::plan::{Ask, Plan};
 
@@ -30,6 +31,7 @@ pub(super) const G_SET: Workload = Workload {
     finals: Finals::Content(Asked::Content),
     clients: |_| Box::new(Contents(Ask::Add)),
     read: Some(Ask::Look),
+    storage: Some(Storage::cumulative(|_| Asked::Content)),
     ..BASE
 };
 

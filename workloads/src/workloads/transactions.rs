@@ -5,7 +5,8 @@
 use serde_json::{Value, json};
 
 use super::clients::{Clients, Turn};
-use super::request::{Effect, Record, RequestType, are_rows, items, request};
+use super::request::{Effect, Record, RequestType, are_rows, column, items, request};
+use super::storage::{Access, SUBSTITUTES_MAX, Storage, Substitutes};
 use super::{Asked, BASE, Bodies, Finals, Pattern, Workload};
 use crate::generator::Generator;
 use crate::plan::{Ask, Plan};
@@ -29,6 +30,7 @@ pub(super) const TXN: RequestType = RequestType {
         r#"like [["r",4,[17]],["append",4,18]]"#,
     )),
     fields: |plan, number, key| plan.bodies.get(&number).cloned().unwrap_or_else(|| probe(plan, number, key)),
+    substitute,
     ..request!("txn", "serializable")
 };
 /// One that only reads.
@@ -52,6 +54,7 @@ pub(super) const LIST_APPEND: Workload = Workload {
         draw: |plan, setting, chance| draw(plan, APPEND, setting.features.transactions, chance),
         ..BODIES
     }),
+    storage: Some(STORAGE),
     ..BASE
 };
 
@@ -59,8 +62,11 @@ pub(super) const RW_REGISTER: Workload = Workload {
     name: "txn-rw-register",
     what: "concurrent clients run transactions that read and write a few registers",
     bodies: Some(BODIES),
+    storage: Some(Storage { substitutes_max: SUBSTITUTES_MAX, ..STORAGE }),
     ..LIST_APPEND
 };
+
+const STORAGE: Storage = Storage { accesses, ..Storage::cumulative(|key| FINAL.with(0, key)) };
 
 const BODIES: Bodies = Bodies {
     draw: |plan, setting, chance| draw(plan, WRITE, setting.features.transactions, chance),
@@ -83,6 +89,37 @@ impl Clients for Sessions {
 /// The writes and appends of a body.
 fn written(body: &Value) -> impl Iterator<Item = &Value> {
     items(&body["txn"]).iter().filter(|op| op[0] != READ)
+}
+
+/// The keys of a transaction, each once, in the order in which they first appear.
+fn distinct_keys(body: &Value) -> Vec<u64> {
+    let mut keys = Vec::new();
+    for key in items(&body["txn"]).iter().filter_map(|op| op[1].as_u64()) {
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    keys
+}
+
+fn accesses(plan: &Plan, asked: Asked) -> Vec<(u64, Access)> {
+    let Asked::Body(body) = asked else { return Vec::new() };
+    let body = (body.of.fields)(plan, body.number, body.key);
+    let access = |key: u64| match written(&body).find(|op| op[1] == key) {
+        Some(op) if op[0] == WRITE => Access::Overwrite,
+        Some(_) => Access::Append,
+        None => Access::Read,
+    };
+    distinct_keys(&body).into_iter().map(|key| (key, access(key))).collect()
+}
+
+fn substitute(body: &mut Value, substitutes: &Substitutes) {
+    let keys = distinct_keys(body);
+    for key in column(body.get_mut("txn"), 1) {
+        if let Some(position) = keys.iter().position(|other| key == other) {
+            *key = substitutes.key(position, keys[position]).into();
+        }
+    }
 }
 
 /// How the plan's transactions write. A plan that was written by hand need not name its workload.

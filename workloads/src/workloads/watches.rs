@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::clients::{self, Clients, Completion, Outcome, Reaction, RunState};
 use super::request::{Effect, Record, RequestType, are_rows, column, request};
+use super::storage::{Access, SUBSTITUTES_MAX, Storage};
 use super::{Asked, BASE, Pattern, Workload};
 use crate::chance::mix;
-use crate::plan::{Ask, Operation};
+use crate::plan::{Ask, Operation, Plan};
 
 pub(super) const PUT: RequestType = RequestType {
     result: Some("revision"),
@@ -59,8 +60,22 @@ pub(super) const WATCHES: Workload = Workload {
     clients: |plan| Box::new(Watchers { seed: plan.seed, ..Watchers::default() }),
     pattern: Pattern::Contended,
     read: Some(Ask::List),
+    storage: Some(Storage {
+        accesses,
+        reads_all: true,
+        substitutes_max: SUBSTITUTES_MAX,
+        ..Storage::cumulative(|_| Asked::List)
+    }),
     ..BASE
 };
+
+fn accesses(_: &Plan, asked: Asked) -> Vec<(u64, Access)> {
+    match asked {
+        Asked::List => vec![(0, Access::Read)],
+        Asked::Put { key, .. } | Asked::Remove(key) => vec![(key, Access::Overwrite)],
+        _ => Vec::new(),
+    }
+}
 
 /// The pause between two requests of a watcher, in ns. Without it, each change would cost every watcher a request.
 const PAUSE_NS: u64 = 40_000_000;

@@ -39,6 +39,9 @@ pub(crate) struct Observed {
     pub is_unstarted: bool,
     /// Whether a test has failed before any fault, and had never passed.
     pub has_mistake: bool,
+    /// Whether some write that was acknowledged before a fault was not read afterwards.
+    #[serde(default)]
+    pub has_unread_writes: bool,
     /// The ids of the crashes that killed a node, even if it had no data to lose.
     pub crashes: Vec<u64>,
     /// The tests that ran to an end, each with its cases that passed.
@@ -229,6 +232,7 @@ impl Conductor<'_> {
             start_us: is_calm.then_some(self.report.main_phase_ns / 1_000),
             is_unstarted: self.is_in_first_start(),
             has_mistake: self.own_tests.has_failed_before_faults(),
+            has_unread_writes: self.has_unread_writes(),
             crashes: self.sightings.crashes.clone(),
             tests: self.own_tests.passed_cases().clone(),
             assertions: self.own_tests.checked_assertions().clone(),

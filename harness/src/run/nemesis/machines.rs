@@ -82,6 +82,7 @@ impl Conductor<'_> {
             is_single.then(|| self.schedule.push(self.now_ns + AWAITED_NS, ScheduleEntry::Lift(id)));
         }
         (self.nodes[node].impaired_by, self.nodes[node].restored_ns) = (Some(id), None);
+        self.note_disruption();
         self.recorder.nemesis(Type::Info, "impaired", &json!({ "of": id, "node": self.name(node) }));
     }
 

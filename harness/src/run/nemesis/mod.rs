@@ -222,11 +222,24 @@ impl Conductor<'_> {
                 self.disturb(id, kind)
             }
         };
+        if begun.is_ok() && !self.is_armed(id) {
+            self.note_disruption();
+        }
         if let (Ok(()), Some(for_us)) = (&begun, fault.for_us) {
             self.schedule.push(self.now_ns + for_us * 1_000, ScheduleEntry::Lift(id));
         }
         self.nemesis.aim = None;
         begun
+    }
+
+    /// Whether a fault that has begun does nothing until a call or a write comes. More requests would shift that moment.
+    fn is_armed(&self, id: u32) -> bool {
+        match self.faults.get(&id).map(|active| &active.what) {
+            Some(What::Reboot(of)) => of.awaits_since_ns.is_some(),
+            Some(What::Machine(_)) => self.awaits_call(id),
+            Some(What::Call(_)) => true,
+            _ => false,
+        }
     }
 
     /// Whether no fault is in force, and no command of an upgrade is under way.
@@ -338,6 +351,7 @@ impl Conductor<'_> {
     fn conclude(&mut self, id: u32, has_bitten: bool) {
         let Some(active) = self.faults.remove(&id) else { return };
         self.recorder.nemesis(if has_bitten { Type::Ok } else { Type::Info }, active.f, &active.value);
+        self.note_disruption();
         self.schedule.fault_ended(self.now_ns, id);
     }
 

@@ -186,6 +186,7 @@ impl Conductor<'_> {
     /// Handles the write of the node that this fault waits for.
     pub(in crate::run) fn wrote(&mut self, id: u32) {
         if self.stop_waiting(id) {
+            self.note_disruption();
             self.go_on(id);
         }
     }

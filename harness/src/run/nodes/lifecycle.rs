@@ -59,6 +59,7 @@ impl Conductor<'_> {
 
     /// Handles the end of a node, by a kill or by itself.
     pub(in crate::run) fn exited(&mut self, node: usize, status: &str, why: Option<String>) {
+        self.note_disruption();
         let is_unstarted = self.is_unstarted(node);
         self.nodes[node].unready_ns = self.unready_ns(node);
         self.nodes[node].stage = Stage::Down;

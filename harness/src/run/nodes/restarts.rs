@@ -69,12 +69,14 @@ impl Conductor<'_> {
             self.report.notes.retain(|note| !note.starts_with(&format!("the log of {daemon} shows a crash on ")));
         }
         self.recorder.node(name, "process-exit", &value);
+        self.note_disruption();
         self.forget_readiness();
     }
 
     pub(in crate::run) fn daemon_restarted(&mut self, now_ns: u64, node: usize, daemon: String) {
         self.set_time(now_ns);
         self.recorder.node(self.name(node), "process-start", &json!({ "process": daemon }));
+        self.note_disruption();
         let state = self.nodes[node].supervised.entry(daemon).or_default();
         // A line of the new life may have been read already.
         (state.started_ns, state.is_down) = (now_ns, false);

@@ -88,6 +88,7 @@ impl Conductor<'_> {
     pub(super) fn read_in_the_end(&mut self) {
         self.phases.finals = FinalReads { begun_ns: self.now_ns, ..FinalReads::default() };
         self.reread_logs();
+        self.read_remaining_evidence();
         match self.workload.finals {
             Finals::Once(all) => self.read_each(all(self.task.plan)),
             // It has just read them all.
@@ -162,7 +163,7 @@ impl Conductor<'_> {
         }
     }
 
-    fn read_soon(&mut self, node: usize, asked: Asked) {
+    pub(in crate::run) fn read_soon(&mut self, node: usize, asked: Asked) {
         self.schedule.push(self.now_ns, ScheduleEntry::Read(node, asked));
     }
 
@@ -170,7 +171,9 @@ impl Conductor<'_> {
     fn read_keys(&mut self, read: fn(u64) -> Asked) {
         let probed = self.is_probed_at_heal().then(|| self.probed_key());
         let serving = self.serving();
-        for (nth, key) in self.keys().into_iter().chain(probed).rev().enumerate() {
+        let planned = Vec::from_iter(self.planned_keys().into_iter().chain(probed).rev());
+        let substitutes = Vec::from_iter(self.substitute_keys());
+        for (nth, key) in planned.into_iter().enumerate().chain(substitutes.into_iter().rev().enumerate()) {
             let is_asked = |(at, _): &(usize, &usize)| nth < READ_EVERYWHERE || *at == nth % serving.len();
             serving.iter().enumerate().filter(is_asked).for_each(|(_, node)| self.read_soon(*node, read(key)));
         }
@@ -197,12 +200,17 @@ impl Conductor<'_> {
 
     /// The keys that clients used before the heal.
     pub(in crate::run) fn keys(&self) -> BTreeSet<u64> {
+        self.planned_keys().into_iter().chain(self.substitute_keys()).collect()
+    }
+
+    /// The same without substitutes.
+    fn planned_keys(&self) -> BTreeSet<u64> {
         let of_scenes = (self.key_read().is_some() && !self.task.plan.scenes.is_empty()).then(|| self.probed_key() - 1);
         self.phases.extent.keys.iter().copied().chain(of_scenes).collect()
     }
 
     /// Whether a promise is about all that a node has.
-    pub(super) fn judges_contents(&self) -> bool {
+    pub(in crate::run) fn judges_contents(&self) -> bool {
         let header = self.task.header;
         let is_of_contents =
             |name: &String| name.starts_with("reads-") || ["counter-sums", "acknowledged-survives"].contains(&&**name);

@@ -236,9 +236,11 @@ impl Conductor<'_> {
         let number =
             self.phases.extent.last_number + 1 + node as u64 + self.phases.probe_rounds * self.nodes.len() as u64;
         let client = self.take_client(node);
-        let (plan, turn) = (self.task.plan, Turn::probe(client, node, self.workload.asks, number, key));
+        let route = self.route(node, self.workload.asks, number, key);
+        let (plan, turn) = (self.task.plan, Turn::probe(client, node, route.ask, number, route.key));
         let asked = self.workload_clients().request(plan, turn);
-        self.ask_as(client, node, asked);
+        self.ask_as(client, node, route.apply(asked));
+        self.send_evidence_reads();
     }
 
     /// The key of probes. A write would cover what the faults left under a key, so those before scenes share a key of their

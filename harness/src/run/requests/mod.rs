@@ -2,6 +2,7 @@
 
 pub(super) mod clients;
 mod closed_loop;
+mod evidence;
 pub(crate) mod large_values;
 pub(super) mod late;
 mod replies;
@@ -11,15 +12,16 @@ mod waiting;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use temblor_workloads::workloads;
+use temblor_workloads::plan::Operation;
 use temblor_workloads::workloads::clients::{Outcome, Turn};
 use temblor_workloads::workloads::request::{Effect, Record};
+use temblor_workloads::workloads::{self, Evidence, Workload};
 
 use self::clients::{Clients, Pending};
 use self::closed_loop::ClosedLoop;
 use self::replies::{result_in, server};
 use self::waiting::Waiting;
-use super::conductor::Conductor;
+use super::conductor::{Conductor, Task};
 use super::envelope::is_definite;
 use super::node_output::{Answer, Reply};
 use super::order::{Order, OutgoingRequest};
@@ -36,6 +38,8 @@ const REST_NS: u64 = 50_000_000;
 
 /// The error of a node that doesn't know a kind of request.
 const NOT_SUPPORTED: &str = "code 10";
+/// The error of a node that can't serve now.
+const UNAVAILABLE: &str = "code 11";
 /// The error for a key that does not exist.
 const NO_SUCH_KEY: &str = "code 20";
 /// The errors that a node gives because of its data.
@@ -53,6 +57,8 @@ pub(super) struct Requests {
     /// Operations that are due and wait for a free client.
     waiting: Waiting,
     closed_loop: ClosedLoop,
+    /// Which stored keys still have to be read after a fault.
+    evidence: Option<Evidence>,
     /// How many requests to a real system ended with each error, and the first of these errors. Numbers in it make no difference.
     errors: BTreeMap<String, (u64, String)>,
     /// The note about the most frequent of those errors.
@@ -62,12 +68,13 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn new(workload_clients: Box<dyn workloads::clients::Clients>) -> Self {
+    pub fn new(task: &Task<'_>, workload: &'static Workload) -> Self {
         Self {
             clients: Clients::default(),
-            workload_clients: Some(workload_clients),
+            workload_clients: Some((workload.clients)(task.plan)),
             waiting: Waiting::default(),
             closed_loop: ClosedLoop::default(),
+            evidence: evidence::of(task, workload),
             errors: BTreeMap::new(),
             error_note: None,
             unsupported: BTreeMap::new(),
@@ -99,11 +106,6 @@ impl Requests {
     /// Ends the pause of a client whose node was down.
     pub fn end_rest(&mut self) {
         self.clients.wake();
-    }
-
-    /// Lets another client step in if this request is still open.
-    pub fn mark_overdue(&mut self, client: u32, msg_id: u64) {
-        self.clients.mark_overdue(client, msg_id);
     }
 
     /// The types of request that a node has refused as not supported.
@@ -141,10 +143,15 @@ impl Conductor<'_> {
         if let Some(task) = self.workload_clients().spawn(operation, node) {
             return self.wake_task(task);
         }
+        let route = self.route(node, operation.ask, operation.number, operation.key);
+        let is_rerouted = (route.ask, route.key) != (operation.ask, operation.key);
+        let rerouted = is_rerouted.then(|| Operation { ask: route.ask, key: route.key, ..operation.clone() });
+        let operation = rerouted.as_ref().unwrap_or(operation);
         let best = self.workload_clients().preferred(operation);
         let client = self.take_client_for(node, best);
         let asked = self.workload_clients().request(plan, Turn::planned(client, node, operation));
-        self.ask_as(client, node, asked);
+        self.ask_as(client, node, route.apply(asked));
+        self.send_evidence_reads();
     }
 
     /// Sends a request of a taken client to `node`.
@@ -156,6 +163,7 @@ impl Conductor<'_> {
         if !self.nodes[node].is_up() {
             return self.unsent(client, "the node is down");
         }
+        self.note_sent(pending);
         let msg_id = pending.msg_id;
         self.schedule.push(self.now_ns + timeout_ns, ScheduleEntry::Timeout(client, msg_id));
         if let Some(overdue_us) = self.task.plan.overdue_us.filter(|us| *us < TIMEOUT_NS / 1_000) {
@@ -240,6 +248,14 @@ impl Conductor<'_> {
         }
     }
 
+    /// Lets another client step in if this request is still open.
+    pub(super) fn mark_overdue(&mut self, client: u32, msg_id: u64) {
+        if let Some(pending) = self.requests.clients.open(client, msg_id) {
+            self.requests.clients.mark_overdue(client, msg_id);
+            self.note_outage(pending);
+        }
+    }
+
     /// Handles the time-out of a request.
     pub(super) fn timed_out(&mut self, client: u32, msg_id: u64) {
         if let Some(pending) = self.requests.clients.open(client, msg_id) {
@@ -285,6 +301,7 @@ impl Conductor<'_> {
             return self.after_request(client, pending, Outcome::Unknown);
         }
         self.count(pending, None);
+        self.note_end(pending, Type::Ok, None);
         let request = recorder::ClientOp { client, node: self.name(pending.node), asked: pending.asked };
         self.recorder.returned_in(self.task.plan, request, of.result, value);
         self.after_request(client, pending, Outcome::Done(value));
@@ -336,6 +353,7 @@ impl Conductor<'_> {
             self.requests.errors.entry(kind).or_insert((0, text)).0 += 1;
         }
         self.count(pending, error);
+        self.note_end(pending, kind, error.map(|(code, _)| code));
         if error.is_none_or(|(code, _)| code == NO_SUCH_KEY && pending.asked.is_read()) {
             self.phases.note_success(self.now_ns, pending);
         }

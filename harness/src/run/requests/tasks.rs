@@ -65,6 +65,7 @@ impl Conductor<'_> {
         if let Some((task, pause_ns)) = reaction.wake {
             self.schedule.push(self.now_ns + pause_ns, ScheduleEntry::Watch(task));
         }
+        self.send_evidence_reads();
     }
 
     /// Sends the next request of a client whose pause is over.

@@ -270,8 +270,9 @@ impl<'a> Script<'a> {
             let ask = if are_writes || nth < keys { write } else { self.draft.draw_ask(nth + 1).0 };
             let key = self.next_key
                 + match write {
-                    // One after the other, so that each part of a log has the last value of some register.
-                    Ask::Write if are_writes => nth * keys / count,
+                    // One pair after the other, so that each part of a log has the last value of some register. The two take turns,
+                    // or the write that a fault interrupts would replace the last acknowledged one.
+                    Ask::Write if are_writes => (nth * keys / count / 2 * 2 + nth % 2) % keys,
                     _ if nth < keys => nth,
                     _ => self.draft.chance.random_range(0..keys),
                 };

@@ -236,7 +236,7 @@ impl Worklist {
             _ if !drawn.faults[at].iter().all(has_effect) || chosen.has_met_goal == Some(false) => Outcome::NotMet,
             RunMark::Violation => Outcome::Failed,
             _ if chosen.goal.is_some() && chosen.has_met_goal.is_none() => Outcome::NotTried,
-            RunMark::Held if has_ending && !drawn.is_approximate => Outcome::Held,
+            RunMark::Held if has_ending && !drawn.is_approximate && !observed.has_unread_writes => Outcome::Held,
             _ => Outcome::NotMet,
         }
     }

@@ -267,6 +267,8 @@ fn set_surroundings(plan: &mut Plan, system: &System, profile: Option<Profile>, 
     let surroundings = &mut plan.surroundings;
     surroundings.disk = Some(disk);
     surroundings.closed_loop = true;
+    // Each crash state is read before any write, and its run has to send the same requests as the recording.
+    surroundings.keeps_evidence = false;
     surroundings.queued_max_us = None;
     surroundings.from_first_start = tests.iter().all(|test| test.when != test_commands::When::Before);
     plan.surroundings.disk = system.disk(plan, Executor::Processes);

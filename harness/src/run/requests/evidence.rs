@@ -1,0 +1,102 @@
+//! Tells the workload's [`Evidence`] about requests and disruptions, and sends the reads that it asks for.
+
+use temblor_workloads::plan::Ask;
+use temblor_workloads::workloads::request::Effect;
+use temblor_workloads::workloads::{Evidence, Finals, RequestEnd, Route, Workload};
+
+use super::clients::Pending;
+use super::{NO_SUCH_KEY, NOT_SUPPORTED, UNAVAILABLE};
+use crate::run::conductor::{Conductor, Task};
+use crate::run::nodes::state::Stage;
+use crate::run::recorder::Type;
+
+/// The evidence of a run, if its plan keeps it or a search may ask for it.
+pub(in crate::run) fn of(task: &Task<'_>, workload: &'static Workload) -> Option<Evidence> {
+    if task.plan.surroundings.keeps_evidence || task.is_real { Evidence::new(task.plan, workload) } else { None }
+}
+
+impl Conductor<'_> {
+    /// Notes a moment at which the system may lose data. After the heal, the final reads see to that.
+    pub(in crate::run) fn note_disruption(&mut self) {
+        if let Some(evidence) = self.evidence_until_drain() {
+            evidence.disrupted();
+        }
+    }
+
+    /// Notes that a node has not served a request in time, or at all.
+    pub(super) fn note_outage(&mut self, Pending { node, asked, .. }: Pending) {
+        // A watcher's request waits for changes.
+        let is_stream = asked.request_type().effect == Effect::Stream;
+        if let Some(evidence) = self.evidence_until_drain().filter(|_| !is_stream) {
+            evidence.outage(node);
+        }
+    }
+
+    fn evidence_until_drain(&mut self) -> Option<&mut Evidence> {
+        self.requests.evidence.as_mut().filter(|_| self.phases.is_before_drain())
+    }
+
+    /// Where the operation with this number and key goes.
+    pub(in crate::run) fn route(&mut self, node: usize, ask: Ask, number: u64, key: u64) -> Route {
+        match &mut self.requests.evidence {
+            Some(evidence) => evidence.route(self.task.plan, node, (ask, number, key)),
+            None => Route::direct(ask, key),
+        }
+    }
+
+    pub(super) fn note_sent(&mut self, Pending { node, asked, msg_id }: Pending) {
+        if let Some(evidence) = &mut self.requests.evidence {
+            evidence.sent(self.task.plan, msg_id, node, asked);
+        }
+    }
+
+    /// Notes the end of a request, with the code of its error if it has one.
+    pub(super) fn note_end(&mut self, pending: Pending, kind: Type, code: Option<&str>) {
+        let end = match code {
+            None => RequestEnd::Served,
+            Some(NO_SUCH_KEY) if pending.asked.is_read() => RequestEnd::Served,
+            Some(NOT_SUPPORTED) => RequestEnd::Unsupported,
+            Some(UNAVAILABLE) => RequestEnd::Unavailable,
+            Some(_) if kind == Type::Fail => RequestEnd::Refused,
+            Some(_) => RequestEnd::Unknown,
+        };
+        if let Some(evidence) = &mut self.requests.evidence {
+            evidence.ended(pending.msg_id, end);
+        }
+        if matches!(end, RequestEnd::Unavailable | RequestEnd::Unknown) {
+            self.note_outage(pending);
+        }
+    }
+
+    /// Sends the reads that are due. They don't take the place of the plan's requests.
+    pub(in crate::run) fn send_evidence_reads(&mut self) {
+        let Some(evidence) = &mut self.requests.evidence else { return };
+        for (node, asked) in evidence.take_reads() {
+            // A node that starts gets them once it is ready, and the final reads follow the heal.
+            if self.is_in_main_phase() && self.nodes[node].stage == Stage::Ready && self.takes_requests(node) {
+                let client = self.take_client(node);
+                self.ask_as(client, node, asked);
+                self.requests.clients.exempt(client);
+            }
+        }
+    }
+
+    /// Reads the keys that the workload's own final requests leave out.
+    pub(in crate::run) fn read_remaining_evidence(&mut self) {
+        let evidence = self.requests.evidence.as_ref().filter(|_| !matches!(self.workload.finals, Finals::Keys(_)));
+        for asked in evidence.map(Evidence::missing_reads).unwrap_or_default() {
+            self.serving().into_iter().for_each(|node| self.read_soon(node, asked));
+        }
+    }
+
+    /// The keys that have stood in for those of the plan.
+    pub(in crate::run) fn substitute_keys(&self) -> impl Iterator<Item = u64> {
+        self.requests.evidence.iter().flat_map(Evidence::substitutes)
+    }
+
+    /// Whether the loss of an acknowledged write could have gone unnoticed, because nobody read it after a fault.
+    pub(in crate::run) fn has_unread_writes(&self) -> bool {
+        let promises_nothing = matches!(self.workload.finals, Finals::Content(_)) && !self.judges_contents();
+        !promises_nothing && self.requests.evidence.as_ref().is_some_and(|evidence| !evidence.is_complete())
+    }
+}

@@ -1,0 +1,305 @@
+//! Keeps the evidence of lost writes in a history.
+//!
+//! A *disruption* is any moment at which a system may lose data: a fault begins or ends, a node exits or restarts, the leader
+//! changes, or a node stops answering. If clients overwrote a key before anybody read it, the loss would never show. So in a plan with
+//! `keeps_evidence`:
+//!
+//! - After a disruption, a key is not overwritten until it has been read. Meanwhile its requests go to a *substitute* key.
+//! - The keys of the last acknowledged write are *retired*: they are never written again. A replica that has lost this write still
+//!   lacks it when it becomes the leader.
+//! - A key is read after concurrent writes, because otherwise either of them may count as the last one.
+
+mod keys;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::keys::{Key, Keys};
+use super::clients::NOTHING;
+use super::storage::{Access, Storage, Substitutes};
+use super::{Asked, RequestContext, Workload};
+use crate::plan::{Ask, Plan};
+
+/// Substitutes lie a power of ten apart, within these limits. So all keys fit into 32 bits.
+const STRIDES: [u32; 4] = [1_000, 10_000, 100_000, 1_000_000];
+/// How many keys follow those of the plan: probes have their own.
+const PROBED_KEYS: u64 = 2;
+/// How often a node that stops answering counts as a disruption between two others. An overloaded system would do so all the time.
+const OUTAGES_MAX: u8 = 2;
+
+/// The state of the stored keys in one run.
+#[derive(Debug)]
+pub struct Evidence {
+    storage: &'static Storage,
+    /// Whether it may change and add requests. Otherwise it only observes.
+    is_active: bool,
+    /// The distance between a key and its substitutes; `None` if there are none.
+    stride: Option<u32>,
+    keys: Keys,
+    /// The open requests by their numbers, with their nodes, and the number of the latest one.
+    open: BTreeMap<u64, (usize, Vec<(Key, Access)>)>,
+    latest: u64,
+    /// The keys of the last write that was acknowledged.
+    last_written: Vec<Key>,
+    /// The reads that each node has got since the latest disruption, and those of them that failed.
+    reads: BTreeSet<(usize, Key)>,
+    failed_reads: BTreeSet<(usize, Key)>,
+    /// The reads to send next.
+    due: Vec<(usize, Key)>,
+    /// The nodes that have acknowledged a write since their last outage, and the number of outages of each.
+    serving: BTreeSet<usize>,
+    outages: BTreeMap<usize, u8>,
+    /// Whether a write has replaced an acknowledged one that nobody had read since a disruption.
+    has_overwritten_unread: bool,
+}
+
+/// Where an operation of the plan goes.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Route {
+    /// The operation to send.
+    pub ask: Ask,
+    /// Its key.
+    pub key: u64,
+    substitutes: Substitutes,
+}
+
+/// How a request ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RequestEnd {
+    /// It succeeded. For a read, that includes "no such key".
+    Served,
+    /// The system does not know such requests.
+    Unsupported,
+    /// It had no effect, because its node can't serve now.
+    Unavailable,
+    /// It had no effect for another reason, such as a conflict.
+    Refused,
+    /// It may have had an effect.
+    Unknown,
+}
+
+impl Route {
+    /// The route that changes nothing.
+    pub fn direct(ask: Ask, key: u64) -> Self {
+        Self { ask, key, substitutes: Substitutes::default() }
+    }
+
+    /// Puts the substitutes into a request whose keys are in its body.
+    pub fn apply(self, mut asked: Asked) -> Asked {
+        if let Asked::Body(body) = &mut asked {
+            body.substitutes = self.substitutes;
+        }
+        asked
+    }
+}
+
+/// The distance between the numeric keys of this plan and their substitutes; `None` if it has no such substitutes.
+pub(crate) fn stride(plan: &Plan, workload: &Workload) -> Option<u32> {
+    let storage = workload.storage.filter(|storage| storage.substitutes_max > 0 && plan.surroundings.keeps_evidence)?;
+    if storage.has_named_keys {
+        return STRIDES.last().copied();
+    }
+    let largest = plan.operations.iter().flat_map(|operation| workload.keys(plan, operation)).max().unwrap_or(0);
+    STRIDES.into_iter().find(|stride| u64::from(*stride) > largest.saturating_add(PROBED_KEYS))
+}
+
+impl Evidence {
+    /// The state at the beginning of a run; `None` if the workload stores no data.
+    pub fn new(plan: &Plan, workload: &'static Workload) -> Option<Self> {
+        let storage = workload.storage.as_ref()?;
+        let stride = stride(plan, workload);
+        Some(Self {
+            storage,
+            is_active: plan.surroundings.keeps_evidence && storage.has_overwrites(),
+            stride,
+            keys: Keys::new(stride.map_or(0, |_| storage.substitutes_max)),
+            open: BTreeMap::new(),
+            latest: 0,
+            last_written: Vec::new(),
+            reads: BTreeSet::new(),
+            failed_reads: BTreeSet::new(),
+            due: Vec::new(),
+            serving: BTreeSet::new(),
+            outages: BTreeMap::new(),
+            has_overwritten_unread: false,
+        })
+    }
+
+    /// Notes a moment at which the system may lose data.
+    pub fn disrupted(&mut self) {
+        self.outages.clear();
+        self.protect_keys();
+    }
+
+    /// Notes that a node has failed to serve a request. A failover that nobody reports shows only in this way.
+    pub fn outage(&mut self, node: usize) {
+        let outages = self.outages.entry(node).or_default();
+        if self.is_active && self.serving.remove(&node) && *outages < OUTAGES_MAX {
+            *outages += 1;
+            self.protect_keys();
+        }
+    }
+
+    /// Decides where the operation with this number and key goes. Reads at its node may become due.
+    pub fn route(&mut self, plan: &Plan, node: usize, (ask, number, key): (Ask, u64, u64)) -> Route {
+        let mut route = Route::direct(ask, key);
+        if !self.is_active {
+            return route;
+        }
+        // With this knowledge a client sends a `cas` or a commit, and does not read first.
+        let asked = Asked::of(ask, number, key, &RequestContext { value: Some(0), offset: 1, ..NOTHING });
+        let accesses = self.accesses(plan, asked);
+        let Some(stride) = self.stride else {
+            let is_blocked = |(key, access): &(Key, Access)| *access == Access::Overwrite && self.keys.is_unread(*key);
+            route.ask = self.storage.read_instead.filter(|_| accesses.iter().any(is_blocked)).unwrap_or(ask);
+            return route;
+        };
+        route.substitutes.stride = stride;
+        for (((key, _), access), generation) in accesses.into_iter().zip(&mut route.substitutes.generations) {
+            *generation = if access == Access::Overwrite { self.keys.writable(key) } else { self.keys.current(key) };
+            self.due.extend(self.keys.worth_reading(key).into_iter().map(|key| (node, key)));
+        }
+        if ask.is_keyed() && !matches!(asked, Asked::Body(_)) {
+            route.key = route.substitutes.key(0, key);
+        }
+        route
+    }
+
+    /// Notes that the request with this number has left for this node.
+    pub fn sent(&mut self, plan: &Plan, request: u64, node: usize, asked: Asked) {
+        let accesses = self.accesses(plan, asked);
+        for (key, access) in &accesses {
+            if *access == Access::Read {
+                self.reads.insert((node, self.read_key(*key)));
+                continue;
+            }
+            let is_last_unread = self.keys.is_unread(*key) && self.keys.current(key.0) == key.1;
+            self.keys.begin_write(*key, request);
+            let state = self.keys.state(*key);
+            state.is_overwritten = *access == Access::Overwrite;
+            self.has_overwritten_unread |= state.is_overwritten && state.is_acknowledged && is_last_unread;
+        }
+        self.latest = request;
+        if !accesses.is_empty() {
+            self.open.insert(request, (node, accesses));
+        }
+    }
+
+    /// Notes the end of a request. A read at its node may become due.
+    pub fn ended(&mut self, request: u64, end: RequestEnd) {
+        let Some((node, accesses)) = self.open.remove(&request) else { return };
+        if end == RequestEnd::Served {
+            self.note_success(node, &accesses);
+        }
+        for (key, access) in accesses {
+            match access {
+                Access::Read => self.end_read(request, node, key, end),
+                Access::Append | Access::Overwrite => self.end_write(node, key, end),
+            }
+        }
+    }
+
+    /// Takes the reads that are due, each with its node.
+    pub fn take_reads(&mut self) -> Vec<(usize, Asked)> {
+        let mut reads = Vec::new();
+        for (node, key) in std::mem::take(&mut self.due) {
+            if self.reads.insert((node, self.read_key(key))) {
+                reads.push((node, self.read(key)));
+            }
+        }
+        reads
+    }
+
+    /// The reads of the keys that can be overwritten, and that nobody has read since the latest disruption.
+    pub fn missing_reads(&self) -> BTreeSet<Asked> {
+        let unread = self.keys.all().filter(|(key, state)| state.is_overwritten && self.keys.is_unread(*key));
+        unread.filter(|_| self.is_active).map(|(key, _)| self.read(key)).collect()
+    }
+
+    /// The numeric substitute keys so far.
+    pub fn substitutes(&self) -> impl Iterator<Item = u64> {
+        let keys = self.keys.all().map(|(key, _)| key);
+        keys.filter(|key| key.1 > 0 && !self.storage.has_named_keys).map(|key| self.number(key))
+    }
+
+    /// Whether the last acknowledged write of each key was read after each disruption, before it was overwritten.
+    pub fn is_complete(&self) -> bool {
+        !self.has_overwritten_unread
+            && self.keys.all().all(|(key, state)| !state.is_acknowledged || !self.keys.is_unread(key))
+    }
+
+    fn protect_keys(&mut self) {
+        self.keys.disrupted_at = self.latest;
+        self.reads.clear();
+        self.failed_reads.clear();
+        for key in std::mem::take(&mut self.last_written) {
+            self.keys.retire(key);
+        }
+    }
+
+    fn note_success(&mut self, node: usize, accesses: &[(Key, Access)]) {
+        let writes = accesses.iter().filter(|(_, access)| *access != Access::Read);
+        let written = Vec::from_iter(writes.map(|(key, _)| *key));
+        if !written.is_empty() {
+            self.last_written = written;
+            self.serving.insert(node);
+        }
+        // The node serves again, so its failed reads are worth another try.
+        for read in Vec::from_iter(self.failed_reads.iter().copied().filter(|(at, _)| *at == node)) {
+            self.failed_reads.remove(&read);
+            self.reads.remove(&read);
+        }
+    }
+
+    fn end_read(&mut self, request: u64, node: usize, key: Key, end: RequestEnd) {
+        // Nobody can wait for a read that the system lacks.
+        if !matches!(end, RequestEnd::Served | RequestEnd::Unsupported) {
+            self.failed_reads.insert((node, self.read_key(key)));
+            return;
+        }
+        let last = if self.storage.reads_all { &mut self.keys.last_scan } else { &mut self.keys.state(key).last_read };
+        *last = request.max(*last);
+    }
+
+    fn end_write(&mut self, node: usize, key: Key, end: RequestEnd) {
+        let state = self.keys.state(key);
+        state.open_writes -= 1;
+        state.is_acknowledged |= end == RequestEnd::Served;
+        state.has_data |= matches!(end, RequestEnd::Served | RequestEnd::Unknown);
+        let is_ambiguous = state.open_writes == 0 && std::mem::take(&mut state.has_overlap) && state.is_acknowledged;
+        let has_answered = matches!(end, RequestEnd::Served | RequestEnd::Refused);
+        if is_ambiguous && has_answered && self.is_active && self.storage.has_blind_writes {
+            self.reads.remove(&(node, key));
+            self.due.push((node, key));
+        }
+    }
+
+    /// The keys of a request as it is sent.
+    fn accesses(&self, plan: &Plan, asked: Asked) -> Vec<(Key, Access)> {
+        let substitutes = if let Asked::Body(body) = asked { body.substitutes } else { Substitutes::default() };
+        let key = |position: usize, number: u64| match self.stride.map(u64::from) {
+            Some(stride) if self.storage.has_named_keys => (number % stride, substitutes.generation(position)),
+            Some(stride) => (number % stride, (substitutes.key(position, number) / stride) as u8),
+            None => (number, 0),
+        };
+        let accesses = (self.storage.accesses)(plan, asked).into_iter().enumerate();
+        accesses.map(|(position, (number, access))| (key(position, number), access)).collect()
+    }
+
+    fn number(&self, (key, generation): Key) -> u64 {
+        key + u64::from(generation) * self.stride.map_or(0, u64::from)
+    }
+
+    /// The key whose read returns this one.
+    fn read_key(&self, key: Key) -> Key {
+        if self.storage.reads_all { (0, 0) } else { key }
+    }
+
+    fn read(&self, key: Key) -> Asked {
+        (self.storage.read)(self.number(self.read_key(key)))
+    }
+}
+
+#[cfg(test)]
+mod tests;
